@@ -95,21 +95,24 @@ define python-package
   --no-build-isolation --no-deps --editable clients/python
 endef
 
-# python-env makes the environment $(1) with the Python $(2): the pinned tools, and the package.
+# python-env makes the environment $(1) with the Python $(2): what requirements-$(3).txt pins, and the package.
 define python-env
 @echo "==> $(1): install the tools and the package (once)"
 @$(2) -m venv --clear $(1)
-@$(1)/bin/python -m pip install --quiet --disable-pip-version-check -r clients/python/requirements-dev.txt
+@$(1)/bin/python -m pip install --quiet --disable-pip-version-check -r clients/python/requirements-$(3).txt
 $(call python-package,$(1))
 @touch $@
 endef
 PYTHON_PINS := clients/python/requirements-dev.txt clients/python/pyproject.toml clients/python/hatch_build.py
 
 .venv/built: $(PYTHON_PINS) | build
-	$(call python-env,.venv,$(PYTHON))
+	$(call python-env,.venv,$(PYTHON),dev)
+
+.venv-libraries/built: $(PYTHON_PINS) clients/python/requirements-libraries.txt | build
+	$(call python-env,.venv-libraries,$(PYTHON),libraries)
 
 .venv-%/built: $(PYTHON_PINS) | build
-	$(call python-env,.venv-$*,python$*)
+	$(call python-env,.venv-$*,python$*,dev)
 
 # One build serves every Python.
 PYTHON_EXTENSION := clients/python/src/mobula/_fast.abi3.so
@@ -131,13 +134,18 @@ python-lint: python ## Check style and types of the Python client.
 .PHONY: python-test
 python-test: python ## Run the suite of the Python client, on every Python that is here.
 	@echo "==> pytest: $$(.venv/bin/python --version)"
-	@cd clients/python && ../../.venv/bin/python -m pytest -q
+	@cd clients/python && ../../.venv/bin/python -m pytest -q --ignore tests/libraries
 	@for version in $(PYTHONS); do \
 	  if "python$$version" -c '' 2>/dev/null; then \
 	    $(MAKE) --no-print-directory ".venv-$$version/built"; \
-	    echo "==> pytest: Python $$version"; (cd clients/python && "../../.venv-$$version/bin/python" -m pytest -q); \
+	    echo "==> pytest: Python $$version"; (cd clients/python && "../../.venv-$$version/bin/python" -m pytest -q --ignore tests/libraries); \
 	  else echo "==> Python $$version is not here: not tested"; fi; \
 	done
+
+.PHONY: libraries-test
+libraries-test: python .venv-libraries/built ## Run the suites of tune, serve, train, rl and data, in .venv-libraries: it has torch, which is some GB.
+	@echo "==> pytest: the libraries"
+	@cd clients/python && ../../.venv-libraries/bin/python -m pytest -q tests/libraries
 
 .PHONY: typescript
 typescript: clients/typescript/node_modules/.built ## Build the TypeScript client: clients/typescript/dist.
@@ -174,7 +182,7 @@ test: generate-check lint python-lint typescript ## Run what every change must p
 	@$(MAKE) --no-print-directory typescript-test
 
 .PHONY: slow
-slow: python typescript ## Run the long suites: all tests, every fuzz target for FUZZ_TIME, programs from PyPI, a build for linux/arm64.
+slow: python typescript .venv-libraries/built ## Run the long suites: all tests, every fuzz target for FUZZ_TIME, programs from PyPI, a build for linux/arm64.
 	@echo "==> go test -race"
 	@go test -race -timeout 60m $(PKG)
 	@tools/fuzz.sh $(FUZZ_TIME)
@@ -184,6 +192,8 @@ slow: python typescript ## Run the long suites: all tests, every fuzz target for
 	@cd clients/python && MOBULA_DEPENDENCIES=1 ../../.venv/bin/python -m pytest -q tests/test_dependencies.py
 	@echo "==> pytest: what thousands of rounds of mixed work leave behind"
 	@cd clients/python && MOBULA_SOAK=2000 ../../.venv/bin/python -m pytest -q tests/test_soak.py
+	@echo "==> pytest: the long tests of the libraries"
+	@cd clients/python && ../../.venv-libraries/bin/python -m pytest -q -m slow tests/libraries
 	@echo "==> build for linux/arm64"
 	@GOOS=linux GOARCH=arm64 CGO_ENABLED=0 go build ./...
 
@@ -201,6 +211,11 @@ bench: build ## Run the benchmark; BENCH_JSON=file also writes its results there
 bench-python: python ## Run the Python benchmark on Mobula and on Ray in turn; Ray is installed into .venv-ray. BENCH_JSON=file as above.
 	@echo "==> tests/bench/beside_ray.py"
 	@.venv/bin/python tests/bench/beside_ray.py $(if $(BENCH_JSON),--json $(BENCH_JSON)) $(BENCH_FLAGS)
+
+.PHONY: bench-libraries
+bench-libraries: python .venv-libraries/built ## Run the benchmark of the libraries beside their peers, which are installed into .venv-ray-libraries.
+	@echo "==> tests/bench/libraries"
+	@.venv-libraries/bin/python tests/bench/libraries/run.py $(BENCH_FLAGS)
 
 .PHONY: clean
 clean: ## Remove everything that was built, the tools too.

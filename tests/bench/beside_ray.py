@@ -48,15 +48,21 @@ class Row:
         return self.ray / self.mobula if self.name.endswith(COSTS) else self.mobula / self.ray
 
 
-def install(scratch: Path) -> Path:
-    """Returns a Python that has Ray; the first time it is made, which takes minutes."""
+def install(scratch: Path, *packages: str) -> Path:
+    """Returns a Python that has the packages; the first time it is made, which takes minutes."""
     python = scratch / "bin" / "python"
     if not (scratch / "installed").exists():
-        print(f"installing {RAY} into {scratch} ...", file=sys.stderr, flush=True)
+        print(f"installing {', '.join(packages)} into {scratch} ...", file=sys.stderr, flush=True)
         subprocess.run([sys.executable, "-m", "venv", "--clear", str(scratch)], check=True)
-        subprocess.run([str(python), "-m", "pip", "install", "--quiet", "--disable-pip-version-check", RAY, "numpy"], check=True)
+        subprocess.run([str(python), "-m", "pip", "install", "--quiet", "--disable-pip-version-check", *packages], check=True)
         (scratch / "installed").touch()
     return python
+
+
+def offline(home: Path) -> dict[str, str]:
+    """Makes a home for Ray, and returns the variables with which Ray keeps to this machine."""
+    (home / "ray_bootstrap_config.yaml").write_text("{}")  # without it each start of Ray asks the metadata addresses of three clouds where it runs
+    return {"HOME": str(home), "RAY_USAGE_STATS_ENABLED": "0", "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER": "0"}  # the last: nodes are at 127.0.0.1
 
 
 def measure(python: Path, on: str, part: str, limit_s: float) -> dict[str, tuple[float, float]]:
@@ -64,10 +70,7 @@ def measure(python: Path, on: str, part: str, limit_s: float) -> dict[str, tuple
     with tempfile.TemporaryDirectory() as folder:
         found = Path(folder) / "lines.json"
         command = [str(python), bench.__file__, "--on", on, "--only", part, "--json", str(found)]
-        env = dict(os.environ)
-        if on == "ray":  # without this file in its home each start of Ray asks the metadata addresses of three clouds where it runs
-            (Path(folder) / "ray_bootstrap_config.yaml").write_text("{}")
-            env |= {"HOME": folder, "RAY_USAGE_STATS_ENABLED": "0", "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER": "0"}  # the last: nodes are at 127.0.0.1
+        env = {**os.environ, **(offline(Path(folder)) if on == "ray" else {})}
         with subprocess.Popen(command, env=env, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True, start_new_session=True) as process:
             try:
                 errors = process.communicate(timeout=limit_s)[1]
@@ -131,7 +134,7 @@ def main() -> None:
     names = [name for name in bench.names() if not options.only or any(part in name for part in options.only)]
     if not names:
         parser.error("no line has such a name; these are there: " + ", ".join(bench.names()))
-    python = options.ray_python or install(options.scratch)
+    python = options.ray_python or install(options.scratch, RAY, "numpy")
     machine = f"{os.cpu_count()} CPUs, {platform.machine()} {platform.system()} {platform.release()}, CPython {platform.python_version()}"
     print(f"{datetime.now(UTC):%Y-%m-%d %H:%M} UTC, {machine}, {RAY}\n")
     print("| line | Mobula | ± | Ray | ± | times better | load |\n|---|--:|--:|--:|--:|--:|--:|", flush=True)

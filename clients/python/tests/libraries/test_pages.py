@@ -1,0 +1,41 @@
+"""Every snippet of docs/libraries and every program of examples/libraries works: each asserts its own result."""
+
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).resolve().parents[4]
+
+pytestmark = [pytest.mark.timeout(360), pytest.mark.usefixtures("binary")]
+
+
+def snippets():
+    for page in sorted((ROOT / "docs" / "libraries").glob("*.md")):
+        text = page.read_text()
+        for match in re.finditer(r"^```python\n(.*?)^```$", text, re.MULTILINE | re.DOTALL):
+            line = text.count("\n", 0, match.start()) + 2
+            yield pytest.param(match.group(1), id=f"{page.name}:{line}")
+
+
+def run(script, home):
+    """Runs a program in a home of its own; one that imports ray runs on the drop-in."""
+    runner = ["-m", "mobula.ray"] if re.search(r"^(from|import) ray\b", script.read_text(), re.MULTILINE) else []
+    env = {**os.environ, "HOME": str(home)}
+    done = subprocess.run([sys.executable, *runner, str(script)], cwd=home, env=env, capture_output=True, text=True, timeout=300, check=False)
+    assert done.returncode == 0, f"exit code {done.returncode}\n{done.stdout}\n{done.stderr}"
+
+
+@pytest.mark.parametrize("code", list(snippets()))
+def test_snippet_works(code, tmp_path):
+    script = tmp_path / "snippet.py"
+    script.write_text(code)
+    run(script, tmp_path)
+
+
+@pytest.mark.parametrize("script", sorted((ROOT / "examples" / "libraries").glob("*.py")), ids=lambda path: path.name)
+def test_example_works(script, tmp_path):
+    run(script, tmp_path)
