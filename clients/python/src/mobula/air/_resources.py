@@ -1,0 +1,44 @@
+"""What one trial or one training needs."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+
+class PlacementGroupFactory:
+    """Bundles of resources: the first for a trial's own process, the others for the tasks and actors that it starts."""
+
+    def __init__(self, bundles: Sequence[Mapping[str, float]], strategy: str = "PACK") -> None:
+        if not bundles or not all(isinstance(bundle, Mapping) for bundle in bundles):
+            raise ValueError(f'bundles are a list of dicts, such as [{{"CPU": 1}}, {{"GPU": 1}}], not {bundles!r}')
+        for bundle in bundles:
+            for name, amount in bundle.items():
+                if not hasattr(amount, "__float__") or not amount >= 0:
+                    raise ValueError(f"the amount of {name} must be a number that is not negative, not {amount!r}")
+        needed = [{name: float(amount) for name, amount in bundle.items() if amount} for bundle in bundles]
+        self.head_bundle_is_empty = not needed[0]
+        self.bundles = [bundle for bundle in needed if bundle]
+        self.strategy = strategy
+
+    @property
+    def head_cpus(self) -> float:
+        """The CPUs of the trial's own process."""
+        return 0.0 if self.head_bundle_is_empty else self.bundles[0].get("CPU", 0.0)
+
+    @property
+    def required_resources(self) -> dict[str, float]:
+        """The sum of all bundles."""
+        total: dict[str, float] = {}
+        for bundle in self.bundles:
+            for name, amount in bundle.items():
+                total[name] = total.get(name, 0.0) + amount
+        return total
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, PlacementGroupFactory) and vars(self) == vars(other)
+
+    def __hash__(self) -> int:
+        return hash(tuple(frozenset(bundle.items()) for bundle in self.bundles))
+
+    def __repr__(self) -> str:
+        return f"PlacementGroupFactory({[{}] * self.head_bundle_is_empty + self.bundles}, strategy={self.strategy!r})"

@@ -1,0 +1,132 @@
+"""The session: how a function that is tuned or trained speaks to whoever runs it. A process has at most one, for all its threads."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Protocol
+
+from mobula.air._checkpoint import Checkpoint
+from mobula.air._metrics import Metrics
+from mobula.air._resources import PlacementGroupFactory
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Context:
+    """Where a function runs. Outside a trial the facts of the trial are None; outside a training it is worker 0 of 1."""
+
+    experiment_name: str | None = None
+    trial_id: str | None = None
+    trial_name: str | None = None
+    trial_dir: str | None = None
+    trial_resources: PlacementGroupFactory | None = None
+    metadata: Metrics = field(default_factory=dict)
+    world_size: int = 1
+    world_rank: int = 0
+    local_world_size: int = 1
+    local_rank: int = 0
+    node_rank: int = 0
+
+    def get_experiment_name(self) -> str | None:
+        """Returns the name of the run."""
+        return self.experiment_name
+
+    def get_trial_id(self) -> str | None:
+        """Returns the id of the trial."""
+        return self.trial_id
+
+    def get_trial_name(self) -> str | None:
+        """Returns the name of the trial."""
+        return self.trial_name
+
+    def get_trial_dir(self) -> str | None:
+        """Returns the directory of the trial's results."""
+        return self.trial_dir
+
+    def get_trial_resources(self) -> PlacementGroupFactory | None:
+        """Returns what the trial holds."""
+        return self.trial_resources
+
+    def get_metadata(self) -> Metrics:
+        """Returns the metadata that the trainer was given."""
+        return self.metadata
+
+    def get_world_size(self) -> int:
+        """Returns the number of workers."""
+        return self.world_size
+
+    def get_world_rank(self) -> int:
+        """Returns this worker's number among all."""
+        return self.world_rank
+
+    def get_local_world_size(self) -> int:
+        """Returns the number of workers on this node."""
+        return self.local_world_size
+
+    def get_local_rank(self) -> int:
+        """Returns this worker's number among those of its node."""
+        return self.local_rank
+
+    def get_node_rank(self) -> int:
+        """Returns this node's number among those with workers."""
+        return self.node_rank
+
+
+class Session(Protocol):
+    """What a trial of Tune, or a worker of Train, does for the function that it runs. Any thread of that function may call it."""
+
+    context: Context
+    checkpoint: Checkpoint | None
+    """The checkpoint to go on from."""
+
+    def report(self, metrics: Metrics, checkpoint: Checkpoint | None, checkpoint_dir_name: str | None) -> None:
+        """Takes metrics, which are the session's own, and copies the checkpoint before it returns."""
+
+
+_current: Session | None = None
+
+
+def current() -> Session | None:
+    """Returns the session of this process."""
+    return _current
+
+
+@contextlib.contextmanager
+def using(session: Session) -> Iterator[None]:
+    """Makes a session that of this process for a while."""
+    global _current
+    before, _current = _current, session
+    try:
+        yield
+    finally:
+        _current = before
+
+
+def report(
+    metrics: Mapping[str, object] | float | None = None, checkpoint: Checkpoint | None = None, checkpoint_dir_name: str | None = None, **named: object
+) -> None:
+    """Reports metrics, as a dict or by name, and perhaps a checkpoint. A trial that is to stop ends here.
+
+    Outside a trial or a training it does nothing, so that the function can be tried by calling it.
+    """
+    if checkpoint is not None and not isinstance(checkpoint, Checkpoint):
+        raise TypeError(f"checkpoint must be a Checkpoint, such as Checkpoint.from_directory(path), not {type(checkpoint).__name__}")
+    if isinstance(metrics, Mapping):
+        named = {**metrics, **named}
+    elif hasattr(metrics, "__float__"):
+        named["_metric"] = metrics
+    elif metrics is not None:
+        raise TypeError(f'metrics are a dict, such as {{"loss": 0.1}}, or one number, not {type(metrics).__name__}')
+    if _current is not None:
+        _current.report(named, checkpoint, checkpoint_dir_name)
+
+
+def get_checkpoint() -> Checkpoint | None:
+    """Returns the checkpoint to go on from; None at a first start."""
+    return None if _current is None else _current.checkpoint
+
+
+def get_context() -> Context:
+    """Returns where the calling function runs."""
+    return Context() if _current is None else _current.context

@@ -1,0 +1,35 @@
+"""Where results are written."""
+
+from __future__ import annotations
+
+import os
+import tempfile
+from typing import TypeAlias
+
+StrPath: TypeAlias = str | os.PathLike[str]
+
+
+def local_path(path: StrPath) -> str:
+    """Returns the absolute form of a path or a file:// URI. Raises ValueError for any other URI."""
+    text = os.fspath(path).removeprefix("file://").removeprefix("local://")
+    if "://" in text:
+        raise ValueError(f"{text} is not a directory: results are written to a file system, so mount the storage and give its path")
+    return os.path.abspath(os.path.expanduser(text))
+
+
+def writable_directory(path: str) -> str:
+    """Makes the directory if it is missing, and returns it. Raises an OSError that names storage_path if no file can be written there."""
+    try:
+        os.makedirs(path, exist_ok=True)
+        tempfile.TemporaryFile(dir=path).close()
+    except OSError as e:
+        raise type(e)(e.errno, f"results cannot be written to {path} ({e.strerror}): choose another storage_path") from None
+    return path
+
+
+def write_whole(path: str, data: bytes) -> None:
+    """Replaces a file so that a reader, or a program that is killed meanwhile, finds the old content or the new."""
+    partial = f"{path}.partial"
+    with open(partial, "wb") as file:
+        file.write(data)
+    os.replace(partial, path)

@@ -1,0 +1,75 @@
+"""The columns that are added to every result."""
+
+from __future__ import annotations
+
+import os
+import socket
+import time
+from dataclasses import dataclass, field
+
+from mobula.air._metrics import Metrics
+
+AUTO_RESULT_KEYS = (
+    "timestamp", "checkpoint_dir_name", "done", "training_iteration", "trial_id", "date", "time_this_iter_s", "time_total_s", "pid", "hostname",
+    "node_ip", "time_since_restore", "iterations_since_restore", "config", "experiment_tag", "should_checkpoint",
+)  # fmt: skip
+"""The columns that are not the user's own."""
+
+_SUMS = {"timesteps_this_iter": "timesteps_total", "episodes_this_iter": "episodes_total"}
+
+
+def _node_ip() -> str:
+    import mobula
+
+    return mobula.util.get_node_ip_address() if mobula.is_initialized() else "127.0.0.1"
+
+
+@dataclass(slots=True)
+class Progress:
+    """Counts the iterations and the seconds of a trainable, from its start or from a checkpoint."""
+
+    iteration: int = 0
+    seconds: float = 0.0
+    sums: dict[str, int] = field(default_factory=dict)
+    iterations_since_restore: int = 0
+    seconds_since_restore: float = 0.0
+    node_ip: str = field(default_factory=_node_ip)
+
+    @classmethod
+    def after(cls, result: Metrics) -> Progress:
+        """Returns the progress of a trainable that goes on after a result."""
+        sums = {total: result[total] for total in _SUMS.values() if result.get(total) is not None}
+        return cls(result.get("training_iteration", 0), result.get("time_total_s", 0.0), sums)
+
+    def counts(self) -> Metrics:
+        """Returns what ``after`` needs."""
+        return {"training_iteration": self.iteration, "time_total_s": self.seconds, **self.sums}
+
+    def stamp(self, metrics: Metrics, seconds: float, trial_id: str) -> Metrics:
+        """Counts an iteration that took so long, and returns its metrics with the added columns."""
+        seconds = metrics.get("time_this_iter_s") or seconds
+        self.iteration += 1
+        self.iterations_since_restore += 1
+        self.seconds += seconds
+        self.seconds_since_restore += seconds
+        result = dict(metrics)
+        for step, total in _SUMS.items():
+            if result.get(step) is not None:
+                self.sums[total] = self.sums.get(total, 0) + int(result[step])
+                result.setdefault(total, self.sums[total])
+        result["timestamp"] = int(time.time())
+        result["checkpoint_dir_name"] = None
+        result.setdefault("done", False)
+        result.setdefault("training_iteration", self.iteration)
+        result.update(
+            trial_id=trial_id,
+            date=time.strftime("%Y-%m-%d_%H-%M-%S"),
+            time_this_iter_s=seconds,
+            time_total_s=self.seconds,
+            pid=os.getpid(),
+            hostname=socket.gethostname(),
+            node_ip=self.node_ip,
+            time_since_restore=self.seconds_since_restore,
+            iterations_since_restore=self.iterations_since_restore,
+        )
+        return result

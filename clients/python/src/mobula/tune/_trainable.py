@@ -1,0 +1,171 @@
+"""The class form of what is tuned."""
+
+from __future__ import annotations
+
+import json
+import os
+import tempfile
+import time
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import cloudpickle
+
+from mobula.air import Checkpoint, PlacementGroupFactory, get_context
+from mobula.air._checkpoint import DICT_FILE
+from mobula.air._metrics import Metrics
+from mobula.air._storage import StrPath, local_path, write_whole
+from mobula.tune._progress import Progress
+
+_STATE_FILE = ".trainable.json"
+_OLD_NAMES = {"_setup": "setup", "_train": "step", "_save": "save_checkpoint", "_restore": "load_checkpoint", "_stop": "cleanup"}
+
+
+@dataclass(frozen=True, slots=True)
+class Saved:
+    """What ``Trainable.save`` returns. It can be used as the path of the checkpoint."""
+
+    checkpoint: Checkpoint
+    metrics: Metrics
+
+    def __fspath__(self) -> str:
+        return self.checkpoint.path
+
+
+class Trainable:
+    """Something that learns step by step, and can be saved between steps.
+
+    A subclass defines ``setup`` and ``step``, and for checkpoints ``save_checkpoint`` and ``load_checkpoint``. Tune, or a program by itself,
+    calls ``train``, ``save``, ``restore`` and ``stop``.
+    """
+
+    def __init_subclass__(cls, **options: object) -> None:
+        super().__init_subclass__(**options)
+        if "_train" in vars(cls) and cls.step is Trainable.step:  # a class of the first generation
+            for old, new in _OLD_NAMES.items():
+                if old in vars(cls) and new not in vars(cls):
+                    setattr(cls, new, vars(cls)[old])
+
+    def __init__(self, config: Metrics | None = None) -> None:
+        self.config: Any = {} if config is None else config
+        self._trial_context = get_context()
+        self._logdir = self._trial_context.trial_dir
+        self._trial_progress = Progress()
+        self._last_result: Metrics = {}
+        self.setup(self.config)
+
+    def setup(self, config: Any) -> None:
+        """Prepares the training. It is called once, before any step or checkpoint."""
+
+    def step(self) -> Metrics:
+        """Does one iteration and returns its metrics; ``"done": True`` among them ends the trial."""
+        raise NotImplementedError(f"{type(self).__name__} must define step()")
+
+    def save_checkpoint(self, checkpoint_dir: str) -> Metrics | str | None:
+        """Writes the state into the directory, or returns it as a dict."""
+        raise NotImplementedError(f"{type(self).__name__} must define save_checkpoint() to be saved or paused")
+
+    def load_checkpoint(self, checkpoint: Any) -> None:
+        """Takes the state from the dict or the path that ``save_checkpoint`` returned, or else from its directory."""
+        raise NotImplementedError(f"{type(self).__name__} must define load_checkpoint() to be restored")
+
+    def reset_config(self, new_config: Metrics) -> bool:
+        """Makes this object fit for another trial, and reports whether it could. With ``reuse_actors`` that saves a ``setup``."""
+        return False
+
+    def cleanup(self) -> None:
+        """Gives back what ``setup`` took."""
+
+    @classmethod
+    def default_resource_request(cls, config: Metrics) -> PlacementGroupFactory | Mapping[str, float] | None:
+        """Returns what a trial with this configuration needs; None for one CPU."""
+        return None
+
+    def train(self) -> Metrics:
+        """Does one step, and returns its metrics with the count of iterations, the times and the configuration."""
+        start = time.perf_counter()
+        metrics = self.step()
+        if not isinstance(metrics, dict):
+            raise TypeError(f"{type(self).__name__}.step() must return a dict of metrics, not {type(metrics).__name__}")
+        self._last_result = self._trial_progress.stamp(metrics, time.perf_counter() - start, self.trial_id)
+        self._last_result.setdefault("config", self.config)
+        return self._last_result
+
+    def save(self, checkpoint_dir: StrPath | None = None) -> Saved:
+        """Writes a checkpoint into the directory, or into a new one below ``logdir``."""
+        directory = local_path(checkpoint_dir or os.path.join(self.logdir, f"checkpoint_{self.iteration:06d}"))
+        os.makedirs(directory, exist_ok=True)
+        state = self._trial_progress.counts()
+        saved = self.save_checkpoint(directory)
+        if isinstance(saved, dict):
+            write_whole(os.path.join(directory, DICT_FILE), cloudpickle.dumps(saved))
+        elif isinstance(saved, str | os.PathLike) and Path(directory, saved).is_relative_to(directory):
+            state["file"] = os.path.relpath(Path(directory, saved), directory)
+        elif saved is not None:
+            raise ValueError(f"save_checkpoint() must return None, a dict or a path within {directory}, not {saved!r}")
+        write_whole(os.path.join(directory, _STATE_FILE), json.dumps(state, default=float).encode())
+        return Saved(Checkpoint(directory), self._last_result)
+
+    def restore(self, checkpoint_path: StrPath) -> None:
+        """Goes on from a checkpoint: a path, a Checkpoint, or what ``save`` returned."""
+        checkpoint = Checkpoint(checkpoint_path)
+        with checkpoint.as_directory() as directory:
+            file = Path(directory, _STATE_FILE)
+            try:
+                state = json.loads(file.read_bytes()) if file.exists() else {}
+            except ValueError as e:
+                raise ValueError(f"the checkpoint {directory} is cut off or damaged: {e}") from e
+            self._trial_progress = Progress.after(state)
+            self.load_checkpoint(checkpoint.to_dict() if Path(directory, DICT_FILE).exists() else str(Path(directory, state.get("file", ""))))
+
+    def reset(self, new_config: Metrics) -> bool:
+        """Starts anew with another configuration, if ``reset_config`` can."""
+        self.config = new_config
+        self._trial_context = get_context()
+        self._logdir = self._trial_context.trial_dir or self._logdir
+        if not self.reset_config(new_config):
+            return False
+        self._trial_progress = Progress()
+        return True
+
+    def stop(self) -> None:
+        """Ends the training."""
+        self.cleanup()
+
+    def get_config(self) -> Any:
+        """Returns the configuration."""
+        return self.config
+
+    @property
+    def iteration(self) -> int:
+        """The number of steps done, those before a checkpoint included."""
+        return self._trial_progress.iteration
+
+    @property
+    def training_iteration(self) -> int:
+        """Another name of ``iteration``."""
+        return self._trial_progress.iteration
+
+    @property
+    def logdir(self) -> str:
+        """The directory of the trial; outside Tune a temporary one, made when it is first asked for."""
+        if self._logdir is None:
+            self._logdir = tempfile.mkdtemp(prefix=f"{type(self).__name__}_")
+        return self._logdir
+
+    @property
+    def trial_id(self) -> str:
+        """The id of the trial; "default" outside Tune."""
+        return self._trial_context.trial_id or "default"
+
+    @property
+    def trial_name(self) -> str:
+        """The name of the trial; "default" outside Tune."""
+        return self._trial_context.trial_name or "default"
+
+    @property
+    def trial_resources(self) -> PlacementGroupFactory | None:
+        """What the trial holds."""
+        return self._trial_context.trial_resources
