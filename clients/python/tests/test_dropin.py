@@ -18,6 +18,8 @@ FAKE_RAY = "raise ImportError('the installed Ray was imported')\n"
 
 def run(*args: str, cwd: Path | None = None, **environment: str) -> subprocess.CompletedProcess[str]:
     command = [sys.executable, *args]
+    if "PYTHONPATH" in environment and "PYTHONPATH" in os.environ:
+        environment["PYTHONPATH"] += os.pathsep + os.environ["PYTHONPATH"]
     return subprocess.run(command, cwd=cwd, capture_output=True, text=True, timeout=60, env={**os.environ, **environment})
 
 
@@ -60,7 +62,7 @@ print(ray.__version__)
         "ray._private.ray_microbenchmark_helpers", "ray._private.services", "ray._private.test_utils", "ray._private.utils",
         "ray._private.worker", "ray._raylet", "ray.actor", "ray.cloudpickle", "ray.cluster_utils", "ray.cross_language", "ray.dag",
         "ray.dag.class_node", "ray.dag.compiled_dag_node", "ray.dag.dag_node", "ray.dag.function_node", "ray.dag.input_node",
-        "ray.dag.output_node", "ray.data", "ray.exceptions", "ray.experimental", "ray.experimental.compiled_dag_ref",
+        "ray.dag.output_node", "ray.exceptions", "ray.experimental", "ray.experimental.compiled_dag_ref",
         "ray.experimental.internal_kv", "ray.experimental.tqdm_ray", "ray.job_config", "ray.remote_function", "ray.runtime_context",
         "ray.runtime_env", "ray.types", "ray.util", "ray.util.accelerators", "ray.util.actor_pool", "ray.util.annotations",
         "ray.util.check_serialize", "ray.util.collective", "ray.util.collective.types", "ray.util.debug", "ray.util.joblib",
@@ -94,27 +96,27 @@ def hooked(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_what_is_missing_says_so(tmp_path: Path) -> None:
     program = """
 import importlib.util, ray
-for name in ("ray.tune", "ray.train", "ray.util.nothing", "mobula.ray.serve"):
+for name in ("ray.workflow", "ray.dashboard", "ray.util.nothing", "mobula.ray.llm"):
     assert importlib.util.find_spec(name) is None, name
     try:
         __import__(name)
     except ModuleNotFoundError as error:
         print(error.name, "|", error)
 try:
-    ray.rllib
+    ray.nothing
 except AttributeError as error:
     print(error)
 try:
-    from ray import tune
+    from ray import workflow
 except ImportError as error:
-    print("from:", "tune" in str(error))
+    print("from:", "workflow" in str(error))
 """
     assert on_mobula(program, tmp_path).splitlines() == [
-        "ray.tune | ray.tune is not part of this version of Mobula",
-        "ray.train | ray.train is not part of this version of Mobula",
+        "ray.workflow | ray.workflow is not part of this version of Mobula",
+        "ray.dashboard | ray.dashboard is not part of this version of Mobula",
         "ray.util.nothing | ray.util.nothing is not part of this version of Mobula",
-        "ray.serve | ray.serve is not part of this version of Mobula",
-        "ray.rllib is not part of this version of Mobula",
+        "ray.llm | ray.llm is not part of this version of Mobula",
+        "ray.nothing is not part of this version of Mobula",
         "from: True",
     ]
 
@@ -299,19 +301,31 @@ print(ray.nodes()[0]["Labels"]["zone"], ray.nodes()[0]["Labels"]["rack"])
         assert not command.exists() or not command.read_bytes()  # a process that nobody has waited for has none
 
 
-def test_data_can_be_imported_and_refuses(tmp_path: Path) -> None:
+def test_library_has_the_modules_and_names_of_its_table(tmp_path: Path) -> None:
+    table = {"": "colorsys fnmatch:fnmatch", "a.b c": "Ratio=fractions:Fraction wave", "fnmatch": "fnmatch"}
+    (tmp_path / "tune.py").write_text(f"from mobula.ray import _library\n_library.declare(__name__, {table})\n")
     program = """
-import ray
-from ray.data import from_pandas_refs
-for use in (lambda: from_pandas_refs([]), lambda: ray.data.range(3), lambda: __import__("ray.data.datasource")):
+import os, pickle, sys, ray
+ray.__path__.insert(0, os.path.dirname(__file__))
+assert ray.tune.rgb_to_hsv.__module__ == "colorsys"
+import ray.tune.a.b, mobula.ray.tune.a.b
+from ray import tune
+from ray.tune.c import Ratio
+assert tune.a.b is mobula.ray.tune.a.b is sys.modules["ray.tune.a.b"] is pickle.loads(pickle.dumps(tune.a.b))
+assert Ratio.__name__ == "Fraction" and "wave" not in sys.modules
+from ray.tune.c import *
+assert Wave_read is sys.modules["wave"].Wave_read
+from ray.tune.fnmatch import translate
+assert tune.fnmatch("a", "?")
+for line in ("tune.c.x", "from ray.tune.c import x", "import ray.tune.c.x"):
     try:
-        use()
-    except (NotImplementedError, AttributeError, ModuleNotFoundError) as error:
+        exec(line)
+    except (AttributeError, ImportError) as error:
         print(error)
 """
-    assert on_mobula(program, tmp_path).splitlines() == [
-        f"ray.data.{name} is not part of this version of Mobula" for name in ("from_pandas_refs", "range", "datasource")
-    ]
+    said = on_mobula(program, tmp_path).splitlines()
+    assert len(said) == 3
+    assert all(line.startswith("ray.tune.c.x is not part of") and "--libraries=ray" in line for line in said)
 
 
 def test_actor_class_lists_the_methods_of_its_class(hooked: None) -> None:

@@ -7,6 +7,7 @@ is first used; a name of Ray that Mobula does not have raises an AttributeError 
 from __future__ import annotations
 
 import importlib
+import importlib.util
 from typing import TYPE_CHECKING, Any
 
 import mobula
@@ -46,7 +47,7 @@ _HOMES = {
     "cpp_function": "mobula.ray.cross_language",
 }
 _MODULES = frozenset({
-    "_common", "_private", "_raylet", "actor", "cloudpickle", "cluster_utils", "cross_language", "dag", "data", "exceptions", "experimental",
+    "_common", "_private", "_raylet", "actor", "cloudpickle", "cluster_utils", "cross_language", "dag", "exceptions", "experimental",
     "job_config", "remote_function", "runtime_context", "runtime_env", "types", "util",
 })  # fmt: skip
 
@@ -62,7 +63,7 @@ def __getattr__(name: str) -> Any:
         return logging.getLogger("ray")
     if name == "worker":
         return importlib.import_module("mobula.ray._private.worker")
-    if name in _MODULES:
+    if name in _MODULES or (name in _hook.LIBRARIES and importlib.util.find_spec(f"mobula.ray.{name}")):
         return importlib.import_module(f"mobula.ray.{name}")
     home = _HOMES.get(name)
     if home is not None:

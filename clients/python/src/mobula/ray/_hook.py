@@ -24,6 +24,8 @@ from types import ModuleType
 VARIABLE = "MOBULA_RAY"
 # Where Python processes that were started with it in their path find a package ray that installs the hook.
 PATH = os.path.join(os.path.dirname(os.path.abspath(__file__)), "_path")
+# The packages of Ray that stand on its core.
+LIBRARIES = frozenset({"air", "data", "rllib", "serve", "train", "tune"})
 
 _HOME = "mobula.ray"
 # The benchmark of an installed Ray runs unmodified: this one module of it is read from there. It imports nothing but public API
@@ -54,7 +56,10 @@ def explain_missing() -> None:
 
 def missing(name: str) -> str:
     """Returns what is said of a name of Ray (such as "ray.tune") that is not there."""
-    return f"{name} is not part of this version of Mobula"
+    said = f"{name} is not part of this version of Mobula"
+    if name.split(".")[1] in LIBRARIES:
+        return f"{said}; with Ray installed, `python -m mobula.ray --libraries=ray` runs Ray's own libraries on Mobula"
+    return said
 
 
 class _Finder(MetaPathFinder):
