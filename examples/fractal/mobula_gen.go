@@ -14,7 +14,7 @@ import (
 
 // This line does not compile if the Mobula library is older than the generator that wrote this file. Then
 // update it with "go get github.com/mobula-dev/mobula@latest".
-const _ = stub.V1
+const _ = stub.V2
 
 // DrawRemote submits Draw as a task and returns at once.
 //
@@ -50,7 +50,7 @@ func init() {
 		Fingerprint: 0x7b967d7631b43823,
 		Params:      []string{"view", "from", "to"},
 		Returns:     1,
-		Types:       []reflect.Type{reflect.TypeFor[View](), reflect.TypeFor[int](), reflect.TypeFor[[]byte]()},
+		Types:       []reflect.Type{reflect.TypeFor[func(View, int, int) []byte]()},
 		Handler: func(ctx context.Context, in *stub.Args, out *stub.Results) error {
 			view := stub.Next[View](in)
 			from := stub.Next[int](in)

@@ -7,7 +7,13 @@
  */
 import { stubs } from "mobula";
 
-const source = stubs.goPackage("github.com/mobula-dev/mobula/examples/fractal");
+const source = stubs.goPackage(
+	"github.com/mobula-dev/mobula/examples/fractal",
+	`
+Draw(view View, from int, to int) bytes
+View{X float, Y float, Width float, Columns int, Rows int}
+`,
+);
 
 /** View is the part of the plane that a picture shows. */
 export interface View {

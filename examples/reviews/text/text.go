@@ -12,7 +12,7 @@ import (
 
 // This line does not compile if the Mobula library is older than the generator that wrote this file. Then
 // update it with "go get github.com/mobula-dev/mobula@latest".
-const _ = stub.V1
+const _ = stub.V2
 
 // SentencesRemote submits Sentences as a task and returns at once.
 //
