@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import select
 import threading
 import time
 from collections import deque
@@ -305,13 +306,17 @@ def serve_loop(worker: Worker, creation: session_pb2.Execute) -> int:
         worker.lanes = lanes
         session = worker.session
         worker.work.on_execute(lanes.arrived)
-        loop.add_reader(session.fileno(), lanes.readable)
+        # uvloop makes what it watches non-blocking, and other readers of the socket need it to block: so it watches a watcher.
+        watcher = select.epoll()
+        watcher.register(session.fileno(), select.EPOLLIN)
+        loop.add_reader(watcher.fileno(), lanes.readable)
         session.flush()
         lanes.readable()
         try:
             return await lanes.ended
         finally:
-            loop.remove_reader(session.fileno())
+            loop.remove_reader(watcher.fileno())
+            watcher.close()
 
     loop = _new_loop()
     asyncio.set_event_loop(loop)
