@@ -362,6 +362,63 @@ func (ActorStatus) EnumDescriptor() ([]byte, []int) {
 	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{4}
 }
 
+// ServerStatus is where a server of the control plane stands: JOINING, VOTING, then maybe LEAVING.
+type ServerStatus int32
+
+const (
+	// Not set.
+	ServerStatus_SERVER_STATUS_UNSPECIFIED ServerStatus = 0
+	// It is catching up.
+	ServerStatus_SERVER_STATUS_JOINING ServerStatus = 1
+	// It votes in all shards.
+	ServerStatus_SERVER_STATUS_VOTING ServerStatus = 2
+	// It is being taken out of the shards.
+	ServerStatus_SERVER_STATUS_LEAVING ServerStatus = 3
+)
+
+// Enum value maps for ServerStatus.
+var (
+	ServerStatus_name = map[int32]string{
+		0: "SERVER_STATUS_UNSPECIFIED",
+		1: "SERVER_STATUS_JOINING",
+		2: "SERVER_STATUS_VOTING",
+		3: "SERVER_STATUS_LEAVING",
+	}
+	ServerStatus_value = map[string]int32{
+		"SERVER_STATUS_UNSPECIFIED": 0,
+		"SERVER_STATUS_JOINING":     1,
+		"SERVER_STATUS_VOTING":      2,
+		"SERVER_STATUS_LEAVING":     3,
+	}
+)
+
+func (x ServerStatus) Enum() *ServerStatus {
+	p := new(ServerStatus)
+	*p = x
+	return p
+}
+
+func (x ServerStatus) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ServerStatus) Descriptor() protoreflect.EnumDescriptor {
+	return file_mobula_v1_controlplane_proto_enumTypes[5].Descriptor()
+}
+
+func (ServerStatus) Type() protoreflect.EnumType {
+	return &file_mobula_v1_controlplane_proto_enumTypes[5]
+}
+
+func (x ServerStatus) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ServerStatus.Descriptor instead.
+func (ServerStatus) EnumDescriptor() ([]byte, []int) {
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{5}
+}
+
 // ResultCode says how one command went.
 type ResultCode int32
 
@@ -384,7 +441,7 @@ const (
 	ResultCode_RESULT_CODE_ENDED ResultCode = 7
 	// A bound of the state is reached.
 	ResultCode_RESULT_CODE_LIMIT_EXCEEDED ResultCode = 8
-	// This shard does not own a slot that the command touches.
+	// This shard does not own a slot that the command, or one before it in its batch, touches. Clients never see it.
 	ResultCode_RESULT_CODE_WRONG_SHARD ResultCode = 9
 	// The request id is too old: the command may have been applied, and its result is no longer known.
 	ResultCode_RESULT_CODE_FORGOTTEN ResultCode = 10
@@ -431,11 +488,11 @@ func (x ResultCode) String() string {
 }
 
 func (ResultCode) Descriptor() protoreflect.EnumDescriptor {
-	return file_mobula_v1_controlplane_proto_enumTypes[5].Descriptor()
+	return file_mobula_v1_controlplane_proto_enumTypes[6].Descriptor()
 }
 
 func (ResultCode) Type() protoreflect.EnumType {
-	return &file_mobula_v1_controlplane_proto_enumTypes[5]
+	return &file_mobula_v1_controlplane_proto_enumTypes[6]
 }
 
 func (x ResultCode) Number() protoreflect.EnumNumber {
@@ -444,7 +501,7 @@ func (x ResultCode) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ResultCode.Descriptor instead.
 func (ResultCode) EnumDescriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{5}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{6}
 }
 
 // Consistency of a read.
@@ -484,11 +541,11 @@ func (x Consistency) String() string {
 }
 
 func (Consistency) Descriptor() protoreflect.EnumDescriptor {
-	return file_mobula_v1_controlplane_proto_enumTypes[6].Descriptor()
+	return file_mobula_v1_controlplane_proto_enumTypes[7].Descriptor()
 }
 
 func (Consistency) Type() protoreflect.EnumType {
-	return &file_mobula_v1_controlplane_proto_enumTypes[6]
+	return &file_mobula_v1_controlplane_proto_enumTypes[7]
 }
 
 func (x Consistency) Number() protoreflect.EnumNumber {
@@ -497,7 +554,7 @@ func (x Consistency) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Consistency.Descriptor instead.
 func (Consistency) EnumDescriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{6}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{7}
 }
 
 // EventType says what happened to a record.
@@ -537,11 +594,11 @@ func (x EventType) String() string {
 }
 
 func (EventType) Descriptor() protoreflect.EnumDescriptor {
-	return file_mobula_v1_controlplane_proto_enumTypes[7].Descriptor()
+	return file_mobula_v1_controlplane_proto_enumTypes[8].Descriptor()
 }
 
 func (EventType) Type() protoreflect.EnumType {
-	return &file_mobula_v1_controlplane_proto_enumTypes[7]
+	return &file_mobula_v1_controlplane_proto_enumTypes[8]
 }
 
 func (x EventType) Number() protoreflect.EnumNumber {
@@ -550,7 +607,7 @@ func (x EventType) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use EventType.Descriptor instead.
 func (EventType) EnumDescriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{7}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{8}
 }
 
 // What must hold for the write to happen.
@@ -590,11 +647,11 @@ func (x PutKey_Condition) String() string {
 }
 
 func (PutKey_Condition) Descriptor() protoreflect.EnumDescriptor {
-	return file_mobula_v1_controlplane_proto_enumTypes[8].Descriptor()
+	return file_mobula_v1_controlplane_proto_enumTypes[9].Descriptor()
 }
 
 func (PutKey_Condition) Type() protoreflect.EnumType {
-	return &file_mobula_v1_controlplane_proto_enumTypes[8]
+	return &file_mobula_v1_controlplane_proto_enumTypes[9]
 }
 
 func (x PutKey_Condition) Number() protoreflect.EnumNumber {
@@ -1896,6 +1953,10 @@ type Command struct {
 	//	*Command_DeleteLineage
 	//	*Command_AckEffects
 	//	*Command_SetLimits
+	//	*Command_SetLayout
+	//	*Command_Split
+	//	*Command_Adopt
+	//	*Command_Mirror
 	Kind          isCommand_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2089,6 +2150,42 @@ func (x *Command) GetSetLimits() *SetLimits {
 	return nil
 }
 
+func (x *Command) GetSetLayout() *SetLayout {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_SetLayout); ok {
+			return x.SetLayout
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetSplit() *Split {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_Split); ok {
+			return x.Split
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetAdopt() *Adopt {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_Adopt); ok {
+			return x.Adopt
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetMirror() *Mirror {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_Mirror); ok {
+			return x.Mirror
+		}
+	}
+	return nil
+}
+
 type isCommand_Kind interface {
 	isCommand_Kind()
 }
@@ -2173,6 +2270,26 @@ type Command_SetLimits struct {
 	SetLimits *SetLimits `protobuf:"bytes,17,opt,name=set_limits,json=setLimits,proto3,oneof"`
 }
 
+type Command_SetLayout struct {
+	// Servers and shards; sent by the control plane only.
+	SetLayout *SetLayout `protobuf:"bytes,18,opt,name=set_layout,json=setLayout,proto3,oneof"`
+}
+
+type Command_Split struct {
+	// A shard gives slots up; sent by the control plane only.
+	Split *Split `protobuf:"bytes,19,opt,name=split,proto3,oneof"`
+}
+
+type Command_Adopt struct {
+	// A new shard takes them; sent by the control plane only.
+	Adopt *Adopt `protobuf:"bytes,20,opt,name=adopt,proto3,oneof"`
+}
+
+type Command_Mirror struct {
+	// A shard learns of nodes and jobs; sent by the control plane only.
+	Mirror *Mirror `protobuf:"bytes,21,opt,name=mirror,proto3,oneof"`
+}
+
 func (*Command_RegisterNode) isCommand_Kind() {}
 
 func (*Command_DrainNode) isCommand_Kind() {}
@@ -2204,6 +2321,14 @@ func (*Command_DeleteLineage) isCommand_Kind() {}
 func (*Command_AckEffects) isCommand_Kind() {}
 
 func (*Command_SetLimits) isCommand_Kind() {}
+
+func (*Command_SetLayout) isCommand_Kind() {}
+
+func (*Command_Split) isCommand_Kind() {}
+
+func (*Command_Adopt) isCommand_Kind() {}
+
+func (*Command_Mirror) isCommand_Kind() {}
 
 // RegisterNode starts a life of a node. An older life of the same node that was not dead dies with it: its jobs fail, its actors
 // are dead.
@@ -3210,7 +3335,7 @@ type AckEffects struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The node.
 	Node *NodeRef `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
-	// The last effect.
+	// The last effect; only those of its shard are acknowledged.
 	Through       uint64 `protobuf:"varint,2,opt,name=through,proto3" json:"through,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3443,6 +3568,445 @@ func (x *SetLimits) GetLimits() *StateLimits {
 	return nil
 }
 
+// ServerRecord is a server of the control plane.
+type ServerRecord struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its id, which is made with its directory: a server that has lost its disk is another one.
+	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// What whoever runs it calls it; at most 256 bytes.
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// Where the other servers reach it; at most 256 bytes.
+	Address string `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
+	// Where it stands.
+	Status        ServerStatus `protobuf:"varint,4,opt,name=status,proto3,enum=mobula.v1.ServerStatus" json:"status,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ServerRecord) Reset() {
+	*x = ServerRecord{}
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ServerRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ServerRecord) ProtoMessage() {}
+
+func (x *ServerRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ServerRecord.ProtoReflect.Descriptor instead.
+func (*ServerRecord) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *ServerRecord) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *ServerRecord) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ServerRecord) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *ServerRecord) GetStatus() ServerStatus {
+	if x != nil {
+		return x.Status
+	}
+	return ServerStatus_SERVER_STATUS_UNSPECIFIED
+}
+
+// Layout says which servers and shards there shall be. It lies in shard 0, and the leaders of all shards work towards it.
+type Layout struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Grows by one with each change.
+	Version uint64 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
+	// The servers, oldest first; empty for one that never had a network.
+	Servers []*ServerRecord `protobuf:"bytes,2,rep,name=servers,proto3" json:"servers,omitempty"`
+	// Ids of the servers that were removed last, oldest first.
+	Removed []string `protobuf:"bytes,3,rep,name=removed,proto3" json:"removed,omitempty"`
+	// The shards beside shard 0, from shard 1.
+	Shards        []*ShardRecord `protobuf:"bytes,4,rep,name=shards,proto3" json:"shards,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Layout) Reset() {
+	*x = Layout{}
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Layout) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Layout) ProtoMessage() {}
+
+func (x *Layout) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Layout.ProtoReflect.Descriptor instead.
+func (*Layout) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *Layout) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *Layout) GetServers() []*ServerRecord {
+	if x != nil {
+		return x.Servers
+	}
+	return nil
+}
+
+func (x *Layout) GetRemoved() []string {
+	if x != nil {
+		return x.Removed
+	}
+	return nil
+}
+
+func (x *Layout) GetShards() []*ShardRecord {
+	if x != nil {
+		return x.Shards
+	}
+	return nil
+}
+
+// ShardRecord is a shard that was added.
+type ShardRecord struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Ids of the first voters of its Raft group.
+	Founders []string `protobuf:"bytes,1,rep,name=founders,proto3" json:"founders,omitempty"`
+	// Whether it has its slots. Shards get them in the order of their numbers.
+	Serving       bool `protobuf:"varint,2,opt,name=serving,proto3" json:"serving,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShardRecord) Reset() {
+	*x = ShardRecord{}
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[33]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShardRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShardRecord) ProtoMessage() {}
+
+func (x *ShardRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[33]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShardRecord.ProtoReflect.Descriptor instead.
+func (*ShardRecord) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{33}
+}
+
+func (x *ShardRecord) GetFounders() []string {
+	if x != nil {
+		return x.Founders
+	}
+	return nil
+}
+
+func (x *ShardRecord) GetServing() bool {
+	if x != nil {
+		return x.Serving
+	}
+	return false
+}
+
+// SetLayout replaces the layout.
+type SetLayout struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The new layout. It is refused as CONFLICT unless its version is the next one.
+	Layout        *Layout `protobuf:"bytes,1,opt,name=layout,proto3" json:"layout,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetLayout) Reset() {
+	*x = SetLayout{}
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetLayout) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetLayout) ProtoMessage() {}
+
+func (x *SetLayout) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetLayout.ProtoReflect.Descriptor instead.
+func (*SetLayout) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{34}
+}
+
+func (x *SetLayout) GetLayout() *Layout {
+	if x != nil {
+		return x.Layout
+	}
+	return nil
+}
+
+// Split has a shard give up the slots of a new one. Commands about them are refused from then on.
+type Split struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The new shard.
+	Child uint32 `protobuf:"varint,1,opt,name=child,proto3" json:"child,omitempty"`
+	// Whether the new shard has adopted the records of those slots, so that they are dropped here.
+	Adopted       bool `protobuf:"varint,2,opt,name=adopted,proto3" json:"adopted,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Split) Reset() {
+	*x = Split{}
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[35]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Split) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Split) ProtoMessage() {}
+
+func (x *Split) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[35]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Split.ProtoReflect.Descriptor instead.
+func (*Split) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{35}
+}
+
+func (x *Split) GetChild() uint32 {
+	if x != nil {
+		return x.Child
+	}
+	return 0
+}
+
+func (x *Split) GetAdopted() bool {
+	if x != nil {
+		return x.Adopted
+	}
+	return false
+}
+
+// Adopt gives a new shard a part of what it begins with.
+type Adopt struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Tells attempts apart: the first part of another one starts afresh.
+	Attempt uint64 `protobuf:"varint,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	// Number of the part, from 0.
+	Part uint64 `protobuf:"varint,2,opt,name=part,proto3" json:"part,omitempty"`
+	// The records. A header ends the adoption, and the shard serves.
+	Records       []*SnapshotRecord `protobuf:"bytes,3,rep,name=records,proto3" json:"records,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Adopt) Reset() {
+	*x = Adopt{}
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[36]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Adopt) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Adopt) ProtoMessage() {}
+
+func (x *Adopt) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[36]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Adopt.ProtoReflect.Descriptor instead.
+func (*Adopt) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{36}
+}
+
+func (x *Adopt) GetAttempt() uint64 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
+func (x *Adopt) GetPart() uint64 {
+	if x != nil {
+		return x.Part
+	}
+	return 0
+}
+
+func (x *Adopt) GetRecords() []*SnapshotRecord {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
+// Mirror tells a shard how nodes and jobs have changed in shard 0. What it knows already is passed over.
+type Mirror struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The cluster revision of shard 0 at which the records were read.
+	Revision uint64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	// Nodes and jobs: those that live, then those that have ended in the order of their ends.
+	Records []*Record `protobuf:"bytes,2,rep,name=records,proto3" json:"records,omitempty"`
+	// Whether more has changed than fits into one command.
+	Partial bool `protobuf:"varint,3,opt,name=partial,proto3" json:"partial,omitempty"`
+	// The limits of shard 0, which hold for each shard.
+	Limits        *StateLimits `protobuf:"bytes,4,opt,name=limits,proto3" json:"limits,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Mirror) Reset() {
+	*x = Mirror{}
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[37]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Mirror) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Mirror) ProtoMessage() {}
+
+func (x *Mirror) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[37]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Mirror.ProtoReflect.Descriptor instead.
+func (*Mirror) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{37}
+}
+
+func (x *Mirror) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *Mirror) GetRecords() []*Record {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
+func (x *Mirror) GetPartial() bool {
+	if x != nil {
+		return x.Partial
+	}
+	return false
+}
+
+func (x *Mirror) GetLimits() *StateLimits {
+	if x != nil {
+		return x.Limits
+	}
+	return nil
+}
+
 // CommandResult is how one command went.
 type CommandResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3450,7 +4014,7 @@ type CommandResult struct {
 	Code ResultCode `protobuf:"varint,1,opt,name=code,proto3,enum=mobula.v1.ResultCode" json:"code,omitempty"`
 	// One sentence for a person; empty when it is OK.
 	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
-	// The state's revision after the command.
+	// The revision of the command's shard after the command.
 	Revision uint64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
 	// RegisterNode: the epoch. STALE: the newest epoch.
 	Epoch uint64 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
@@ -3468,7 +4032,7 @@ type CommandResult struct {
 
 func (x *CommandResult) Reset() {
 	*x = CommandResult{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[31]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3480,7 +4044,7 @@ func (x *CommandResult) String() string {
 func (*CommandResult) ProtoMessage() {}
 
 func (x *CommandResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[31]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3493,7 +4057,7 @@ func (x *CommandResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandResult.ProtoReflect.Descriptor instead.
 func (*CommandResult) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{31}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *CommandResult) GetCode() ResultCode {
@@ -3567,7 +4131,7 @@ type Batch struct {
 
 func (x *Batch) Reset() {
 	*x = Batch{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[32]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3579,7 +4143,7 @@ func (x *Batch) String() string {
 func (*Batch) ProtoMessage() {}
 
 func (x *Batch) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[32]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3592,7 +4156,7 @@ func (x *Batch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Batch.ProtoReflect.Descriptor instead.
 func (*Batch) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{32}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Batch) GetClientId() []byte {
@@ -3627,7 +4191,7 @@ type BatchResult struct {
 
 func (x *BatchResult) Reset() {
 	*x = BatchResult{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[33]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3639,7 +4203,7 @@ func (x *BatchResult) String() string {
 func (*BatchResult) ProtoMessage() {}
 
 func (x *BatchResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[33]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3652,7 +4216,7 @@ func (x *BatchResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchResult.ProtoReflect.Descriptor instead.
 func (*BatchResult) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{33}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *BatchResult) GetResults() []*CommandResult {
@@ -3677,7 +4241,7 @@ type LogEntry struct {
 
 func (x *LogEntry) Reset() {
 	*x = LogEntry{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[34]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3689,7 +4253,7 @@ func (x *LogEntry) String() string {
 func (*LogEntry) ProtoMessage() {}
 
 func (x *LogEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[34]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3702,7 +4266,7 @@ func (x *LogEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogEntry.ProtoReflect.Descriptor instead.
 func (*LogEntry) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{34}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *LogEntry) GetVersion() uint32 {
@@ -3729,7 +4293,7 @@ func (x *LogEntry) GetBatches() []*Batch {
 // Effect is something that a node shall do because the state changed. It may come more than once.
 type Effect struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Number of the effect in its shard, from 1, growing.
+	// Number of the effect, growing within its shard, which the highest byte names.
 	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	// The node that shall do it.
 	Node *NodeRef `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
@@ -3747,7 +4311,7 @@ type Effect struct {
 
 func (x *Effect) Reset() {
 	*x = Effect{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[35]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3759,7 +4323,7 @@ func (x *Effect) String() string {
 func (*Effect) ProtoMessage() {}
 
 func (x *Effect) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[35]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3772,7 +4336,7 @@ func (x *Effect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Effect.ProtoReflect.Descriptor instead.
 func (*Effect) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{35}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Effect) GetId() uint64 {
@@ -3859,7 +4423,7 @@ type DrainEffect struct {
 
 func (x *DrainEffect) Reset() {
 	*x = DrainEffect{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[36]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3871,7 +4435,7 @@ func (x *DrainEffect) String() string {
 func (*DrainEffect) ProtoMessage() {}
 
 func (x *DrainEffect) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[36]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3884,7 +4448,7 @@ func (x *DrainEffect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainEffect.ProtoReflect.Descriptor instead.
 func (*DrainEffect) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{36}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *DrainEffect) GetReason() string {
@@ -3909,7 +4473,7 @@ type EndActorEffect struct {
 
 func (x *EndActorEffect) Reset() {
 	*x = EndActorEffect{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[37]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3921,7 +4485,7 @@ func (x *EndActorEffect) String() string {
 func (*EndActorEffect) ProtoMessage() {}
 
 func (x *EndActorEffect) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[37]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3934,7 +4498,7 @@ func (x *EndActorEffect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndActorEffect.ProtoReflect.Descriptor instead.
 func (*EndActorEffect) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{37}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *EndActorEffect) GetActorId() []byte {
@@ -3969,7 +4533,7 @@ type EndJobEffect struct {
 
 func (x *EndJobEffect) Reset() {
 	*x = EndJobEffect{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[38]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3981,7 +4545,7 @@ func (x *EndJobEffect) String() string {
 func (*EndJobEffect) ProtoMessage() {}
 
 func (x *EndJobEffect) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[38]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3994,7 +4558,7 @@ func (x *EndJobEffect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndJobEffect.ProtoReflect.Descriptor instead.
 func (*EndJobEffect) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{38}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *EndJobEffect) GetJobId() []byte {
@@ -4021,7 +4585,7 @@ type ClientRecord struct {
 
 func (x *ClientRecord) Reset() {
 	*x = ClientRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[39]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4033,7 +4597,7 @@ func (x *ClientRecord) String() string {
 func (*ClientRecord) ProtoMessage() {}
 
 func (x *ClientRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[39]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4046,7 +4610,7 @@ func (x *ClientRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientRecord.ProtoReflect.Descriptor instead.
 func (*ClientRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{39}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ClientRecord) GetClientId() []byte {
@@ -4092,7 +4656,7 @@ type ResultRecord struct {
 
 func (x *ResultRecord) Reset() {
 	*x = ResultRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[40]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4104,7 +4668,7 @@ func (x *ResultRecord) String() string {
 func (*ResultRecord) ProtoMessage() {}
 
 func (x *ResultRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[40]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4117,7 +4681,7 @@ func (x *ResultRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultRecord.ProtoReflect.Descriptor instead.
 func (*ResultRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{40}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ResultRecord) GetClientId() []byte {
@@ -4157,14 +4721,22 @@ type StateHeader struct {
 	// The limits.
 	Limits *StateLimits `protobuf:"bytes,6,opt,name=limits,proto3" json:"limits,omitempty"`
 	// Jobs that ended and whose lineage is still being dropped, 16 bytes each, one after the other, oldest first.
-	SweepingJobs  []byte `protobuf:"bytes,7,opt,name=sweeping_jobs,json=sweepingJobs,proto3" json:"sweeping_jobs,omitempty"`
+	SweepingJobs []byte `protobuf:"bytes,7,opt,name=sweeping_jobs,json=sweepingJobs,proto3" json:"sweeping_jobs,omitempty"`
+	// Shard 0: servers and shards.
+	Layout *Layout `protobuf:"bytes,8,opt,name=layout,proto3" json:"layout,omitempty"`
+	// The revision of shard 0 at which nodes, jobs or limits changed last, as far as this shard knows; 0 while there is one shard.
+	ClusterRevision uint64 `protobuf:"varint,9,opt,name=cluster_revision,json=clusterRevision,proto3" json:"cluster_revision,omitempty"`
+	// A shard without slots: the attempt that it is adopting.
+	AdoptAttempt uint64 `protobuf:"varint,10,opt,name=adopt_attempt,json=adoptAttempt,proto3" json:"adopt_attempt,omitempty"`
+	// How many parts of that attempt it has.
+	AdoptParts    uint64 `protobuf:"varint,11,opt,name=adopt_parts,json=adoptParts,proto3" json:"adopt_parts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StateHeader) Reset() {
 	*x = StateHeader{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[41]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4176,7 +4748,7 @@ func (x *StateHeader) String() string {
 func (*StateHeader) ProtoMessage() {}
 
 func (x *StateHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[41]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4189,7 +4761,7 @@ func (x *StateHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateHeader.ProtoReflect.Descriptor instead.
 func (*StateHeader) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{41}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *StateHeader) GetShard() uint32 {
@@ -4241,6 +4813,34 @@ func (x *StateHeader) GetSweepingJobs() []byte {
 	return nil
 }
 
+func (x *StateHeader) GetLayout() *Layout {
+	if x != nil {
+		return x.Layout
+	}
+	return nil
+}
+
+func (x *StateHeader) GetClusterRevision() uint64 {
+	if x != nil {
+		return x.ClusterRevision
+	}
+	return 0
+}
+
+func (x *StateHeader) GetAdoptAttempt() uint64 {
+	if x != nil {
+		return x.AdoptAttempt
+	}
+	return 0
+}
+
+func (x *StateHeader) GetAdoptParts() uint64 {
+	if x != nil {
+		return x.AdoptParts
+	}
+	return 0
+}
+
 // SnapshotRecord is one frame of a snapshot.
 type SnapshotRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4261,7 +4861,7 @@ type SnapshotRecord struct {
 
 func (x *SnapshotRecord) Reset() {
 	*x = SnapshotRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[42]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4273,7 +4873,7 @@ func (x *SnapshotRecord) String() string {
 func (*SnapshotRecord) ProtoMessage() {}
 
 func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[42]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4286,7 +4886,7 @@ func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRecord.ProtoReflect.Descriptor instead.
 func (*SnapshotRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{42}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *SnapshotRecord) GetKind() isSnapshotRecord_Kind {
@@ -4409,7 +5009,7 @@ type SnapshotTrailer struct {
 
 func (x *SnapshotTrailer) Reset() {
 	*x = SnapshotTrailer{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[43]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4421,7 +5021,7 @@ func (x *SnapshotTrailer) String() string {
 func (*SnapshotTrailer) ProtoMessage() {}
 
 func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[43]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4434,7 +5034,7 @@ func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTrailer.ProtoReflect.Descriptor instead.
 func (*SnapshotTrailer) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{43}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *SnapshotTrailer) GetFrames() uint64 {
@@ -4462,7 +5062,7 @@ type ApplyCommandsRequest struct {
 
 func (x *ApplyCommandsRequest) Reset() {
 	*x = ApplyCommandsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[44]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4474,7 +5074,7 @@ func (x *ApplyCommandsRequest) String() string {
 func (*ApplyCommandsRequest) ProtoMessage() {}
 
 func (x *ApplyCommandsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[44]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4487,7 +5087,7 @@ func (x *ApplyCommandsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyCommandsRequest.ProtoReflect.Descriptor instead.
 func (*ApplyCommandsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{44}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ApplyCommandsRequest) GetBatch() *Batch {
@@ -4508,7 +5108,7 @@ type ApplyCommandsResponse struct {
 
 func (x *ApplyCommandsResponse) Reset() {
 	*x = ApplyCommandsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[45]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4520,7 +5120,7 @@ func (x *ApplyCommandsResponse) String() string {
 func (*ApplyCommandsResponse) ProtoMessage() {}
 
 func (x *ApplyCommandsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[45]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4533,7 +5133,7 @@ func (x *ApplyCommandsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyCommandsResponse.ProtoReflect.Descriptor instead.
 func (*ApplyCommandsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{45}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ApplyCommandsResponse) GetResult() *BatchResult {
@@ -4556,7 +5156,7 @@ type GetRecordsRequest struct {
 
 func (x *GetRecordsRequest) Reset() {
 	*x = GetRecordsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[46]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4568,7 +5168,7 @@ func (x *GetRecordsRequest) String() string {
 func (*GetRecordsRequest) ProtoMessage() {}
 
 func (x *GetRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[46]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4581,7 +5181,7 @@ func (x *GetRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRecordsRequest.ProtoReflect.Descriptor instead.
 func (*GetRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{46}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *GetRecordsRequest) GetConsistency() Consistency {
@@ -4603,7 +5203,7 @@ type GetRecordsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One for each key, in the order of the keys; without a kind where there is no such record.
 	Records []*Record `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
-	// The revision at which they were read.
+	// The revision at which shard 0 was read.
 	Revision      uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4611,7 +5211,7 @@ type GetRecordsResponse struct {
 
 func (x *GetRecordsResponse) Reset() {
 	*x = GetRecordsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[47]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4623,7 +5223,7 @@ func (x *GetRecordsResponse) String() string {
 func (*GetRecordsResponse) ProtoMessage() {}
 
 func (x *GetRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[47]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4636,7 +5236,7 @@ func (x *GetRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRecordsResponse.ProtoReflect.Descriptor instead.
 func (*GetRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{47}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *GetRecordsResponse) GetRecords() []*Record {
@@ -4677,7 +5277,7 @@ type ListRecordsRequest struct {
 
 func (x *ListRecordsRequest) Reset() {
 	*x = ListRecordsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[48]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4689,7 +5289,7 @@ func (x *ListRecordsRequest) String() string {
 func (*ListRecordsRequest) ProtoMessage() {}
 
 func (x *ListRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[48]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4702,7 +5302,7 @@ func (x *ListRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRecordsRequest.ProtoReflect.Descriptor instead.
 func (*ListRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{48}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ListRecordsRequest) GetConsistency() Consistency {
@@ -4761,7 +5361,7 @@ type ListRecordsResponse struct {
 	Records []*Record `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
 	// Token of the next page; empty when this is the last. Pages are read at different revisions.
 	NextPageToken []byte `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
-	// The revision at which this page was read.
+	// The revision at which shard 0 was read for this page.
 	Revision      uint64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4769,7 +5369,7 @@ type ListRecordsResponse struct {
 
 func (x *ListRecordsResponse) Reset() {
 	*x = ListRecordsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[49]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4781,7 +5381,7 @@ func (x *ListRecordsResponse) String() string {
 func (*ListRecordsResponse) ProtoMessage() {}
 
 func (x *ListRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[49]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4794,7 +5394,7 @@ func (x *ListRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRecordsResponse.ProtoReflect.Descriptor instead.
 func (*ListRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{49}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ListRecordsResponse) GetRecords() []*Record {
@@ -4828,13 +5428,16 @@ type WatchRecordsRequest struct {
 	AfterRevision uint64 `protobuf:"varint,2,opt,name=after_revision,json=afterRevision,proto3" json:"after_revision,omitempty"`
 	// Begin with all the records that there are, and go on from there; after_revision must be 0.
 	IncludeExisting bool `protobuf:"varint,3,opt,name=include_existing,json=includeExisting,proto3" json:"include_existing,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Actors are watched shard by shard, and where there are several this must say which. An actor that moves to a new shard is
+	// deleted in the old one. All other tables are in shard 0.
+	Shard         *uint32 `protobuf:"varint,4,opt,name=shard,proto3,oneof" json:"shard,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WatchRecordsRequest) Reset() {
 	*x = WatchRecordsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[50]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4846,7 +5449,7 @@ func (x *WatchRecordsRequest) String() string {
 func (*WatchRecordsRequest) ProtoMessage() {}
 
 func (x *WatchRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[50]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4859,7 +5462,7 @@ func (x *WatchRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRecordsRequest.ProtoReflect.Descriptor instead.
 func (*WatchRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{50}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *WatchRecordsRequest) GetPrefix() *RecordKey {
@@ -4883,6 +5486,13 @@ func (x *WatchRecordsRequest) GetIncludeExisting() bool {
 	return false
 }
 
+func (x *WatchRecordsRequest) GetShard() uint32 {
+	if x != nil && x.Shard != nil {
+		return *x.Shard
+	}
+	return 0
+}
+
 // WatchRecordsResponse is a piece of a watch.
 type WatchRecordsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4901,7 +5511,7 @@ type WatchRecordsResponse struct {
 
 func (x *WatchRecordsResponse) Reset() {
 	*x = WatchRecordsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[51]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4913,7 +5523,7 @@ func (x *WatchRecordsResponse) String() string {
 func (*WatchRecordsResponse) ProtoMessage() {}
 
 func (x *WatchRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[51]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4926,7 +5536,7 @@ func (x *WatchRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRecordsResponse.ProtoReflect.Descriptor instead.
 func (*WatchRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{51}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *WatchRecordsResponse) GetEvents() []*RecordEvent {
@@ -4974,7 +5584,7 @@ type RecordEvent struct {
 
 func (x *RecordEvent) Reset() {
 	*x = RecordEvent{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[52]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4986,7 +5596,7 @@ func (x *RecordEvent) String() string {
 func (*RecordEvent) ProtoMessage() {}
 
 func (x *RecordEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[52]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4999,7 +5609,7 @@ func (x *RecordEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordEvent.ProtoReflect.Descriptor instead.
 func (*RecordEvent) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{52}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *RecordEvent) GetType() EventType {
@@ -5041,7 +5651,7 @@ type WatchEffectsRequest struct {
 
 func (x *WatchEffectsRequest) Reset() {
 	*x = WatchEffectsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[53]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5053,7 +5663,7 @@ func (x *WatchEffectsRequest) String() string {
 func (*WatchEffectsRequest) ProtoMessage() {}
 
 func (x *WatchEffectsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[53]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5066,7 +5676,7 @@ func (x *WatchEffectsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEffectsRequest.ProtoReflect.Descriptor instead.
 func (*WatchEffectsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{53}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *WatchEffectsRequest) GetNode() *NodeRef {
@@ -5079,7 +5689,7 @@ func (x *WatchEffectsRequest) GetNode() *NodeRef {
 // WatchEffectsResponse is a piece of it.
 type WatchEffectsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Effects in the order of their numbers.
+	// Effects of one shard, in the order of their numbers.
 	Effects       []*Effect `protobuf:"bytes,1,rep,name=effects,proto3" json:"effects,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5087,7 +5697,7 @@ type WatchEffectsResponse struct {
 
 func (x *WatchEffectsResponse) Reset() {
 	*x = WatchEffectsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[54]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5099,7 +5709,7 @@ func (x *WatchEffectsResponse) String() string {
 func (*WatchEffectsResponse) ProtoMessage() {}
 
 func (x *WatchEffectsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[54]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5112,7 +5722,7 @@ func (x *WatchEffectsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEffectsResponse.ProtoReflect.Descriptor instead.
 func (*WatchEffectsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{54}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *WatchEffectsResponse) GetEffects() []*Effect {
@@ -5126,14 +5736,16 @@ func (x *WatchEffectsResponse) GetEffects() []*Effect {
 type GetShardRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Whether to compute the hash of the state, which reads all of it.
-	WithHash      bool `protobuf:"varint,1,opt,name=with_hash,json=withHash,proto3" json:"with_hash,omitempty"`
+	WithHash bool `protobuf:"varint,1,opt,name=with_hash,json=withHash,proto3" json:"with_hash,omitempty"`
+	// The shard.
+	Shard         uint32 `protobuf:"varint,2,opt,name=shard,proto3" json:"shard,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetShardRequest) Reset() {
 	*x = GetShardRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[55]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5145,7 +5757,7 @@ func (x *GetShardRequest) String() string {
 func (*GetShardRequest) ProtoMessage() {}
 
 func (x *GetShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[55]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5158,7 +5770,7 @@ func (x *GetShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetShardRequest.ProtoReflect.Descriptor instead.
 func (*GetShardRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{55}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *GetShardRequest) GetWithHash() bool {
@@ -5166,6 +5778,13 @@ func (x *GetShardRequest) GetWithHash() bool {
 		return x.WithHash
 	}
 	return false
+}
+
+func (x *GetShardRequest) GetShard() uint32 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
 }
 
 // GetShardResponse describes the shard.
@@ -5195,7 +5814,7 @@ type GetShardResponse struct {
 
 func (x *GetShardResponse) Reset() {
 	*x = GetShardResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[56]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5207,7 +5826,7 @@ func (x *GetShardResponse) String() string {
 func (*GetShardResponse) ProtoMessage() {}
 
 func (x *GetShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[56]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5220,7 +5839,7 @@ func (x *GetShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetShardResponse.ProtoReflect.Descriptor instead.
 func (*GetShardResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{56}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *GetShardResponse) GetShard() uint32 {
@@ -5301,7 +5920,7 @@ type BeatRequest struct {
 
 func (x *BeatRequest) Reset() {
 	*x = BeatRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[57]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5313,7 +5932,7 @@ func (x *BeatRequest) String() string {
 func (*BeatRequest) ProtoMessage() {}
 
 func (x *BeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[57]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5326,7 +5945,7 @@ func (x *BeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeatRequest.ProtoReflect.Descriptor instead.
 func (*BeatRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{57}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *BeatRequest) GetRef() *NodeRef {
@@ -5354,14 +5973,16 @@ func (x *BeatRequest) GetQueued() uint32 {
 type BeatResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// How long after this beat the node is taken for dead, in nanoseconds; 0 is never.
-	LeaseNs       int64 `protobuf:"varint,1,opt,name=lease_ns,json=leaseNs,proto3" json:"lease_ns,omitempty"`
+	LeaseNs int64 `protobuf:"varint,1,opt,name=lease_ns,json=leaseNs,proto3" json:"lease_ns,omitempty"`
+	// Addresses of the servers that vote: any of them takes the next beat.
+	Servers       []string `protobuf:"bytes,2,rep,name=servers,proto3" json:"servers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BeatResponse) Reset() {
 	*x = BeatResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[58]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5373,7 +5994,7 @@ func (x *BeatResponse) String() string {
 func (*BeatResponse) ProtoMessage() {}
 
 func (x *BeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[58]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5386,7 +6007,7 @@ func (x *BeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeatResponse.ProtoReflect.Descriptor instead.
 func (*BeatResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{58}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *BeatResponse) GetLeaseNs() int64 {
@@ -5394,6 +6015,13 @@ func (x *BeatResponse) GetLeaseNs() int64 {
 		return x.LeaseNs
 	}
 	return 0
+}
+
+func (x *BeatResponse) GetServers() []string {
+	if x != nil {
+		return x.Servers
+	}
+	return nil
 }
 
 // FindRoomRequest describes work that looks for a node.
@@ -5419,7 +6047,7 @@ type FindRoomRequest struct {
 
 func (x *FindRoomRequest) Reset() {
 	*x = FindRoomRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[59]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5431,7 +6059,7 @@ func (x *FindRoomRequest) String() string {
 func (*FindRoomRequest) ProtoMessage() {}
 
 func (x *FindRoomRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[59]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5444,7 +6072,7 @@ func (x *FindRoomRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRoomRequest.ProtoReflect.Descriptor instead.
 func (*FindRoomRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{59}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *FindRoomRequest) GetFrom() *NodeRef {
@@ -5507,7 +6135,7 @@ type FindRoomResponse struct {
 
 func (x *FindRoomResponse) Reset() {
 	*x = FindRoomResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[60]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5519,7 +6147,7 @@ func (x *FindRoomResponse) String() string {
 func (*FindRoomResponse) ProtoMessage() {}
 
 func (x *FindRoomResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[60]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5532,7 +6160,7 @@ func (x *FindRoomResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRoomResponse.ProtoReflect.Descriptor instead.
 func (*FindRoomResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{60}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *FindRoomResponse) GetRooms() []*Room {
@@ -5559,7 +6187,7 @@ type Room struct {
 
 func (x *Room) Reset() {
 	*x = Room{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[61]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5571,7 +6199,7 @@ func (x *Room) String() string {
 func (*Room) ProtoMessage() {}
 
 func (x *Room) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[61]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5584,7 +6212,7 @@ func (x *Room) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Room.ProtoReflect.Descriptor instead.
 func (*Room) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{61}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Room) GetRef() *NodeRef {
@@ -5635,7 +6263,7 @@ type PlaceBundlesRequest struct {
 
 func (x *PlaceBundlesRequest) Reset() {
 	*x = PlaceBundlesRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[62]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5647,7 +6275,7 @@ func (x *PlaceBundlesRequest) String() string {
 func (*PlaceBundlesRequest) ProtoMessage() {}
 
 func (x *PlaceBundlesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[62]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5660,7 +6288,7 @@ func (x *PlaceBundlesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlaceBundlesRequest.ProtoReflect.Descriptor instead.
 func (*PlaceBundlesRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{62}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *PlaceBundlesRequest) GetFrom() *NodeRef {
@@ -5709,7 +6337,7 @@ type BundleDemand struct {
 
 func (x *BundleDemand) Reset() {
 	*x = BundleDemand{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[63]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5721,7 +6349,7 @@ func (x *BundleDemand) String() string {
 func (*BundleDemand) ProtoMessage() {}
 
 func (x *BundleDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[63]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5734,7 +6362,7 @@ func (x *BundleDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BundleDemand.ProtoReflect.Descriptor instead.
 func (*BundleDemand) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{63}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *BundleDemand) GetDemand() []*Quantity {
@@ -5759,7 +6387,7 @@ type PlaceBundlesResponse struct {
 
 func (x *PlaceBundlesResponse) Reset() {
 	*x = PlaceBundlesResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[64]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5771,7 +6399,7 @@ func (x *PlaceBundlesResponse) String() string {
 func (*PlaceBundlesResponse) ProtoMessage() {}
 
 func (x *PlaceBundlesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[64]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5784,7 +6412,7 @@ func (x *PlaceBundlesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlaceBundlesResponse.ProtoReflect.Descriptor instead.
 func (*PlaceBundlesResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{64}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *PlaceBundlesResponse) GetRooms() []*Room {
@@ -5817,7 +6445,7 @@ type GetLoadsRequest struct {
 
 func (x *GetLoadsRequest) Reset() {
 	*x = GetLoadsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[65]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5829,7 +6457,7 @@ func (x *GetLoadsRequest) String() string {
 func (*GetLoadsRequest) ProtoMessage() {}
 
 func (x *GetLoadsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[65]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5842,7 +6470,7 @@ func (x *GetLoadsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoadsRequest.ProtoReflect.Descriptor instead.
 func (*GetLoadsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{65}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{72}
 }
 
 // GetLoadsResponse has a row for each node that beats.
@@ -5856,7 +6484,7 @@ type GetLoadsResponse struct {
 
 func (x *GetLoadsResponse) Reset() {
 	*x = GetLoadsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[66]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5868,7 +6496,7 @@ func (x *GetLoadsResponse) String() string {
 func (*GetLoadsResponse) ProtoMessage() {}
 
 func (x *GetLoadsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[66]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5881,7 +6509,7 @@ func (x *GetLoadsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoadsResponse.ProtoReflect.Descriptor instead.
 func (*GetLoadsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{66}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *GetLoadsResponse) GetLoads() []*NodeLoad {
@@ -5908,7 +6536,7 @@ type NodeLoad struct {
 
 func (x *NodeLoad) Reset() {
 	*x = NodeLoad{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[67]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5920,7 +6548,7 @@ func (x *NodeLoad) String() string {
 func (*NodeLoad) ProtoMessage() {}
 
 func (x *NodeLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[67]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5933,7 +6561,7 @@ func (x *NodeLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeLoad.ProtoReflect.Descriptor instead.
 func (*NodeLoad) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{67}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *NodeLoad) GetRef() *NodeRef {
@@ -5983,7 +6611,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[68]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5995,7 +6623,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[68]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6008,7 +6636,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{68}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *JoinRequest) GetProtocol() uint32 {
@@ -6061,7 +6689,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[69]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6073,7 +6701,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[69]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6086,7 +6714,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{69}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *JoinResponse) GetCertificate() []byte {
@@ -6121,7 +6749,7 @@ type RenewRequest struct {
 
 func (x *RenewRequest) Reset() {
 	*x = RenewRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[70]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6133,7 +6761,7 @@ func (x *RenewRequest) String() string {
 func (*RenewRequest) ProtoMessage() {}
 
 func (x *RenewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[70]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6146,7 +6774,7 @@ func (x *RenewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewRequest.ProtoReflect.Descriptor instead.
 func (*RenewRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{70}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *RenewRequest) GetSigningRequest() []byte {
@@ -6167,7 +6795,7 @@ type RenewResponse struct {
 
 func (x *RenewResponse) Reset() {
 	*x = RenewResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[71]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6179,7 +6807,7 @@ func (x *RenewResponse) String() string {
 func (*RenewResponse) ProtoMessage() {}
 
 func (x *RenewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[71]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6192,7 +6820,7 @@ func (x *RenewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewResponse.ProtoReflect.Descriptor instead.
 func (*RenewResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{71}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *RenewResponse) GetCertificate() []byte {
@@ -6304,7 +6932,7 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\rLineageRecord\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\fR\x06taskId\x12\x15\n" +
 	"\x06job_id\x18\x02 \x01(\fR\x05jobId\x12\x12\n" +
-	"\x04spec\x18\x03 \x01(\fR\x04spec\"\xdf\a\n" +
+	"\x04spec\x18\x03 \x01(\fR\x04spec\"\x97\t\n" +
 	"\aCommand\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12>\n" +
 	"\rregister_node\x18\x02 \x01(\v2\x17.mobula.v1.RegisterNodeH\x00R\fregisterNode\x125\n" +
@@ -6329,7 +6957,12 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\vack_effects\x18\x10 \x01(\v2\x15.mobula.v1.AckEffectsH\x00R\n" +
 	"ackEffects\x125\n" +
 	"\n" +
-	"set_limits\x18\x11 \x01(\v2\x14.mobula.v1.SetLimitsH\x00R\tsetLimitsB\x06\n" +
+	"set_limits\x18\x11 \x01(\v2\x14.mobula.v1.SetLimitsH\x00R\tsetLimits\x125\n" +
+	"\n" +
+	"set_layout\x18\x12 \x01(\v2\x14.mobula.v1.SetLayoutH\x00R\tsetLayout\x12(\n" +
+	"\x05split\x18\x13 \x01(\v2\x10.mobula.v1.SplitH\x00R\x05split\x12(\n" +
+	"\x05adopt\x18\x14 \x01(\v2\x10.mobula.v1.AdoptH\x00R\x05adopt\x12+\n" +
+	"\x06mirror\x18\x15 \x01(\v2\x11.mobula.v1.MirrorH\x00R\x06mirrorB\x06\n" +
 	"\x04kind\"\xf3\x01\n" +
 	"\fRegisterNode\x12$\n" +
 	"\x03ref\x18\x01 \x01(\v2\x12.mobula.v1.NodeRefR\x03ref\x12\x18\n" +
@@ -6428,7 +7061,34 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	" \x01(\rR\x0ffunctionsPerJob\x12\x18\n" +
 	"\aresults\x18\v \x01(\rR\aresults\";\n" +
 	"\tSetLimits\x12.\n" +
-	"\x06limits\x18\x01 \x01(\v2\x16.mobula.v1.StateLimitsR\x06limits\"\xf7\x01\n" +
+	"\x06limits\x18\x01 \x01(\v2\x16.mobula.v1.StateLimitsR\x06limits\"}\n" +
+	"\fServerRecord\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
+	"\aaddress\x18\x03 \x01(\tR\aaddress\x12/\n" +
+	"\x06status\x18\x04 \x01(\x0e2\x17.mobula.v1.ServerStatusR\x06status\"\x9f\x01\n" +
+	"\x06Layout\x12\x18\n" +
+	"\aversion\x18\x01 \x01(\x04R\aversion\x121\n" +
+	"\aservers\x18\x02 \x03(\v2\x17.mobula.v1.ServerRecordR\aservers\x12\x18\n" +
+	"\aremoved\x18\x03 \x03(\tR\aremoved\x12.\n" +
+	"\x06shards\x18\x04 \x03(\v2\x16.mobula.v1.ShardRecordR\x06shards\"C\n" +
+	"\vShardRecord\x12\x1a\n" +
+	"\bfounders\x18\x01 \x03(\tR\bfounders\x12\x18\n" +
+	"\aserving\x18\x02 \x01(\bR\aserving\"6\n" +
+	"\tSetLayout\x12)\n" +
+	"\x06layout\x18\x01 \x01(\v2\x11.mobula.v1.LayoutR\x06layout\"7\n" +
+	"\x05Split\x12\x14\n" +
+	"\x05child\x18\x01 \x01(\rR\x05child\x12\x18\n" +
+	"\aadopted\x18\x02 \x01(\bR\aadopted\"j\n" +
+	"\x05Adopt\x12\x18\n" +
+	"\aattempt\x18\x01 \x01(\x04R\aattempt\x12\x12\n" +
+	"\x04part\x18\x02 \x01(\x04R\x04part\x123\n" +
+	"\arecords\x18\x03 \x03(\v2\x19.mobula.v1.SnapshotRecordR\arecords\"\x9b\x01\n" +
+	"\x06Mirror\x12\x1a\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\x12+\n" +
+	"\arecords\x18\x02 \x03(\v2\x11.mobula.v1.RecordR\arecords\x12\x18\n" +
+	"\apartial\x18\x03 \x01(\bR\apartial\x12.\n" +
+	"\x06limits\x18\x04 \x01(\v2\x16.mobula.v1.StateLimitsR\x06limits\"\xf7\x01\n" +
 	"\rCommandResult\x12)\n" +
 	"\x04code\x18\x01 \x01(\x0e2\x15.mobula.v1.ResultCodeR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x1a\n" +
@@ -6473,7 +7133,7 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\fResultRecord\x12\x1b\n" +
 	"\tclient_id\x18\x01 \x01(\fR\bclientId\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x120\n" +
-	"\x06result\x18\x03 \x01(\v2\x18.mobula.v1.CommandResultR\x06result\"\xe5\x01\n" +
+	"\x06result\x18\x03 \x01(\v2\x18.mobula.v1.CommandResultR\x06result\"\x81\x03\n" +
 	"\vStateHeader\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x14\n" +
 	"\x05slots\x18\x02 \x01(\fR\x05slots\x12\x1a\n" +
@@ -6482,7 +7142,13 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"lastEffect\x12\x18\n" +
 	"\abatches\x18\x05 \x01(\x04R\abatches\x12.\n" +
 	"\x06limits\x18\x06 \x01(\v2\x16.mobula.v1.StateLimitsR\x06limits\x12#\n" +
-	"\rsweeping_jobs\x18\a \x01(\fR\fsweepingJobs\"\xc2\x02\n" +
+	"\rsweeping_jobs\x18\a \x01(\fR\fsweepingJobs\x12)\n" +
+	"\x06layout\x18\b \x01(\v2\x11.mobula.v1.LayoutR\x06layout\x12)\n" +
+	"\x10cluster_revision\x18\t \x01(\x04R\x0fclusterRevision\x12#\n" +
+	"\radopt_attempt\x18\n" +
+	" \x01(\x04R\fadoptAttempt\x12\x1f\n" +
+	"\vadopt_parts\x18\v \x01(\x04R\n" +
+	"adoptParts\"\xc2\x02\n" +
 	"\x0eSnapshotRecord\x120\n" +
 	"\x06header\x18\x01 \x01(\v2\x16.mobula.v1.StateHeaderH\x00R\x06header\x12+\n" +
 	"\x06record\x18\x02 \x01(\v2\x11.mobula.v1.RecordH\x00R\x06record\x121\n" +
@@ -6516,11 +7182,13 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\x13ListRecordsResponse\x12+\n" +
 	"\arecords\x18\x01 \x03(\v2\x11.mobula.v1.RecordR\arecords\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\fR\rnextPageToken\x12\x1a\n" +
-	"\brevision\x18\x03 \x01(\x04R\brevision\"\x95\x01\n" +
+	"\brevision\x18\x03 \x01(\x04R\brevision\"\xba\x01\n" +
 	"\x13WatchRecordsRequest\x12,\n" +
 	"\x06prefix\x18\x01 \x01(\v2\x14.mobula.v1.RecordKeyR\x06prefix\x12%\n" +
 	"\x0eafter_revision\x18\x02 \x01(\x04R\rafterRevision\x12)\n" +
-	"\x10include_existing\x18\x03 \x01(\bR\x0fincludeExisting\"\x8c\x01\n" +
+	"\x10include_existing\x18\x03 \x01(\bR\x0fincludeExisting\x12\x19\n" +
+	"\x05shard\x18\x04 \x01(\rH\x00R\x05shard\x88\x01\x01B\b\n" +
+	"\x06_shard\"\x8c\x01\n" +
 	"\x14WatchRecordsResponse\x12.\n" +
 	"\x06events\x18\x01 \x03(\v2\x16.mobula.v1.RecordEventR\x06events\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x16\n" +
@@ -6534,9 +7202,10 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\x13WatchEffectsRequest\x12&\n" +
 	"\x04node\x18\x01 \x01(\v2\x12.mobula.v1.NodeRefR\x04node\"C\n" +
 	"\x14WatchEffectsResponse\x12+\n" +
-	"\aeffects\x18\x01 \x03(\v2\x11.mobula.v1.EffectR\aeffects\".\n" +
+	"\aeffects\x18\x01 \x03(\v2\x11.mobula.v1.EffectR\aeffects\"D\n" +
 	"\x0fGetShardRequest\x12\x1b\n" +
-	"\twith_hash\x18\x01 \x01(\bR\bwithHash\"\x89\x02\n" +
+	"\twith_hash\x18\x01 \x01(\bR\bwithHash\x12\x14\n" +
+	"\x05shard\x18\x02 \x01(\rR\x05shard\"\x89\x02\n" +
 	"\x10GetShardResponse\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x14\n" +
 	"\x05slots\x18\x02 \x01(\fR\x05slots\x12\x1a\n" +
@@ -6550,9 +7219,10 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\vBeatRequest\x12$\n" +
 	"\x03ref\x18\x01 \x01(\v2\x12.mobula.v1.NodeRefR\x03ref\x12'\n" +
 	"\x04free\x18\x02 \x03(\v2\x13.mobula.v1.QuantityR\x04free\x12\x16\n" +
-	"\x06queued\x18\x03 \x01(\rR\x06queued\")\n" +
+	"\x06queued\x18\x03 \x01(\rR\x06queued\"C\n" +
 	"\fBeatResponse\x12\x19\n" +
-	"\blease_ns\x18\x01 \x01(\x03R\aleaseNs\"\xf7\x01\n" +
+	"\blease_ns\x18\x01 \x01(\x03R\aleaseNs\x12\x18\n" +
+	"\aservers\x18\x02 \x03(\tR\aservers\"\xf7\x01\n" +
 	"\x0fFindRoomRequest\x12&\n" +
 	"\x04from\x18\x01 \x01(\v2\x12.mobula.v1.NodeRefR\x04from\x12+\n" +
 	"\x06demand\x18\x02 \x03(\v2\x13.mobula.v1.QuantityR\x06demand\x12,\n" +
@@ -6643,7 +7313,12 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\x14ACTOR_STATUS_PENDING\x10\x01\x12\x16\n" +
 	"\x12ACTOR_STATUS_ALIVE\x10\x02\x12\x1b\n" +
 	"\x17ACTOR_STATUS_RESTARTING\x10\x03\x12\x15\n" +
-	"\x11ACTOR_STATUS_DEAD\x10\x04*\xba\x02\n" +
+	"\x11ACTOR_STATUS_DEAD\x10\x04*}\n" +
+	"\fServerStatus\x12\x1d\n" +
+	"\x19SERVER_STATUS_UNSPECIFIED\x10\x00\x12\x19\n" +
+	"\x15SERVER_STATUS_JOINING\x10\x01\x12\x18\n" +
+	"\x14SERVER_STATUS_VOTING\x10\x02\x12\x19\n" +
+	"\x15SERVER_STATUS_LEAVING\x10\x03*\xba\x02\n" +
 	"\n" +
 	"ResultCode\x12\x1b\n" +
 	"\x17RESULT_CODE_UNSPECIFIED\x10\x00\x12\x12\n" +
@@ -6694,230 +7369,250 @@ func file_mobula_v1_controlplane_proto_rawDescGZIP() []byte {
 	return file_mobula_v1_controlplane_proto_rawDescData
 }
 
-var file_mobula_v1_controlplane_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_mobula_v1_controlplane_proto_msgTypes = make([]protoimpl.MessageInfo, 72)
+var file_mobula_v1_controlplane_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
+var file_mobula_v1_controlplane_proto_msgTypes = make([]protoimpl.MessageInfo, 79)
 var file_mobula_v1_controlplane_proto_goTypes = []any{
 	(Table)(0),                    // 0: mobula.v1.Table
 	(CauseKind)(0),                // 1: mobula.v1.CauseKind
 	(NodeStatus)(0),               // 2: mobula.v1.NodeStatus
 	(JobStatus)(0),                // 3: mobula.v1.JobStatus
 	(ActorStatus)(0),              // 4: mobula.v1.ActorStatus
-	(ResultCode)(0),               // 5: mobula.v1.ResultCode
-	(Consistency)(0),              // 6: mobula.v1.Consistency
-	(EventType)(0),                // 7: mobula.v1.EventType
-	(PutKey_Condition)(0),         // 8: mobula.v1.PutKey.Condition
-	(*RecordKey)(nil),             // 9: mobula.v1.RecordKey
-	(*Record)(nil),                // 10: mobula.v1.Record
-	(*NodeRef)(nil),               // 11: mobula.v1.NodeRef
-	(*Cause)(nil),                 // 12: mobula.v1.Cause
-	(*Quantity)(nil),              // 13: mobula.v1.Quantity
-	(*NodeLabel)(nil),             // 14: mobula.v1.NodeLabel
-	(*NodeRecord)(nil),            // 15: mobula.v1.NodeRecord
-	(*JobRecord)(nil),             // 16: mobula.v1.JobRecord
-	(*ActorRecord)(nil),           // 17: mobula.v1.ActorRecord
-	(*NameRecord)(nil),            // 18: mobula.v1.NameRecord
-	(*FunctionRecord)(nil),        // 19: mobula.v1.FunctionRecord
-	(*KeyRecord)(nil),             // 20: mobula.v1.KeyRecord
-	(*LineageRecord)(nil),         // 21: mobula.v1.LineageRecord
-	(*Command)(nil),               // 22: mobula.v1.Command
-	(*RegisterNode)(nil),          // 23: mobula.v1.RegisterNode
-	(*DrainNode)(nil),             // 24: mobula.v1.DrainNode
-	(*MarkNodeDead)(nil),          // 25: mobula.v1.MarkNodeDead
-	(*StartJob)(nil),              // 26: mobula.v1.StartJob
-	(*FinishJob)(nil),             // 27: mobula.v1.FinishJob
-	(*CreateActor)(nil),           // 28: mobula.v1.CreateActor
-	(*MarkActorAlive)(nil),        // 29: mobula.v1.MarkActorAlive
-	(*MarkActorDead)(nil),         // 30: mobula.v1.MarkActorDead
-	(*EndActor)(nil),              // 31: mobula.v1.EndActor
-	(*PutFunctions)(nil),          // 32: mobula.v1.PutFunctions
-	(*PutKey)(nil),                // 33: mobula.v1.PutKey
-	(*DeleteKey)(nil),             // 34: mobula.v1.DeleteKey
-	(*PutLineage)(nil),            // 35: mobula.v1.PutLineage
-	(*DeleteLineage)(nil),         // 36: mobula.v1.DeleteLineage
-	(*AckEffects)(nil),            // 37: mobula.v1.AckEffects
-	(*StateLimits)(nil),           // 38: mobula.v1.StateLimits
-	(*SetLimits)(nil),             // 39: mobula.v1.SetLimits
-	(*CommandResult)(nil),         // 40: mobula.v1.CommandResult
-	(*Batch)(nil),                 // 41: mobula.v1.Batch
-	(*BatchResult)(nil),           // 42: mobula.v1.BatchResult
-	(*LogEntry)(nil),              // 43: mobula.v1.LogEntry
-	(*Effect)(nil),                // 44: mobula.v1.Effect
-	(*DrainEffect)(nil),           // 45: mobula.v1.DrainEffect
-	(*EndActorEffect)(nil),        // 46: mobula.v1.EndActorEffect
-	(*EndJobEffect)(nil),          // 47: mobula.v1.EndJobEffect
-	(*ClientRecord)(nil),          // 48: mobula.v1.ClientRecord
-	(*ResultRecord)(nil),          // 49: mobula.v1.ResultRecord
-	(*StateHeader)(nil),           // 50: mobula.v1.StateHeader
-	(*SnapshotRecord)(nil),        // 51: mobula.v1.SnapshotRecord
-	(*SnapshotTrailer)(nil),       // 52: mobula.v1.SnapshotTrailer
-	(*ApplyCommandsRequest)(nil),  // 53: mobula.v1.ApplyCommandsRequest
-	(*ApplyCommandsResponse)(nil), // 54: mobula.v1.ApplyCommandsResponse
-	(*GetRecordsRequest)(nil),     // 55: mobula.v1.GetRecordsRequest
-	(*GetRecordsResponse)(nil),    // 56: mobula.v1.GetRecordsResponse
-	(*ListRecordsRequest)(nil),    // 57: mobula.v1.ListRecordsRequest
-	(*ListRecordsResponse)(nil),   // 58: mobula.v1.ListRecordsResponse
-	(*WatchRecordsRequest)(nil),   // 59: mobula.v1.WatchRecordsRequest
-	(*WatchRecordsResponse)(nil),  // 60: mobula.v1.WatchRecordsResponse
-	(*RecordEvent)(nil),           // 61: mobula.v1.RecordEvent
-	(*WatchEffectsRequest)(nil),   // 62: mobula.v1.WatchEffectsRequest
-	(*WatchEffectsResponse)(nil),  // 63: mobula.v1.WatchEffectsResponse
-	(*GetShardRequest)(nil),       // 64: mobula.v1.GetShardRequest
-	(*GetShardResponse)(nil),      // 65: mobula.v1.GetShardResponse
-	(*BeatRequest)(nil),           // 66: mobula.v1.BeatRequest
-	(*BeatResponse)(nil),          // 67: mobula.v1.BeatResponse
-	(*FindRoomRequest)(nil),       // 68: mobula.v1.FindRoomRequest
-	(*FindRoomResponse)(nil),      // 69: mobula.v1.FindRoomResponse
-	(*Room)(nil),                  // 70: mobula.v1.Room
-	(*PlaceBundlesRequest)(nil),   // 71: mobula.v1.PlaceBundlesRequest
-	(*BundleDemand)(nil),          // 72: mobula.v1.BundleDemand
-	(*PlaceBundlesResponse)(nil),  // 73: mobula.v1.PlaceBundlesResponse
-	(*GetLoadsRequest)(nil),       // 74: mobula.v1.GetLoadsRequest
-	(*GetLoadsResponse)(nil),      // 75: mobula.v1.GetLoadsResponse
-	(*NodeLoad)(nil),              // 76: mobula.v1.NodeLoad
-	(*JoinRequest)(nil),           // 77: mobula.v1.JoinRequest
-	(*JoinResponse)(nil),          // 78: mobula.v1.JoinResponse
-	(*RenewRequest)(nil),          // 79: mobula.v1.RenewRequest
-	(*RenewResponse)(nil),         // 80: mobula.v1.RenewResponse
-	(Language)(0),                 // 81: mobula.v1.Language
-	(PlacementGroupStrategy)(0),   // 82: mobula.v1.PlacementGroupStrategy
+	(ServerStatus)(0),             // 5: mobula.v1.ServerStatus
+	(ResultCode)(0),               // 6: mobula.v1.ResultCode
+	(Consistency)(0),              // 7: mobula.v1.Consistency
+	(EventType)(0),                // 8: mobula.v1.EventType
+	(PutKey_Condition)(0),         // 9: mobula.v1.PutKey.Condition
+	(*RecordKey)(nil),             // 10: mobula.v1.RecordKey
+	(*Record)(nil),                // 11: mobula.v1.Record
+	(*NodeRef)(nil),               // 12: mobula.v1.NodeRef
+	(*Cause)(nil),                 // 13: mobula.v1.Cause
+	(*Quantity)(nil),              // 14: mobula.v1.Quantity
+	(*NodeLabel)(nil),             // 15: mobula.v1.NodeLabel
+	(*NodeRecord)(nil),            // 16: mobula.v1.NodeRecord
+	(*JobRecord)(nil),             // 17: mobula.v1.JobRecord
+	(*ActorRecord)(nil),           // 18: mobula.v1.ActorRecord
+	(*NameRecord)(nil),            // 19: mobula.v1.NameRecord
+	(*FunctionRecord)(nil),        // 20: mobula.v1.FunctionRecord
+	(*KeyRecord)(nil),             // 21: mobula.v1.KeyRecord
+	(*LineageRecord)(nil),         // 22: mobula.v1.LineageRecord
+	(*Command)(nil),               // 23: mobula.v1.Command
+	(*RegisterNode)(nil),          // 24: mobula.v1.RegisterNode
+	(*DrainNode)(nil),             // 25: mobula.v1.DrainNode
+	(*MarkNodeDead)(nil),          // 26: mobula.v1.MarkNodeDead
+	(*StartJob)(nil),              // 27: mobula.v1.StartJob
+	(*FinishJob)(nil),             // 28: mobula.v1.FinishJob
+	(*CreateActor)(nil),           // 29: mobula.v1.CreateActor
+	(*MarkActorAlive)(nil),        // 30: mobula.v1.MarkActorAlive
+	(*MarkActorDead)(nil),         // 31: mobula.v1.MarkActorDead
+	(*EndActor)(nil),              // 32: mobula.v1.EndActor
+	(*PutFunctions)(nil),          // 33: mobula.v1.PutFunctions
+	(*PutKey)(nil),                // 34: mobula.v1.PutKey
+	(*DeleteKey)(nil),             // 35: mobula.v1.DeleteKey
+	(*PutLineage)(nil),            // 36: mobula.v1.PutLineage
+	(*DeleteLineage)(nil),         // 37: mobula.v1.DeleteLineage
+	(*AckEffects)(nil),            // 38: mobula.v1.AckEffects
+	(*StateLimits)(nil),           // 39: mobula.v1.StateLimits
+	(*SetLimits)(nil),             // 40: mobula.v1.SetLimits
+	(*ServerRecord)(nil),          // 41: mobula.v1.ServerRecord
+	(*Layout)(nil),                // 42: mobula.v1.Layout
+	(*ShardRecord)(nil),           // 43: mobula.v1.ShardRecord
+	(*SetLayout)(nil),             // 44: mobula.v1.SetLayout
+	(*Split)(nil),                 // 45: mobula.v1.Split
+	(*Adopt)(nil),                 // 46: mobula.v1.Adopt
+	(*Mirror)(nil),                // 47: mobula.v1.Mirror
+	(*CommandResult)(nil),         // 48: mobula.v1.CommandResult
+	(*Batch)(nil),                 // 49: mobula.v1.Batch
+	(*BatchResult)(nil),           // 50: mobula.v1.BatchResult
+	(*LogEntry)(nil),              // 51: mobula.v1.LogEntry
+	(*Effect)(nil),                // 52: mobula.v1.Effect
+	(*DrainEffect)(nil),           // 53: mobula.v1.DrainEffect
+	(*EndActorEffect)(nil),        // 54: mobula.v1.EndActorEffect
+	(*EndJobEffect)(nil),          // 55: mobula.v1.EndJobEffect
+	(*ClientRecord)(nil),          // 56: mobula.v1.ClientRecord
+	(*ResultRecord)(nil),          // 57: mobula.v1.ResultRecord
+	(*StateHeader)(nil),           // 58: mobula.v1.StateHeader
+	(*SnapshotRecord)(nil),        // 59: mobula.v1.SnapshotRecord
+	(*SnapshotTrailer)(nil),       // 60: mobula.v1.SnapshotTrailer
+	(*ApplyCommandsRequest)(nil),  // 61: mobula.v1.ApplyCommandsRequest
+	(*ApplyCommandsResponse)(nil), // 62: mobula.v1.ApplyCommandsResponse
+	(*GetRecordsRequest)(nil),     // 63: mobula.v1.GetRecordsRequest
+	(*GetRecordsResponse)(nil),    // 64: mobula.v1.GetRecordsResponse
+	(*ListRecordsRequest)(nil),    // 65: mobula.v1.ListRecordsRequest
+	(*ListRecordsResponse)(nil),   // 66: mobula.v1.ListRecordsResponse
+	(*WatchRecordsRequest)(nil),   // 67: mobula.v1.WatchRecordsRequest
+	(*WatchRecordsResponse)(nil),  // 68: mobula.v1.WatchRecordsResponse
+	(*RecordEvent)(nil),           // 69: mobula.v1.RecordEvent
+	(*WatchEffectsRequest)(nil),   // 70: mobula.v1.WatchEffectsRequest
+	(*WatchEffectsResponse)(nil),  // 71: mobula.v1.WatchEffectsResponse
+	(*GetShardRequest)(nil),       // 72: mobula.v1.GetShardRequest
+	(*GetShardResponse)(nil),      // 73: mobula.v1.GetShardResponse
+	(*BeatRequest)(nil),           // 74: mobula.v1.BeatRequest
+	(*BeatResponse)(nil),          // 75: mobula.v1.BeatResponse
+	(*FindRoomRequest)(nil),       // 76: mobula.v1.FindRoomRequest
+	(*FindRoomResponse)(nil),      // 77: mobula.v1.FindRoomResponse
+	(*Room)(nil),                  // 78: mobula.v1.Room
+	(*PlaceBundlesRequest)(nil),   // 79: mobula.v1.PlaceBundlesRequest
+	(*BundleDemand)(nil),          // 80: mobula.v1.BundleDemand
+	(*PlaceBundlesResponse)(nil),  // 81: mobula.v1.PlaceBundlesResponse
+	(*GetLoadsRequest)(nil),       // 82: mobula.v1.GetLoadsRequest
+	(*GetLoadsResponse)(nil),      // 83: mobula.v1.GetLoadsResponse
+	(*NodeLoad)(nil),              // 84: mobula.v1.NodeLoad
+	(*JoinRequest)(nil),           // 85: mobula.v1.JoinRequest
+	(*JoinResponse)(nil),          // 86: mobula.v1.JoinResponse
+	(*RenewRequest)(nil),          // 87: mobula.v1.RenewRequest
+	(*RenewResponse)(nil),         // 88: mobula.v1.RenewResponse
+	(Language)(0),                 // 89: mobula.v1.Language
+	(PlacementGroupStrategy)(0),   // 90: mobula.v1.PlacementGroupStrategy
 }
 var file_mobula_v1_controlplane_proto_depIdxs = []int32{
 	0,   // 0: mobula.v1.RecordKey.table:type_name -> mobula.v1.Table
-	15,  // 1: mobula.v1.Record.node:type_name -> mobula.v1.NodeRecord
-	16,  // 2: mobula.v1.Record.job:type_name -> mobula.v1.JobRecord
-	17,  // 3: mobula.v1.Record.actor:type_name -> mobula.v1.ActorRecord
-	18,  // 4: mobula.v1.Record.name:type_name -> mobula.v1.NameRecord
-	19,  // 5: mobula.v1.Record.function:type_name -> mobula.v1.FunctionRecord
-	20,  // 6: mobula.v1.Record.key:type_name -> mobula.v1.KeyRecord
-	21,  // 7: mobula.v1.Record.lineage:type_name -> mobula.v1.LineageRecord
+	16,  // 1: mobula.v1.Record.node:type_name -> mobula.v1.NodeRecord
+	17,  // 2: mobula.v1.Record.job:type_name -> mobula.v1.JobRecord
+	18,  // 3: mobula.v1.Record.actor:type_name -> mobula.v1.ActorRecord
+	19,  // 4: mobula.v1.Record.name:type_name -> mobula.v1.NameRecord
+	20,  // 5: mobula.v1.Record.function:type_name -> mobula.v1.FunctionRecord
+	21,  // 6: mobula.v1.Record.key:type_name -> mobula.v1.KeyRecord
+	22,  // 7: mobula.v1.Record.lineage:type_name -> mobula.v1.LineageRecord
 	1,   // 8: mobula.v1.Cause.kind:type_name -> mobula.v1.CauseKind
-	11,  // 9: mobula.v1.Cause.node:type_name -> mobula.v1.NodeRef
-	11,  // 10: mobula.v1.NodeRecord.ref:type_name -> mobula.v1.NodeRef
+	12,  // 9: mobula.v1.Cause.node:type_name -> mobula.v1.NodeRef
+	12,  // 10: mobula.v1.NodeRecord.ref:type_name -> mobula.v1.NodeRef
 	2,   // 11: mobula.v1.NodeRecord.status:type_name -> mobula.v1.NodeStatus
-	13,  // 12: mobula.v1.NodeRecord.resources:type_name -> mobula.v1.Quantity
-	14,  // 13: mobula.v1.NodeRecord.labels:type_name -> mobula.v1.NodeLabel
-	12,  // 14: mobula.v1.NodeRecord.cause:type_name -> mobula.v1.Cause
+	14,  // 12: mobula.v1.NodeRecord.resources:type_name -> mobula.v1.Quantity
+	15,  // 13: mobula.v1.NodeRecord.labels:type_name -> mobula.v1.NodeLabel
+	13,  // 14: mobula.v1.NodeRecord.cause:type_name -> mobula.v1.Cause
 	3,   // 15: mobula.v1.JobRecord.status:type_name -> mobula.v1.JobStatus
-	81,  // 16: mobula.v1.JobRecord.language:type_name -> mobula.v1.Language
-	11,  // 17: mobula.v1.JobRecord.node:type_name -> mobula.v1.NodeRef
-	12,  // 18: mobula.v1.JobRecord.cause:type_name -> mobula.v1.Cause
+	89,  // 16: mobula.v1.JobRecord.language:type_name -> mobula.v1.Language
+	12,  // 17: mobula.v1.JobRecord.node:type_name -> mobula.v1.NodeRef
+	13,  // 18: mobula.v1.JobRecord.cause:type_name -> mobula.v1.Cause
 	4,   // 19: mobula.v1.ActorRecord.status:type_name -> mobula.v1.ActorStatus
-	11,  // 20: mobula.v1.ActorRecord.node:type_name -> mobula.v1.NodeRef
-	12,  // 21: mobula.v1.ActorRecord.cause:type_name -> mobula.v1.Cause
-	11,  // 22: mobula.v1.ActorRecord.home:type_name -> mobula.v1.NodeRef
-	17,  // 23: mobula.v1.NameRecord.actor:type_name -> mobula.v1.ActorRecord
-	81,  // 24: mobula.v1.FunctionRecord.language:type_name -> mobula.v1.Language
-	23,  // 25: mobula.v1.Command.register_node:type_name -> mobula.v1.RegisterNode
-	24,  // 26: mobula.v1.Command.drain_node:type_name -> mobula.v1.DrainNode
-	25,  // 27: mobula.v1.Command.mark_node_dead:type_name -> mobula.v1.MarkNodeDead
-	26,  // 28: mobula.v1.Command.start_job:type_name -> mobula.v1.StartJob
-	27,  // 29: mobula.v1.Command.finish_job:type_name -> mobula.v1.FinishJob
-	28,  // 30: mobula.v1.Command.create_actor:type_name -> mobula.v1.CreateActor
-	29,  // 31: mobula.v1.Command.mark_actor_alive:type_name -> mobula.v1.MarkActorAlive
-	30,  // 32: mobula.v1.Command.mark_actor_dead:type_name -> mobula.v1.MarkActorDead
-	31,  // 33: mobula.v1.Command.end_actor:type_name -> mobula.v1.EndActor
-	32,  // 34: mobula.v1.Command.put_functions:type_name -> mobula.v1.PutFunctions
-	33,  // 35: mobula.v1.Command.put_key:type_name -> mobula.v1.PutKey
-	34,  // 36: mobula.v1.Command.delete_key:type_name -> mobula.v1.DeleteKey
-	35,  // 37: mobula.v1.Command.put_lineage:type_name -> mobula.v1.PutLineage
-	36,  // 38: mobula.v1.Command.delete_lineage:type_name -> mobula.v1.DeleteLineage
-	37,  // 39: mobula.v1.Command.ack_effects:type_name -> mobula.v1.AckEffects
-	39,  // 40: mobula.v1.Command.set_limits:type_name -> mobula.v1.SetLimits
-	11,  // 41: mobula.v1.RegisterNode.ref:type_name -> mobula.v1.NodeRef
-	13,  // 42: mobula.v1.RegisterNode.resources:type_name -> mobula.v1.Quantity
-	14,  // 43: mobula.v1.RegisterNode.labels:type_name -> mobula.v1.NodeLabel
-	11,  // 44: mobula.v1.DrainNode.ref:type_name -> mobula.v1.NodeRef
-	11,  // 45: mobula.v1.MarkNodeDead.ref:type_name -> mobula.v1.NodeRef
-	12,  // 46: mobula.v1.MarkNodeDead.cause:type_name -> mobula.v1.Cause
-	81,  // 47: mobula.v1.StartJob.language:type_name -> mobula.v1.Language
-	11,  // 48: mobula.v1.StartJob.node:type_name -> mobula.v1.NodeRef
-	3,   // 49: mobula.v1.FinishJob.status:type_name -> mobula.v1.JobStatus
-	12,  // 50: mobula.v1.FinishJob.cause:type_name -> mobula.v1.Cause
-	11,  // 51: mobula.v1.CreateActor.node:type_name -> mobula.v1.NodeRef
-	11,  // 52: mobula.v1.MarkActorAlive.node:type_name -> mobula.v1.NodeRef
-	12,  // 53: mobula.v1.MarkActorDead.cause:type_name -> mobula.v1.Cause
-	19,  // 54: mobula.v1.PutFunctions.functions:type_name -> mobula.v1.FunctionRecord
-	8,   // 55: mobula.v1.PutKey.condition:type_name -> mobula.v1.PutKey.Condition
-	21,  // 56: mobula.v1.PutLineage.records:type_name -> mobula.v1.LineageRecord
-	11,  // 57: mobula.v1.AckEffects.node:type_name -> mobula.v1.NodeRef
-	38,  // 58: mobula.v1.SetLimits.limits:type_name -> mobula.v1.StateLimits
-	5,   // 59: mobula.v1.CommandResult.code:type_name -> mobula.v1.ResultCode
-	22,  // 60: mobula.v1.Batch.commands:type_name -> mobula.v1.Command
-	40,  // 61: mobula.v1.BatchResult.results:type_name -> mobula.v1.CommandResult
-	41,  // 62: mobula.v1.LogEntry.batches:type_name -> mobula.v1.Batch
-	11,  // 63: mobula.v1.Effect.node:type_name -> mobula.v1.NodeRef
-	45,  // 64: mobula.v1.Effect.drain:type_name -> mobula.v1.DrainEffect
-	46,  // 65: mobula.v1.Effect.end_actor:type_name -> mobula.v1.EndActorEffect
-	47,  // 66: mobula.v1.Effect.end_job:type_name -> mobula.v1.EndJobEffect
-	40,  // 67: mobula.v1.ResultRecord.result:type_name -> mobula.v1.CommandResult
-	38,  // 68: mobula.v1.StateHeader.limits:type_name -> mobula.v1.StateLimits
-	50,  // 69: mobula.v1.SnapshotRecord.header:type_name -> mobula.v1.StateHeader
-	10,  // 70: mobula.v1.SnapshotRecord.record:type_name -> mobula.v1.Record
-	48,  // 71: mobula.v1.SnapshotRecord.client:type_name -> mobula.v1.ClientRecord
-	49,  // 72: mobula.v1.SnapshotRecord.result:type_name -> mobula.v1.ResultRecord
-	44,  // 73: mobula.v1.SnapshotRecord.effect:type_name -> mobula.v1.Effect
-	52,  // 74: mobula.v1.SnapshotRecord.trailer:type_name -> mobula.v1.SnapshotTrailer
-	41,  // 75: mobula.v1.ApplyCommandsRequest.batch:type_name -> mobula.v1.Batch
-	42,  // 76: mobula.v1.ApplyCommandsResponse.result:type_name -> mobula.v1.BatchResult
-	6,   // 77: mobula.v1.GetRecordsRequest.consistency:type_name -> mobula.v1.Consistency
-	9,   // 78: mobula.v1.GetRecordsRequest.keys:type_name -> mobula.v1.RecordKey
-	10,  // 79: mobula.v1.GetRecordsResponse.records:type_name -> mobula.v1.Record
-	6,   // 80: mobula.v1.ListRecordsRequest.consistency:type_name -> mobula.v1.Consistency
-	9,   // 81: mobula.v1.ListRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
-	10,  // 82: mobula.v1.ListRecordsResponse.records:type_name -> mobula.v1.Record
-	9,   // 83: mobula.v1.WatchRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
-	61,  // 84: mobula.v1.WatchRecordsResponse.events:type_name -> mobula.v1.RecordEvent
-	7,   // 85: mobula.v1.RecordEvent.type:type_name -> mobula.v1.EventType
-	9,   // 86: mobula.v1.RecordEvent.key:type_name -> mobula.v1.RecordKey
-	10,  // 87: mobula.v1.RecordEvent.record:type_name -> mobula.v1.Record
-	11,  // 88: mobula.v1.WatchEffectsRequest.node:type_name -> mobula.v1.NodeRef
-	44,  // 89: mobula.v1.WatchEffectsResponse.effects:type_name -> mobula.v1.Effect
-	38,  // 90: mobula.v1.GetShardResponse.limits:type_name -> mobula.v1.StateLimits
-	11,  // 91: mobula.v1.BeatRequest.ref:type_name -> mobula.v1.NodeRef
-	13,  // 92: mobula.v1.BeatRequest.free:type_name -> mobula.v1.Quantity
-	11,  // 93: mobula.v1.FindRoomRequest.from:type_name -> mobula.v1.NodeRef
-	13,  // 94: mobula.v1.FindRoomRequest.demand:type_name -> mobula.v1.Quantity
-	14,  // 95: mobula.v1.FindRoomRequest.labels:type_name -> mobula.v1.NodeLabel
-	70,  // 96: mobula.v1.FindRoomResponse.rooms:type_name -> mobula.v1.Room
-	11,  // 97: mobula.v1.Room.ref:type_name -> mobula.v1.NodeRef
-	11,  // 98: mobula.v1.PlaceBundlesRequest.from:type_name -> mobula.v1.NodeRef
-	72,  // 99: mobula.v1.PlaceBundlesRequest.bundles:type_name -> mobula.v1.BundleDemand
-	82,  // 100: mobula.v1.PlaceBundlesRequest.strategy:type_name -> mobula.v1.PlacementGroupStrategy
-	13,  // 101: mobula.v1.BundleDemand.demand:type_name -> mobula.v1.Quantity
-	70,  // 102: mobula.v1.PlaceBundlesResponse.rooms:type_name -> mobula.v1.Room
-	76,  // 103: mobula.v1.GetLoadsResponse.loads:type_name -> mobula.v1.NodeLoad
-	11,  // 104: mobula.v1.NodeLoad.ref:type_name -> mobula.v1.NodeRef
-	13,  // 105: mobula.v1.NodeLoad.free:type_name -> mobula.v1.Quantity
-	11,  // 106: mobula.v1.JoinRequest.ref:type_name -> mobula.v1.NodeRef
-	53,  // 107: mobula.v1.ControlPlaneService.ApplyCommands:input_type -> mobula.v1.ApplyCommandsRequest
-	55,  // 108: mobula.v1.ControlPlaneService.GetRecords:input_type -> mobula.v1.GetRecordsRequest
-	57,  // 109: mobula.v1.ControlPlaneService.ListRecords:input_type -> mobula.v1.ListRecordsRequest
-	59,  // 110: mobula.v1.ControlPlaneService.WatchRecords:input_type -> mobula.v1.WatchRecordsRequest
-	62,  // 111: mobula.v1.ControlPlaneService.WatchEffects:input_type -> mobula.v1.WatchEffectsRequest
-	64,  // 112: mobula.v1.ControlPlaneService.GetShard:input_type -> mobula.v1.GetShardRequest
-	66,  // 113: mobula.v1.ControlPlaneService.Beat:input_type -> mobula.v1.BeatRequest
-	68,  // 114: mobula.v1.ControlPlaneService.FindRoom:input_type -> mobula.v1.FindRoomRequest
-	71,  // 115: mobula.v1.ControlPlaneService.PlaceBundles:input_type -> mobula.v1.PlaceBundlesRequest
-	74,  // 116: mobula.v1.ControlPlaneService.GetLoads:input_type -> mobula.v1.GetLoadsRequest
-	77,  // 117: mobula.v1.ClusterService.Join:input_type -> mobula.v1.JoinRequest
-	79,  // 118: mobula.v1.ClusterService.Renew:input_type -> mobula.v1.RenewRequest
-	54,  // 119: mobula.v1.ControlPlaneService.ApplyCommands:output_type -> mobula.v1.ApplyCommandsResponse
-	56,  // 120: mobula.v1.ControlPlaneService.GetRecords:output_type -> mobula.v1.GetRecordsResponse
-	58,  // 121: mobula.v1.ControlPlaneService.ListRecords:output_type -> mobula.v1.ListRecordsResponse
-	60,  // 122: mobula.v1.ControlPlaneService.WatchRecords:output_type -> mobula.v1.WatchRecordsResponse
-	63,  // 123: mobula.v1.ControlPlaneService.WatchEffects:output_type -> mobula.v1.WatchEffectsResponse
-	65,  // 124: mobula.v1.ControlPlaneService.GetShard:output_type -> mobula.v1.GetShardResponse
-	67,  // 125: mobula.v1.ControlPlaneService.Beat:output_type -> mobula.v1.BeatResponse
-	69,  // 126: mobula.v1.ControlPlaneService.FindRoom:output_type -> mobula.v1.FindRoomResponse
-	73,  // 127: mobula.v1.ControlPlaneService.PlaceBundles:output_type -> mobula.v1.PlaceBundlesResponse
-	75,  // 128: mobula.v1.ControlPlaneService.GetLoads:output_type -> mobula.v1.GetLoadsResponse
-	78,  // 129: mobula.v1.ClusterService.Join:output_type -> mobula.v1.JoinResponse
-	80,  // 130: mobula.v1.ClusterService.Renew:output_type -> mobula.v1.RenewResponse
-	119, // [119:131] is the sub-list for method output_type
-	107, // [107:119] is the sub-list for method input_type
-	107, // [107:107] is the sub-list for extension type_name
-	107, // [107:107] is the sub-list for extension extendee
-	0,   // [0:107] is the sub-list for field type_name
+	12,  // 20: mobula.v1.ActorRecord.node:type_name -> mobula.v1.NodeRef
+	13,  // 21: mobula.v1.ActorRecord.cause:type_name -> mobula.v1.Cause
+	12,  // 22: mobula.v1.ActorRecord.home:type_name -> mobula.v1.NodeRef
+	18,  // 23: mobula.v1.NameRecord.actor:type_name -> mobula.v1.ActorRecord
+	89,  // 24: mobula.v1.FunctionRecord.language:type_name -> mobula.v1.Language
+	24,  // 25: mobula.v1.Command.register_node:type_name -> mobula.v1.RegisterNode
+	25,  // 26: mobula.v1.Command.drain_node:type_name -> mobula.v1.DrainNode
+	26,  // 27: mobula.v1.Command.mark_node_dead:type_name -> mobula.v1.MarkNodeDead
+	27,  // 28: mobula.v1.Command.start_job:type_name -> mobula.v1.StartJob
+	28,  // 29: mobula.v1.Command.finish_job:type_name -> mobula.v1.FinishJob
+	29,  // 30: mobula.v1.Command.create_actor:type_name -> mobula.v1.CreateActor
+	30,  // 31: mobula.v1.Command.mark_actor_alive:type_name -> mobula.v1.MarkActorAlive
+	31,  // 32: mobula.v1.Command.mark_actor_dead:type_name -> mobula.v1.MarkActorDead
+	32,  // 33: mobula.v1.Command.end_actor:type_name -> mobula.v1.EndActor
+	33,  // 34: mobula.v1.Command.put_functions:type_name -> mobula.v1.PutFunctions
+	34,  // 35: mobula.v1.Command.put_key:type_name -> mobula.v1.PutKey
+	35,  // 36: mobula.v1.Command.delete_key:type_name -> mobula.v1.DeleteKey
+	36,  // 37: mobula.v1.Command.put_lineage:type_name -> mobula.v1.PutLineage
+	37,  // 38: mobula.v1.Command.delete_lineage:type_name -> mobula.v1.DeleteLineage
+	38,  // 39: mobula.v1.Command.ack_effects:type_name -> mobula.v1.AckEffects
+	40,  // 40: mobula.v1.Command.set_limits:type_name -> mobula.v1.SetLimits
+	44,  // 41: mobula.v1.Command.set_layout:type_name -> mobula.v1.SetLayout
+	45,  // 42: mobula.v1.Command.split:type_name -> mobula.v1.Split
+	46,  // 43: mobula.v1.Command.adopt:type_name -> mobula.v1.Adopt
+	47,  // 44: mobula.v1.Command.mirror:type_name -> mobula.v1.Mirror
+	12,  // 45: mobula.v1.RegisterNode.ref:type_name -> mobula.v1.NodeRef
+	14,  // 46: mobula.v1.RegisterNode.resources:type_name -> mobula.v1.Quantity
+	15,  // 47: mobula.v1.RegisterNode.labels:type_name -> mobula.v1.NodeLabel
+	12,  // 48: mobula.v1.DrainNode.ref:type_name -> mobula.v1.NodeRef
+	12,  // 49: mobula.v1.MarkNodeDead.ref:type_name -> mobula.v1.NodeRef
+	13,  // 50: mobula.v1.MarkNodeDead.cause:type_name -> mobula.v1.Cause
+	89,  // 51: mobula.v1.StartJob.language:type_name -> mobula.v1.Language
+	12,  // 52: mobula.v1.StartJob.node:type_name -> mobula.v1.NodeRef
+	3,   // 53: mobula.v1.FinishJob.status:type_name -> mobula.v1.JobStatus
+	13,  // 54: mobula.v1.FinishJob.cause:type_name -> mobula.v1.Cause
+	12,  // 55: mobula.v1.CreateActor.node:type_name -> mobula.v1.NodeRef
+	12,  // 56: mobula.v1.MarkActorAlive.node:type_name -> mobula.v1.NodeRef
+	13,  // 57: mobula.v1.MarkActorDead.cause:type_name -> mobula.v1.Cause
+	20,  // 58: mobula.v1.PutFunctions.functions:type_name -> mobula.v1.FunctionRecord
+	9,   // 59: mobula.v1.PutKey.condition:type_name -> mobula.v1.PutKey.Condition
+	22,  // 60: mobula.v1.PutLineage.records:type_name -> mobula.v1.LineageRecord
+	12,  // 61: mobula.v1.AckEffects.node:type_name -> mobula.v1.NodeRef
+	39,  // 62: mobula.v1.SetLimits.limits:type_name -> mobula.v1.StateLimits
+	5,   // 63: mobula.v1.ServerRecord.status:type_name -> mobula.v1.ServerStatus
+	41,  // 64: mobula.v1.Layout.servers:type_name -> mobula.v1.ServerRecord
+	43,  // 65: mobula.v1.Layout.shards:type_name -> mobula.v1.ShardRecord
+	42,  // 66: mobula.v1.SetLayout.layout:type_name -> mobula.v1.Layout
+	59,  // 67: mobula.v1.Adopt.records:type_name -> mobula.v1.SnapshotRecord
+	11,  // 68: mobula.v1.Mirror.records:type_name -> mobula.v1.Record
+	39,  // 69: mobula.v1.Mirror.limits:type_name -> mobula.v1.StateLimits
+	6,   // 70: mobula.v1.CommandResult.code:type_name -> mobula.v1.ResultCode
+	23,  // 71: mobula.v1.Batch.commands:type_name -> mobula.v1.Command
+	48,  // 72: mobula.v1.BatchResult.results:type_name -> mobula.v1.CommandResult
+	49,  // 73: mobula.v1.LogEntry.batches:type_name -> mobula.v1.Batch
+	12,  // 74: mobula.v1.Effect.node:type_name -> mobula.v1.NodeRef
+	53,  // 75: mobula.v1.Effect.drain:type_name -> mobula.v1.DrainEffect
+	54,  // 76: mobula.v1.Effect.end_actor:type_name -> mobula.v1.EndActorEffect
+	55,  // 77: mobula.v1.Effect.end_job:type_name -> mobula.v1.EndJobEffect
+	48,  // 78: mobula.v1.ResultRecord.result:type_name -> mobula.v1.CommandResult
+	39,  // 79: mobula.v1.StateHeader.limits:type_name -> mobula.v1.StateLimits
+	42,  // 80: mobula.v1.StateHeader.layout:type_name -> mobula.v1.Layout
+	58,  // 81: mobula.v1.SnapshotRecord.header:type_name -> mobula.v1.StateHeader
+	11,  // 82: mobula.v1.SnapshotRecord.record:type_name -> mobula.v1.Record
+	56,  // 83: mobula.v1.SnapshotRecord.client:type_name -> mobula.v1.ClientRecord
+	57,  // 84: mobula.v1.SnapshotRecord.result:type_name -> mobula.v1.ResultRecord
+	52,  // 85: mobula.v1.SnapshotRecord.effect:type_name -> mobula.v1.Effect
+	60,  // 86: mobula.v1.SnapshotRecord.trailer:type_name -> mobula.v1.SnapshotTrailer
+	49,  // 87: mobula.v1.ApplyCommandsRequest.batch:type_name -> mobula.v1.Batch
+	50,  // 88: mobula.v1.ApplyCommandsResponse.result:type_name -> mobula.v1.BatchResult
+	7,   // 89: mobula.v1.GetRecordsRequest.consistency:type_name -> mobula.v1.Consistency
+	10,  // 90: mobula.v1.GetRecordsRequest.keys:type_name -> mobula.v1.RecordKey
+	11,  // 91: mobula.v1.GetRecordsResponse.records:type_name -> mobula.v1.Record
+	7,   // 92: mobula.v1.ListRecordsRequest.consistency:type_name -> mobula.v1.Consistency
+	10,  // 93: mobula.v1.ListRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
+	11,  // 94: mobula.v1.ListRecordsResponse.records:type_name -> mobula.v1.Record
+	10,  // 95: mobula.v1.WatchRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
+	69,  // 96: mobula.v1.WatchRecordsResponse.events:type_name -> mobula.v1.RecordEvent
+	8,   // 97: mobula.v1.RecordEvent.type:type_name -> mobula.v1.EventType
+	10,  // 98: mobula.v1.RecordEvent.key:type_name -> mobula.v1.RecordKey
+	11,  // 99: mobula.v1.RecordEvent.record:type_name -> mobula.v1.Record
+	12,  // 100: mobula.v1.WatchEffectsRequest.node:type_name -> mobula.v1.NodeRef
+	52,  // 101: mobula.v1.WatchEffectsResponse.effects:type_name -> mobula.v1.Effect
+	39,  // 102: mobula.v1.GetShardResponse.limits:type_name -> mobula.v1.StateLimits
+	12,  // 103: mobula.v1.BeatRequest.ref:type_name -> mobula.v1.NodeRef
+	14,  // 104: mobula.v1.BeatRequest.free:type_name -> mobula.v1.Quantity
+	12,  // 105: mobula.v1.FindRoomRequest.from:type_name -> mobula.v1.NodeRef
+	14,  // 106: mobula.v1.FindRoomRequest.demand:type_name -> mobula.v1.Quantity
+	15,  // 107: mobula.v1.FindRoomRequest.labels:type_name -> mobula.v1.NodeLabel
+	78,  // 108: mobula.v1.FindRoomResponse.rooms:type_name -> mobula.v1.Room
+	12,  // 109: mobula.v1.Room.ref:type_name -> mobula.v1.NodeRef
+	12,  // 110: mobula.v1.PlaceBundlesRequest.from:type_name -> mobula.v1.NodeRef
+	80,  // 111: mobula.v1.PlaceBundlesRequest.bundles:type_name -> mobula.v1.BundleDemand
+	90,  // 112: mobula.v1.PlaceBundlesRequest.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	14,  // 113: mobula.v1.BundleDemand.demand:type_name -> mobula.v1.Quantity
+	78,  // 114: mobula.v1.PlaceBundlesResponse.rooms:type_name -> mobula.v1.Room
+	84,  // 115: mobula.v1.GetLoadsResponse.loads:type_name -> mobula.v1.NodeLoad
+	12,  // 116: mobula.v1.NodeLoad.ref:type_name -> mobula.v1.NodeRef
+	14,  // 117: mobula.v1.NodeLoad.free:type_name -> mobula.v1.Quantity
+	12,  // 118: mobula.v1.JoinRequest.ref:type_name -> mobula.v1.NodeRef
+	61,  // 119: mobula.v1.ControlPlaneService.ApplyCommands:input_type -> mobula.v1.ApplyCommandsRequest
+	63,  // 120: mobula.v1.ControlPlaneService.GetRecords:input_type -> mobula.v1.GetRecordsRequest
+	65,  // 121: mobula.v1.ControlPlaneService.ListRecords:input_type -> mobula.v1.ListRecordsRequest
+	67,  // 122: mobula.v1.ControlPlaneService.WatchRecords:input_type -> mobula.v1.WatchRecordsRequest
+	70,  // 123: mobula.v1.ControlPlaneService.WatchEffects:input_type -> mobula.v1.WatchEffectsRequest
+	72,  // 124: mobula.v1.ControlPlaneService.GetShard:input_type -> mobula.v1.GetShardRequest
+	74,  // 125: mobula.v1.ControlPlaneService.Beat:input_type -> mobula.v1.BeatRequest
+	76,  // 126: mobula.v1.ControlPlaneService.FindRoom:input_type -> mobula.v1.FindRoomRequest
+	79,  // 127: mobula.v1.ControlPlaneService.PlaceBundles:input_type -> mobula.v1.PlaceBundlesRequest
+	82,  // 128: mobula.v1.ControlPlaneService.GetLoads:input_type -> mobula.v1.GetLoadsRequest
+	85,  // 129: mobula.v1.ClusterService.Join:input_type -> mobula.v1.JoinRequest
+	87,  // 130: mobula.v1.ClusterService.Renew:input_type -> mobula.v1.RenewRequest
+	62,  // 131: mobula.v1.ControlPlaneService.ApplyCommands:output_type -> mobula.v1.ApplyCommandsResponse
+	64,  // 132: mobula.v1.ControlPlaneService.GetRecords:output_type -> mobula.v1.GetRecordsResponse
+	66,  // 133: mobula.v1.ControlPlaneService.ListRecords:output_type -> mobula.v1.ListRecordsResponse
+	68,  // 134: mobula.v1.ControlPlaneService.WatchRecords:output_type -> mobula.v1.WatchRecordsResponse
+	71,  // 135: mobula.v1.ControlPlaneService.WatchEffects:output_type -> mobula.v1.WatchEffectsResponse
+	73,  // 136: mobula.v1.ControlPlaneService.GetShard:output_type -> mobula.v1.GetShardResponse
+	75,  // 137: mobula.v1.ControlPlaneService.Beat:output_type -> mobula.v1.BeatResponse
+	77,  // 138: mobula.v1.ControlPlaneService.FindRoom:output_type -> mobula.v1.FindRoomResponse
+	81,  // 139: mobula.v1.ControlPlaneService.PlaceBundles:output_type -> mobula.v1.PlaceBundlesResponse
+	83,  // 140: mobula.v1.ControlPlaneService.GetLoads:output_type -> mobula.v1.GetLoadsResponse
+	86,  // 141: mobula.v1.ClusterService.Join:output_type -> mobula.v1.JoinResponse
+	88,  // 142: mobula.v1.ClusterService.Renew:output_type -> mobula.v1.RenewResponse
+	131, // [131:143] is the sub-list for method output_type
+	119, // [119:131] is the sub-list for method input_type
+	119, // [119:119] is the sub-list for extension type_name
+	119, // [119:119] is the sub-list for extension extendee
+	0,   // [0:119] is the sub-list for field type_name
 }
 
 func init() { file_mobula_v1_controlplane_proto_init() }
@@ -6953,13 +7648,17 @@ func file_mobula_v1_controlplane_proto_init() {
 		(*Command_DeleteLineage)(nil),
 		(*Command_AckEffects)(nil),
 		(*Command_SetLimits)(nil),
+		(*Command_SetLayout)(nil),
+		(*Command_Split)(nil),
+		(*Command_Adopt)(nil),
+		(*Command_Mirror)(nil),
 	}
-	file_mobula_v1_controlplane_proto_msgTypes[35].OneofWrappers = []any{
+	file_mobula_v1_controlplane_proto_msgTypes[42].OneofWrappers = []any{
 		(*Effect_Drain)(nil),
 		(*Effect_EndActor)(nil),
 		(*Effect_EndJob)(nil),
 	}
-	file_mobula_v1_controlplane_proto_msgTypes[42].OneofWrappers = []any{
+	file_mobula_v1_controlplane_proto_msgTypes[49].OneofWrappers = []any{
 		(*SnapshotRecord_Header)(nil),
 		(*SnapshotRecord_Record)(nil),
 		(*SnapshotRecord_Client)(nil),
@@ -6967,13 +7666,14 @@ func file_mobula_v1_controlplane_proto_init() {
 		(*SnapshotRecord_Effect)(nil),
 		(*SnapshotRecord_Trailer)(nil),
 	}
+	file_mobula_v1_controlplane_proto_msgTypes[57].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mobula_v1_controlplane_proto_rawDesc), len(file_mobula_v1_controlplane_proto_rawDesc)),
-			NumEnums:      9,
-			NumMessages:   72,
+			NumEnums:      10,
+			NumMessages:   79,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

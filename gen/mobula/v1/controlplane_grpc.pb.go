@@ -39,14 +39,15 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// ControlPlaneService is one shard's interface. Every call may fail with UNAVAILABLE (no leader, closing), RESOURCE_EXHAUSTED (a
+// ControlPlaneService is the control plane as a whole: every server answers every call, whichever shard it concerns and whoever
+// leads that. A call waits during an election. Every call may fail with UNAVAILABLE (no majority, closing), RESOURCE_EXHAUSTED (a
 // queue is full, the disk is full) or INVALID_ARGUMENT; the status carries an ErrorValue that says whether the work may have
 // happened.
 type ControlPlaneServiceClient interface {
 	// ApplyCommands runs commands in order and answers once they are durable. A command that is refused does not stop those after
 	// it. The call may be repeated with the same request ids after any error: what was applied is not applied again.
 	ApplyCommands(ctx context.Context, in *ApplyCommandsRequest, opts ...grpc.CallOption) (*ApplyCommandsResponse, error)
-	// GetRecords reads records by key, all at one revision.
+	// GetRecords reads records by key, those of one shard at one revision.
 	GetRecords(ctx context.Context, in *GetRecordsRequest, opts ...grpc.CallOption) (*GetRecordsResponse, error)
 	// ListRecords reads the records of one table in the order of their keys, a page at a time.
 	ListRecords(ctx context.Context, in *ListRecordsRequest, opts ...grpc.CallOption) (*ListRecordsResponse, error)
@@ -55,7 +56,7 @@ type ControlPlaneServiceClient interface {
 	WatchRecords(ctx context.Context, in *WatchRecordsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchRecordsResponse], error)
 	// WatchEffects streams what one node shall do. An effect comes again, after a reconnect, until an AckEffects command covers it.
 	WatchEffects(ctx context.Context, in *WatchEffectsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchEffectsResponse], error)
-	// GetShard describes the shard.
+	// GetShard describes this server's replica of a shard.
 	GetShard(ctx context.Context, in *GetShardRequest, opts ...grpc.CallOption) (*GetShardResponse, error)
 	// Beat says that a node lives and what it has free. It is never written down. NOT_FOUND: the node is not registered yet; FAILED_PRECONDITION:
 	// that life of it is over, and it must end.
@@ -198,14 +199,15 @@ func (c *controlPlaneServiceClient) GetLoads(ctx context.Context, in *GetLoadsRe
 // All implementations must embed UnimplementedControlPlaneServiceServer
 // for forward compatibility.
 //
-// ControlPlaneService is one shard's interface. Every call may fail with UNAVAILABLE (no leader, closing), RESOURCE_EXHAUSTED (a
+// ControlPlaneService is the control plane as a whole: every server answers every call, whichever shard it concerns and whoever
+// leads that. A call waits during an election. Every call may fail with UNAVAILABLE (no majority, closing), RESOURCE_EXHAUSTED (a
 // queue is full, the disk is full) or INVALID_ARGUMENT; the status carries an ErrorValue that says whether the work may have
 // happened.
 type ControlPlaneServiceServer interface {
 	// ApplyCommands runs commands in order and answers once they are durable. A command that is refused does not stop those after
 	// it. The call may be repeated with the same request ids after any error: what was applied is not applied again.
 	ApplyCommands(context.Context, *ApplyCommandsRequest) (*ApplyCommandsResponse, error)
-	// GetRecords reads records by key, all at one revision.
+	// GetRecords reads records by key, those of one shard at one revision.
 	GetRecords(context.Context, *GetRecordsRequest) (*GetRecordsResponse, error)
 	// ListRecords reads the records of one table in the order of their keys, a page at a time.
 	ListRecords(context.Context, *ListRecordsRequest) (*ListRecordsResponse, error)
@@ -214,7 +216,7 @@ type ControlPlaneServiceServer interface {
 	WatchRecords(*WatchRecordsRequest, grpc.ServerStreamingServer[WatchRecordsResponse]) error
 	// WatchEffects streams what one node shall do. An effect comes again, after a reconnect, until an AckEffects command covers it.
 	WatchEffects(*WatchEffectsRequest, grpc.ServerStreamingServer[WatchEffectsResponse]) error
-	// GetShard describes the shard.
+	// GetShard describes this server's replica of a shard.
 	GetShard(context.Context, *GetShardRequest) (*GetShardResponse, error)
 	// Beat says that a node lives and what it has free. It is never written down. NOT_FOUND: the node is not registered yet; FAILED_PRECONDITION:
 	// that life of it is over, and it must end.

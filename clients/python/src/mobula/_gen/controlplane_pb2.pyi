@@ -58,6 +58,13 @@ class ActorStatus(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     ACTOR_STATUS_RESTARTING: _ClassVar[ActorStatus]
     ACTOR_STATUS_DEAD: _ClassVar[ActorStatus]
 
+class ServerStatus(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    SERVER_STATUS_UNSPECIFIED: _ClassVar[ServerStatus]
+    SERVER_STATUS_JOINING: _ClassVar[ServerStatus]
+    SERVER_STATUS_VOTING: _ClassVar[ServerStatus]
+    SERVER_STATUS_LEAVING: _ClassVar[ServerStatus]
+
 class ResultCode(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
     RESULT_CODE_UNSPECIFIED: _ClassVar[ResultCode]
@@ -116,6 +123,10 @@ ACTOR_STATUS_PENDING: ActorStatus
 ACTOR_STATUS_ALIVE: ActorStatus
 ACTOR_STATUS_RESTARTING: ActorStatus
 ACTOR_STATUS_DEAD: ActorStatus
+SERVER_STATUS_UNSPECIFIED: ServerStatus
+SERVER_STATUS_JOINING: ServerStatus
+SERVER_STATUS_VOTING: ServerStatus
+SERVER_STATUS_LEAVING: ServerStatus
 RESULT_CODE_UNSPECIFIED: ResultCode
 RESULT_CODE_OK: ResultCode
 RESULT_CODE_INVALID_ARGUMENT: ResultCode
@@ -344,7 +355,7 @@ class LineageRecord(_message.Message):
     def __init__(self, task_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., spec: _Optional[bytes] = ...) -> None: ...
 
 class Command(_message.Message):
-    __slots__ = ("sequence", "register_node", "drain_node", "mark_node_dead", "start_job", "finish_job", "create_actor", "mark_actor_alive", "mark_actor_dead", "end_actor", "put_functions", "put_key", "delete_key", "put_lineage", "delete_lineage", "ack_effects", "set_limits")
+    __slots__ = ("sequence", "register_node", "drain_node", "mark_node_dead", "start_job", "finish_job", "create_actor", "mark_actor_alive", "mark_actor_dead", "end_actor", "put_functions", "put_key", "delete_key", "put_lineage", "delete_lineage", "ack_effects", "set_limits", "set_layout", "split", "adopt", "mirror")
     SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     REGISTER_NODE_FIELD_NUMBER: _ClassVar[int]
     DRAIN_NODE_FIELD_NUMBER: _ClassVar[int]
@@ -362,6 +373,10 @@ class Command(_message.Message):
     DELETE_LINEAGE_FIELD_NUMBER: _ClassVar[int]
     ACK_EFFECTS_FIELD_NUMBER: _ClassVar[int]
     SET_LIMITS_FIELD_NUMBER: _ClassVar[int]
+    SET_LAYOUT_FIELD_NUMBER: _ClassVar[int]
+    SPLIT_FIELD_NUMBER: _ClassVar[int]
+    ADOPT_FIELD_NUMBER: _ClassVar[int]
+    MIRROR_FIELD_NUMBER: _ClassVar[int]
     sequence: int
     register_node: RegisterNode
     drain_node: DrainNode
@@ -379,7 +394,11 @@ class Command(_message.Message):
     delete_lineage: DeleteLineage
     ack_effects: AckEffects
     set_limits: SetLimits
-    def __init__(self, sequence: _Optional[int] = ..., register_node: _Optional[_Union[RegisterNode, _Mapping]] = ..., drain_node: _Optional[_Union[DrainNode, _Mapping]] = ..., mark_node_dead: _Optional[_Union[MarkNodeDead, _Mapping]] = ..., start_job: _Optional[_Union[StartJob, _Mapping]] = ..., finish_job: _Optional[_Union[FinishJob, _Mapping]] = ..., create_actor: _Optional[_Union[CreateActor, _Mapping]] = ..., mark_actor_alive: _Optional[_Union[MarkActorAlive, _Mapping]] = ..., mark_actor_dead: _Optional[_Union[MarkActorDead, _Mapping]] = ..., end_actor: _Optional[_Union[EndActor, _Mapping]] = ..., put_functions: _Optional[_Union[PutFunctions, _Mapping]] = ..., put_key: _Optional[_Union[PutKey, _Mapping]] = ..., delete_key: _Optional[_Union[DeleteKey, _Mapping]] = ..., put_lineage: _Optional[_Union[PutLineage, _Mapping]] = ..., delete_lineage: _Optional[_Union[DeleteLineage, _Mapping]] = ..., ack_effects: _Optional[_Union[AckEffects, _Mapping]] = ..., set_limits: _Optional[_Union[SetLimits, _Mapping]] = ...) -> None: ...
+    set_layout: SetLayout
+    split: Split
+    adopt: Adopt
+    mirror: Mirror
+    def __init__(self, sequence: _Optional[int] = ..., register_node: _Optional[_Union[RegisterNode, _Mapping]] = ..., drain_node: _Optional[_Union[DrainNode, _Mapping]] = ..., mark_node_dead: _Optional[_Union[MarkNodeDead, _Mapping]] = ..., start_job: _Optional[_Union[StartJob, _Mapping]] = ..., finish_job: _Optional[_Union[FinishJob, _Mapping]] = ..., create_actor: _Optional[_Union[CreateActor, _Mapping]] = ..., mark_actor_alive: _Optional[_Union[MarkActorAlive, _Mapping]] = ..., mark_actor_dead: _Optional[_Union[MarkActorDead, _Mapping]] = ..., end_actor: _Optional[_Union[EndActor, _Mapping]] = ..., put_functions: _Optional[_Union[PutFunctions, _Mapping]] = ..., put_key: _Optional[_Union[PutKey, _Mapping]] = ..., delete_key: _Optional[_Union[DeleteKey, _Mapping]] = ..., put_lineage: _Optional[_Union[PutLineage, _Mapping]] = ..., delete_lineage: _Optional[_Union[DeleteLineage, _Mapping]] = ..., ack_effects: _Optional[_Union[AckEffects, _Mapping]] = ..., set_limits: _Optional[_Union[SetLimits, _Mapping]] = ..., set_layout: _Optional[_Union[SetLayout, _Mapping]] = ..., split: _Optional[_Union[Split, _Mapping]] = ..., adopt: _Optional[_Union[Adopt, _Mapping]] = ..., mirror: _Optional[_Union[Mirror, _Mapping]] = ...) -> None: ...
 
 class RegisterNode(_message.Message):
     __slots__ = ("ref", "address", "hostname", "build", "pid", "resources", "labels")
@@ -590,6 +609,74 @@ class SetLimits(_message.Message):
     limits: StateLimits
     def __init__(self, limits: _Optional[_Union[StateLimits, _Mapping]] = ...) -> None: ...
 
+class ServerRecord(_message.Message):
+    __slots__ = ("id", "name", "address", "status")
+    ID_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    STATUS_FIELD_NUMBER: _ClassVar[int]
+    id: str
+    name: str
+    address: str
+    status: ServerStatus
+    def __init__(self, id: _Optional[str] = ..., name: _Optional[str] = ..., address: _Optional[str] = ..., status: _Optional[_Union[ServerStatus, str]] = ...) -> None: ...
+
+class Layout(_message.Message):
+    __slots__ = ("version", "servers", "removed", "shards")
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    SERVERS_FIELD_NUMBER: _ClassVar[int]
+    REMOVED_FIELD_NUMBER: _ClassVar[int]
+    SHARDS_FIELD_NUMBER: _ClassVar[int]
+    version: int
+    servers: _containers.RepeatedCompositeFieldContainer[ServerRecord]
+    removed: _containers.RepeatedScalarFieldContainer[str]
+    shards: _containers.RepeatedCompositeFieldContainer[ShardRecord]
+    def __init__(self, version: _Optional[int] = ..., servers: _Optional[_Iterable[_Union[ServerRecord, _Mapping]]] = ..., removed: _Optional[_Iterable[str]] = ..., shards: _Optional[_Iterable[_Union[ShardRecord, _Mapping]]] = ...) -> None: ...
+
+class ShardRecord(_message.Message):
+    __slots__ = ("founders", "serving")
+    FOUNDERS_FIELD_NUMBER: _ClassVar[int]
+    SERVING_FIELD_NUMBER: _ClassVar[int]
+    founders: _containers.RepeatedScalarFieldContainer[str]
+    serving: bool
+    def __init__(self, founders: _Optional[_Iterable[str]] = ..., serving: _Optional[bool] = ...) -> None: ...
+
+class SetLayout(_message.Message):
+    __slots__ = ("layout",)
+    LAYOUT_FIELD_NUMBER: _ClassVar[int]
+    layout: Layout
+    def __init__(self, layout: _Optional[_Union[Layout, _Mapping]] = ...) -> None: ...
+
+class Split(_message.Message):
+    __slots__ = ("child", "adopted")
+    CHILD_FIELD_NUMBER: _ClassVar[int]
+    ADOPTED_FIELD_NUMBER: _ClassVar[int]
+    child: int
+    adopted: bool
+    def __init__(self, child: _Optional[int] = ..., adopted: _Optional[bool] = ...) -> None: ...
+
+class Adopt(_message.Message):
+    __slots__ = ("attempt", "part", "records")
+    ATTEMPT_FIELD_NUMBER: _ClassVar[int]
+    PART_FIELD_NUMBER: _ClassVar[int]
+    RECORDS_FIELD_NUMBER: _ClassVar[int]
+    attempt: int
+    part: int
+    records: _containers.RepeatedCompositeFieldContainer[SnapshotRecord]
+    def __init__(self, attempt: _Optional[int] = ..., part: _Optional[int] = ..., records: _Optional[_Iterable[_Union[SnapshotRecord, _Mapping]]] = ...) -> None: ...
+
+class Mirror(_message.Message):
+    __slots__ = ("revision", "records", "partial", "limits")
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    RECORDS_FIELD_NUMBER: _ClassVar[int]
+    PARTIAL_FIELD_NUMBER: _ClassVar[int]
+    LIMITS_FIELD_NUMBER: _ClassVar[int]
+    revision: int
+    records: _containers.RepeatedCompositeFieldContainer[Record]
+    partial: bool
+    limits: StateLimits
+    def __init__(self, revision: _Optional[int] = ..., records: _Optional[_Iterable[_Union[Record, _Mapping]]] = ..., partial: _Optional[bool] = ..., limits: _Optional[_Union[StateLimits, _Mapping]] = ...) -> None: ...
+
 class CommandResult(_message.Message):
     __slots__ = ("code", "message", "revision", "epoch", "actor_id", "existed", "version", "incarnation")
     CODE_FIELD_NUMBER: _ClassVar[int]
@@ -695,7 +782,7 @@ class ResultRecord(_message.Message):
     def __init__(self, client_id: _Optional[bytes] = ..., sequence: _Optional[int] = ..., result: _Optional[_Union[CommandResult, _Mapping]] = ...) -> None: ...
 
 class StateHeader(_message.Message):
-    __slots__ = ("shard", "slots", "revision", "last_effect", "batches", "limits", "sweeping_jobs")
+    __slots__ = ("shard", "slots", "revision", "last_effect", "batches", "limits", "sweeping_jobs", "layout", "cluster_revision", "adopt_attempt", "adopt_parts")
     SHARD_FIELD_NUMBER: _ClassVar[int]
     SLOTS_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
@@ -703,6 +790,10 @@ class StateHeader(_message.Message):
     BATCHES_FIELD_NUMBER: _ClassVar[int]
     LIMITS_FIELD_NUMBER: _ClassVar[int]
     SWEEPING_JOBS_FIELD_NUMBER: _ClassVar[int]
+    LAYOUT_FIELD_NUMBER: _ClassVar[int]
+    CLUSTER_REVISION_FIELD_NUMBER: _ClassVar[int]
+    ADOPT_ATTEMPT_FIELD_NUMBER: _ClassVar[int]
+    ADOPT_PARTS_FIELD_NUMBER: _ClassVar[int]
     shard: int
     slots: bytes
     revision: int
@@ -710,7 +801,11 @@ class StateHeader(_message.Message):
     batches: int
     limits: StateLimits
     sweeping_jobs: bytes
-    def __init__(self, shard: _Optional[int] = ..., slots: _Optional[bytes] = ..., revision: _Optional[int] = ..., last_effect: _Optional[int] = ..., batches: _Optional[int] = ..., limits: _Optional[_Union[StateLimits, _Mapping]] = ..., sweeping_jobs: _Optional[bytes] = ...) -> None: ...
+    layout: Layout
+    cluster_revision: int
+    adopt_attempt: int
+    adopt_parts: int
+    def __init__(self, shard: _Optional[int] = ..., slots: _Optional[bytes] = ..., revision: _Optional[int] = ..., last_effect: _Optional[int] = ..., batches: _Optional[int] = ..., limits: _Optional[_Union[StateLimits, _Mapping]] = ..., sweeping_jobs: _Optional[bytes] = ..., layout: _Optional[_Union[Layout, _Mapping]] = ..., cluster_revision: _Optional[int] = ..., adopt_attempt: _Optional[int] = ..., adopt_parts: _Optional[int] = ...) -> None: ...
 
 class SnapshotRecord(_message.Message):
     __slots__ = ("header", "record", "client", "result", "effect", "trailer")
@@ -793,14 +888,16 @@ class ListRecordsResponse(_message.Message):
     def __init__(self, records: _Optional[_Iterable[_Union[Record, _Mapping]]] = ..., next_page_token: _Optional[bytes] = ..., revision: _Optional[int] = ...) -> None: ...
 
 class WatchRecordsRequest(_message.Message):
-    __slots__ = ("prefix", "after_revision", "include_existing")
+    __slots__ = ("prefix", "after_revision", "include_existing", "shard")
     PREFIX_FIELD_NUMBER: _ClassVar[int]
     AFTER_REVISION_FIELD_NUMBER: _ClassVar[int]
     INCLUDE_EXISTING_FIELD_NUMBER: _ClassVar[int]
+    SHARD_FIELD_NUMBER: _ClassVar[int]
     prefix: RecordKey
     after_revision: int
     include_existing: bool
-    def __init__(self, prefix: _Optional[_Union[RecordKey, _Mapping]] = ..., after_revision: _Optional[int] = ..., include_existing: _Optional[bool] = ...) -> None: ...
+    shard: int
+    def __init__(self, prefix: _Optional[_Union[RecordKey, _Mapping]] = ..., after_revision: _Optional[int] = ..., include_existing: _Optional[bool] = ..., shard: _Optional[int] = ...) -> None: ...
 
 class WatchRecordsResponse(_message.Message):
     __slots__ = ("events", "revision", "synced", "cut")
@@ -839,10 +936,12 @@ class WatchEffectsResponse(_message.Message):
     def __init__(self, effects: _Optional[_Iterable[_Union[Effect, _Mapping]]] = ...) -> None: ...
 
 class GetShardRequest(_message.Message):
-    __slots__ = ("with_hash",)
+    __slots__ = ("with_hash", "shard")
     WITH_HASH_FIELD_NUMBER: _ClassVar[int]
+    SHARD_FIELD_NUMBER: _ClassVar[int]
     with_hash: bool
-    def __init__(self, with_hash: _Optional[bool] = ...) -> None: ...
+    shard: int
+    def __init__(self, with_hash: _Optional[bool] = ..., shard: _Optional[int] = ...) -> None: ...
 
 class GetShardResponse(_message.Message):
     __slots__ = ("shard", "slots", "revision", "applied_index", "term", "leader", "hash", "limits", "records")
@@ -877,10 +976,12 @@ class BeatRequest(_message.Message):
     def __init__(self, ref: _Optional[_Union[NodeRef, _Mapping]] = ..., free: _Optional[_Iterable[_Union[Quantity, _Mapping]]] = ..., queued: _Optional[int] = ...) -> None: ...
 
 class BeatResponse(_message.Message):
-    __slots__ = ("lease_ns",)
+    __slots__ = ("lease_ns", "servers")
     LEASE_NS_FIELD_NUMBER: _ClassVar[int]
+    SERVERS_FIELD_NUMBER: _ClassVar[int]
     lease_ns: int
-    def __init__(self, lease_ns: _Optional[int] = ...) -> None: ...
+    servers: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, lease_ns: _Optional[int] = ..., servers: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class FindRoomRequest(_message.Message):
     __slots__ = ("demand", "labels", "fallbacks", "node_id", "nodes", "tasks")
