@@ -318,6 +318,8 @@ def _after_open(s: Session, directory: str | None, environment: dict[str, Any]) 
         from mobula._values import typed_lines
 
         typed_lines.wake_kernel_on_signals()
+    for hook in process.on_open:
+        hook()
 
 
 def _exit_shutdown() -> None:

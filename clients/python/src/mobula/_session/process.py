@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 class Process:
     """The one default session of a process, and whether the process is a worker."""
 
-    __slots__ = ("capture", "forked", "info", "kept", "lock", "node", "open", "printer", "session", "tracer", "worker")
+    __slots__ = ("capture", "forked", "info", "kept", "lock", "node", "on_open", "open", "printer", "session", "tracer", "worker")
 
     def __init__(self) -> None:
         self.session: Session | None = None
@@ -30,6 +30,7 @@ class Process:
         self.capture: Capture | None = None  # where the running task or actor has what it submits run
         self.tracer: Tracer | None = None  # of spans; None while tracing is off
         self.open: Callable[[], None]  # opens the session when there is none; `_program.init` sets it
+        self.on_open: list[Callable[[], None]] = []  # called whenever a driver has opened a session
         self.info: dict[str, Any] = {}  # what init returned as address_info
         self.node: Any = None  # the embedded node, when this driver started one
         self.printer: Printer | None = None  # of what workers print
