@@ -223,6 +223,10 @@ def prepare() -> None:
     import mobula._values.errors
     import mobula._worker_process  # noqa: F401
 
+    if modules := os.environ.pop("MOBULA_CHURN", ""):  # see mobula._worker.preload
+        for name in modules.split(","):
+            __import__(name)
+
 
 def receive(request: Request) -> takeover.Role:
     """Takes over the role of a forked worker."""

@@ -17,6 +17,12 @@ from typing import Any, NoReturn
 VARIABLE = "MOBULA_PRELOAD"
 """Names of packages, separated by commas. In the environment of a driver it replaces those that are found; empty means none."""
 
+CHURN_VARIABLE = "MOBULA_CHURN"
+"""Set by a driver that will start one fresh worker after another, to the modules of Mobula that each of them needs.
+
+Every fork server imports those. And the second does not wait for idle time: there would be none, since each worker would do its imports itself.
+"""
+
 _MODULES_MIN = 20
 """How many modules of a package are loaded when it is large. NumPy has 100, pandas 300."""
 _NAMES_MAX = 16
@@ -46,6 +52,12 @@ def used() -> str:
     compiled.discard("mobula")  # every worker has it
     large = [name for name, size in sizes.items() if size >= _MODULES_MIN and name in compiled and _is_installed(sys.modules.get(name))]
     return ",".join(large[:_NAMES_MAX])
+
+
+def churn() -> str:
+    """Returns the value of CHURN_VARIABLE for the workers of this driver. Reinforcement learning imports Tune, but keeps its workers."""
+    tunes = "mobula.tune" in sys.modules and "mobula.rl" not in sys.modules
+    return ",".join(name for name in ("mobula.tune", "mobula.ray.tune") if tunes and name in sys.modules)
 
 
 def _is_installed(module: object) -> bool:
@@ -107,7 +119,8 @@ def idly(run: Callable[[], None]) -> bool:
 
     def body() -> None:
         try:
-            os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
+            if not os.environ.get(CHURN_VARIABLE):
+                os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
         except OSError:
             pass  # a sandbox that does not let it: then it competes
         run()
