@@ -1,6 +1,69 @@
-"""Hyperparameter search."""
+"""Hyperparameter search: runs a function with many configurations, each in a process of its own, and finds the best.
 
-from mobula.air import PlacementGroupFactory
+```python
+from mobula import tune
+
+results = tune.Tuner(lambda config: {"loss": config["x"] ** 2}, param_space={"x": tune.grid_search([-1, 0, 1])}).fit()
+results.get_best_result("loss", "min").config
+```
+
+| Step | Where |
+|---|---|
+| the arguments become a plan | `_tuner`, `_run`, `_registry`, `_plan` |
+| the driver's loop | `_experiment`, `_runner`; trials come from `_supply` and `search`, processes from `_pool`, verdicts from `schedulers` |
+| a trial's process | `_host`, `_function`, `_trainable` |
+| what is written | `_files`, `_tensorboard`; for restoring, `_journal` and `_snapshot` |
+| what is shown and returned | `_display`, `_reporter`, `_errors`, `_analysis` |
+"""
+
+from mobula.air import (
+    Checkpoint,
+    CheckpointConfig,
+    FailureConfig,
+    PlacementGroupFactory,
+    Result,
+    RunConfig,
+    SyncConfig,
+    get_checkpoint,
+    get_context,
+    report,
+)
+from mobula.tune import logger, schedulers, search, stopper
+from mobula.tune._analysis import ExperimentAnalysis, ResultGrid
+from mobula.tune._callback import Callback
+from mobula.tune._errors import TuneError
+from mobula.tune._function import checkpoint_dir
+from mobula.tune._plan import TuneConfig
+from mobula.tune._registry import register_env, register_trainable, with_parameters, with_resources
+from mobula.tune._reporter import CLIReporter, JupyterNotebookReporter, ProgressReporter
+from mobula.tune._run import Experiment, run, run_experiments
 from mobula.tune._trainable import Trainable
+from mobula.tune._trial import Trial
+from mobula.tune._tuner import Tuner
+from mobula.tune.schedulers import create_scheduler
+from mobula.tune.search import create_searcher
+from mobula.tune.search.sample import (
+    choice,
+    grid_search,
+    lograndint,
+    loguniform,
+    qlograndint,
+    qloguniform,
+    qrandint,
+    qrandn,
+    quniform,
+    randint,
+    randn,
+    sample_from,
+    uniform,
+)
+from mobula.tune.stopper import Stopper
 
-__all__ = ["PlacementGroupFactory", "Trainable"]
+__all__ = [
+    "CLIReporter", "Callback", "Checkpoint", "CheckpointConfig", "Experiment", "ExperimentAnalysis", "FailureConfig", "JupyterNotebookReporter",
+    "PlacementGroupFactory", "ProgressReporter", "Result", "ResultGrid", "RunConfig", "Stopper", "SyncConfig", "Trainable", "Trial", "TuneConfig",
+    "TuneError", "Tuner", "checkpoint_dir", "choice", "create_scheduler", "create_searcher", "get_checkpoint", "get_context", "grid_search",
+    "logger", "lograndint", "loguniform", "qlograndint", "qloguniform", "qrandint", "qrandn", "quniform", "randint", "randn", "register_env",
+    "register_trainable", "report", "run", "run_experiments", "sample_from", "schedulers", "search", "stopper", "uniform", "with_parameters",
+    "with_resources",
+]  # fmt: skip

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import functools
 import os
 import socket
 import time
 from dataclasses import dataclass, field
 
+from mobula._session.address import get_node_ip_address
 from mobula.air._metrics import Metrics
 
 AUTO_RESULT_KEYS = (
@@ -18,10 +20,14 @@ AUTO_RESULT_KEYS = (
 _SUMS = {"timesteps_this_iter": "timesteps_total", "episodes_this_iter": "episodes_total"}
 
 
-def _node_ip() -> str:
-    import mobula
+@functools.cache
+def _machine() -> Metrics:
+    return {"hostname": socket.gethostname(), "node_ip": get_node_ip_address()}
 
-    return mobula.util.get_node_ip_address() if mobula.is_initialized() else "127.0.0.1"
+
+@functools.lru_cache(maxsize=1)
+def _date(timestamp: int) -> str:
+    return time.strftime("%Y-%m-%d_%H-%M-%S", time.localtime(timestamp))
 
 
 @dataclass(slots=True)
@@ -33,7 +39,6 @@ class Progress:
     sums: dict[str, int] = field(default_factory=dict)
     iterations_since_restore: int = 0
     seconds_since_restore: float = 0.0
-    node_ip: str = field(default_factory=_node_ip)
 
     @classmethod
     def after(cls, result: Metrics) -> Progress:
@@ -63,12 +68,11 @@ class Progress:
         result.setdefault("training_iteration", self.iteration)
         result.update(
             trial_id=trial_id,
-            date=time.strftime("%Y-%m-%d_%H-%M-%S"),
+            date=_date(result["timestamp"]),
             time_this_iter_s=seconds,
             time_total_s=self.seconds,
             pid=os.getpid(),
-            hostname=socket.gethostname(),
-            node_ip=self.node_ip,
+            **_machine(),
             time_since_restore=self.seconds_since_restore,
             iterations_since_restore=self.iterations_since_restore,
         )

@@ -1,0 +1,15 @@
+"""Ray's ``ray.air``: where early versions of Ray 2 had what Tune and Train share."""
+
+from mobula.air import *  # noqa: F403
+from mobula.ray import _library
+
+_library.declare(
+    __name__,
+    {
+        "": "mobula.air",
+        "checkpoint config result": "mobula.air",
+        "constants": "mobula.ray._result_names",
+        "integrations.wandb callbacks.wandb": "mobula.tune.integration.wandb",
+        "session": "mobula.ray._air_session",
+    },
+)

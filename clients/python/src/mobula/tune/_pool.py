@@ -1,0 +1,172 @@
+"""The processes of an experiment: whether there is room for another, and what each is being waited for.
+
+The work with one process is a generator that yields calls and is sent their results, so that it reads from top to bottom while many go on at once.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import math
+import time
+from collections.abc import Generator, Mapping
+from dataclasses import dataclass
+from typing import Any, TypeAlias
+
+import mobula
+from mobula.air import PlacementGroupFactory
+from mobula.exceptions import RayError
+from mobula.tune._errors import TuneError
+from mobula.tune._host import TrialHost
+from mobula.util.placement_group import PlacementGroup, placement_group, remove_placement_group
+from mobula.util.scheduling_strategies import PlacementGroupSchedulingStrategy
+
+Steps: TypeAlias = Generator[mobula.ObjectRef[Any], Any, None]
+
+_NODES_S = 1.0
+"""How long the list of nodes is believed."""
+_SLACK = 1e-6
+_WEIGHTLESS_PER_CPU = 4
+"""Trials that ask for nothing would all start at once: so many do for each CPU, unless max_concurrent_trials says how many."""
+
+
+class CallError(Exception):
+    """Is thrown into a generator whose call has failed. It sets the failures of trials apart from those of code in the driver."""
+
+    def __init__(self, error: BaseException) -> None:
+        self.error = error
+
+
+@dataclass(eq=False, slots=True)
+class Process:
+    """An actor of TrialHost and what it holds."""
+
+    host: Any
+    resources: PlacementGroupFactory
+    group: PlacementGroup | None
+    deadline: float = math.inf
+    """When it is killed if a call of it is still waited for, by the monotonic clock."""
+    killed: bool = False
+
+    def allow(self, seconds: float) -> None:
+        """Sets the deadline."""
+        self.deadline = time.monotonic() + seconds
+
+    def kill(self) -> None:
+        """Ends the process at once."""
+        self.killed, self.deadline = True, math.inf
+        mobula.kill(self.host)
+
+
+@functools.cache
+def _host_class() -> Any:
+    return mobula.remote(TrialHost)
+
+
+def _fits(needed: Mapping[str, float], there: Mapping[str, float]) -> bool:
+    return all(amount <= there.get(name, 0) + _SLACK for name, amount in needed.items())
+
+
+def _amounts(names: Mapping[str, float], amounts: Mapping[str, float]) -> str:
+    return " and ".join(f"{amounts.get(name, 0):g} {name}" for name in names)
+
+
+class Pool:
+    """Starts processes while the cluster has room for them, and runs the generators that work with them."""
+
+    def __init__(self, name: str, most: int | None, runtime_env: Mapping[str, object] | None) -> None:
+        self._name, self._most, self._runtime_env = name, most, runtime_env
+        self._processes: set[Process] = set()
+        self._held: dict[str, float] = {}
+        self._calls: dict[mobula.ObjectRef[Any], tuple[Process, Steps]] = {}
+        self._nodes: list[Mapping[str, float]] = []
+        self._listed = -math.inf
+
+    @property
+    def busy(self) -> bool:
+        """Whether any call is being waited for."""
+        return bool(self._calls)
+
+    def has_room(self, resources: PlacementGroupFactory) -> bool:
+        """Reports whether a trial fits beside those that run. Raises TuneError if it would not fit alone."""
+        if time.monotonic() - self._listed > _NODES_S:
+            self._nodes, self._listed = [node["Resources"] for node in mobula.nodes() if node["Alive"]], time.monotonic()
+        needed = resources.required_resources
+        total = {name: sum(node.get(name, 0) for node in self._nodes) for name in (*needed, "CPU")}
+        self._check(resources, total)
+        most = self._most or (math.inf if needed else max(1, total["CPU"]) * _WEIGHTLESS_PER_CPU)
+        return len(self._processes) < most and _fits({name: amount + self._held.get(name, 0) for name, amount in needed.items()}, total)
+
+    def _check(self, resources: PlacementGroupFactory, total: Mapping[str, float]) -> None:
+        needed = resources.required_resources
+        if not _fits(needed, total):
+            where = "this node" if len(self._nodes) == 1 else "the cluster"
+            raise TuneError(f"a trial needs {_amounts(needed, needed)}, but {where} has {_amounts(needed, total)}")
+        for bundle in [needed] if resources.strategy == "STRICT_PACK" else resources.bundles:
+            if not any(_fits(bundle, node) for node in self._nodes):
+                raise TuneError(f"a trial needs {_amounts(bundle, bundle)} on one node, but no node has that much")
+        if resources.strategy == "STRICT_SPREAD" and len(resources.bundles) > len(self._nodes):
+            raise TuneError(f"a trial needs {len(resources.bundles)} nodes, but the cluster has {len(self._nodes)}")
+
+    def open(self, resources: PlacementGroupFactory) -> Process:
+        """Starts a process. One that has bundles beside its own gets a placement group, in which its tasks and actors run too."""
+        own = {} if resources.head_bundle_is_empty else dict(resources.bundles[0])
+        options: dict[str, object] = {"num_cpus": own.pop("CPU", 0)}
+        options.update({option: own.pop(name) for name, option in (("GPU", "num_gpus"), ("memory", "memory")) if name in own})
+        group = None
+        if len(resources.bundles) + resources.head_bundle_is_empty > 1:
+            group = placement_group(resources.bundles, resources.strategy)
+            options["scheduling_strategy"] = PlacementGroupSchedulingStrategy(group, 0, placement_group_capture_child_tasks=True)
+        try:
+            host = _host_class().options(resources=own, runtime_env=self._runtime_env, **options).remote(self._name)
+        except BaseException:
+            if group is not None:
+                remove_placement_group(group)
+            raise
+        process = Process(host, resources, group)
+        self._processes.add(process)
+        self._count(resources, 1)
+        return process
+
+    def release(self, process: Process) -> None:
+        """Lets go of a process, which then ends in order, and of what it holds."""
+        self._processes.remove(process)
+        self._count(process.resources, -1)
+        process.host = None
+        if process.group is not None:
+            remove_placement_group(process.group)
+
+    def _count(self, resources: PlacementGroupFactory, factor: int) -> None:
+        for name, amount in resources.required_resources.items():
+            self._held[name] = self._held.get(name, 0) + factor * amount
+
+    def run(self, process: Process, steps: Steps) -> None:
+        """Runs a generator to its first call."""
+        self._calls[next(steps)] = process, steps
+
+    def turn(self, timeout: float) -> None:
+        """Waits for one call, and runs its generator to the next. Of those that are done the oldest is taken, so no trial is passed over."""
+        now = time.monotonic()
+        for call, (process, _) in self._calls.items():
+            if now > process.deadline and not mobula.wait([call], timeout=0)[0]:
+                process.kill()
+        for call in mobula.wait(list(self._calls), timeout=timeout)[0]:
+            process, steps = self._calls.pop(call)
+            try:
+                resume = functools.partial(steps.send, mobula.get(call))
+            except RayError as e:
+                resume = functools.partial(steps.throw, CallError(BaseException.with_traceback(e, None)))
+            with contextlib.suppress(StopIteration):
+                self._calls[resume()] = process, steps
+
+    def close(self) -> None:
+        """Kills what still runs."""
+        for process in list(self._processes):
+            with contextlib.suppress(RayError):  # the node is gone, and the process with it
+                process.kill()
+                self.release(process)
+        while self._calls:
+            call, (_, steps) = self._calls.popitem()
+            steps.close()
+            with contextlib.suppress(RayError):
+                mobula.get(call, timeout=1)  # so that it writes no more, and its error is not shown as one that nobody handled

@@ -1,0 +1,183 @@
+"""The forms of the API that came before the Tuner: ``run``, ``run_experiments`` and their companions."""
+
+from __future__ import annotations
+
+import dataclasses
+import datetime
+import inspect
+import os
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, Literal, TypedDict, Unpack
+
+from mobula.air import Checkpoint, CheckpointConfig, FailureConfig, RunConfig, SyncConfig, get_context
+from mobula.air._metrics import Metrics
+from mobula.air._storage import StrPath
+from mobula.tune import _journal
+from mobula.tune._analysis import ExperimentAnalysis
+from mobula.tune._callback import Callback
+from mobula.tune._errors import TuneError, summary
+from mobula.tune._experiment import conduct
+from mobula.tune._plan import Plan, Resume, Space, TuneConfig, space_of
+from mobula.tune._registry import Resources, Tunable, with_resources
+from mobula.tune._reporter import ProgressReporter
+from mobula.tune._trial import Trial
+from mobula.tune.schedulers import TrialScheduler
+from mobula.tune.search import BasicVariantGenerator, Searcher, _space
+from mobula.tune.search.sample import sample_from
+
+_OLD_NAMES = {"repeat": "num_samples", "resources": "resources_per_trial", "trial_resources": "resources_per_trial"}
+_RESUMES = {
+    "": Resume(),
+    "ERRORED": Resume(errored=True),
+    "RESTART_ERRORED": Resume(restart_errored=True),
+    "ERRORED_ONLY": Resume(unfinished=False, errored=True),
+    "RESTART_ERRORED_ONLY": Resume(unfinished=False, restart_errored=True),
+}
+
+
+class Options(TypedDict, total=False):
+    """The options of ``run``. Those without a comment are fields of TuneConfig, RunConfig or FailureConfig."""
+
+    config: Space | None  # the search space
+    resources_per_trial: Resources | None  # as with_resources
+    restore: StrPath | None  # a checkpoint from which trials start
+    resume: bool | str | None  # True, or "AUTO" if there may be nothing to resume; "AUTO+ERRORED" and the like for failed trials
+    raise_on_failed_trial: bool  # by default True
+    checkpoint_freq: int  # this and the next three are fields of CheckpointConfig by older names
+    checkpoint_at_end: bool
+    keep_checkpoints_num: int | None
+    checkpoint_score_attr: str | None  # "min-loss" if less is better
+    metric: str | None
+    mode: str | None
+    num_samples: int
+    search_alg: Searcher | BasicVariantGenerator | str | None
+    scheduler: TrialScheduler | str | None
+    max_concurrent_trials: int | None
+    time_budget_s: float | datetime.timedelta | None
+    reuse_actors: bool
+    trial_name_creator: Callable[[Trial], str] | None
+    trial_dirname_creator: Callable[[Trial], str] | None
+    chdir_to_trial_dir: bool
+    stop: Mapping[str, object] | Callable[[str, Metrics], bool] | None
+    storage_path: StrPath | None
+    storage_filesystem: object
+    local_dir: StrPath | None
+    checkpoint_config: CheckpointConfig | Metrics | None
+    sync_config: SyncConfig | None
+    verbose: int | None
+    progress_reporter: ProgressReporter | None
+    log_to_file: bool | str | Sequence[str]
+    callbacks: Sequence[Callback] | None
+    max_failures: int
+    fail_fast: bool | Literal["raise"]
+
+
+class Experiment:
+    """A name, what is run, and options of ``run``."""
+
+    def __init__(self, name: str, run: Tunable, **options: Unpack[Options]) -> None:
+        self.name, self.run_identifier = name, run
+        self.spec: Metrics = {_OLD_NAMES.get(option, option): value for option, value in options.items()}
+
+    @classmethod
+    def from_json(cls, name: str, spec: Metrics) -> Experiment:
+        """Returns the experiment of a dict with "run" and options. In its "config", a ``lambda spec:`` stands for ``sample_from``."""
+        if "run" not in spec:
+            raise TuneError(f'the experiment {name!r} does not say what to "run"')
+        spec, space = dict(spec), space_of(spec.get("config"))
+        if "env" in spec:
+            space["env"] = spec.pop("env")
+        drawn = {path: sample_from(f) for path, f in _space.leaves(space) if inspect.isfunction(f) and inspect.getfullargspec(f).args == ["spec"]}
+        spec["config"] = _space.replaced(space, drawn)
+        return cls(name, **spec)
+
+
+def run(run_or_experiment: Tunable | Experiment, name: str | None = None, **options: Unpack[Options]) -> ExperimentAnalysis:
+    """Runs an experiment, as ``Tuner.fit``. Raises TuneError if a trial has failed, unless raise_on_failed_trial is False."""
+    analysis = _conduct(run_or_experiment, name, dict(options))
+    _raise_failures(analysis.trials, options)
+    return analysis
+
+
+def run_experiments(
+    experiments: Experiment | Sequence[Experiment] | Mapping[str, Metrics], *scheduler_first: TrialScheduler, **options: Unpack[Options]
+) -> list[Trial]:
+    """Runs experiments one after another, and returns all their trials. The options hold for each that does not have them itself."""
+    if scheduler_first:
+        (options["scheduler"],) = scheduler_first
+    if isinstance(experiments, Mapping):
+        experiments = [Experiment.from_json(name, spec) for name, spec in experiments.items()]
+    listed = [experiments] if isinstance(experiments, Experiment) else experiments
+    trials = [trial for experiment in listed for trial in _conduct(experiment, None, dict(options)).trials]
+    _raise_failures(trials, options)
+    return trials
+
+
+def _raise_failures(trials: list[Trial], options: Options) -> None:
+    failed = [trial for trial in trials if trial.error is not None]
+    if failed and options.get("raise_on_failed_trial", True):
+        raise TuneError(f"{summary(failed)}\nTrials did not complete: {len(failed)} of {len(trials)}") from failed[0].error
+
+
+def _conduct(trainable: Tunable | Experiment, name: str | None, options: Metrics) -> ExperimentAnalysis:
+    if isinstance(trainable, Experiment):
+        return _conduct(trainable.run_identifier, name or trainable.name, {**options, **trainable.spec})
+    if unknown := [option for option, value in options.items() if option not in Options.__annotations__ and value is not None]:
+        raise TypeError(f"an experiment has no option {', '.join(unknown)}; there are {', '.join(sorted(Options.__annotations__))}")
+    options.update(name=name, checkpoint_config=_checkpoint_config(options), failure_config=_filled(FailureConfig, options))
+    origin = Checkpoint(options["restore"]) if options.get("restore") else None
+    plan = Plan(trainable, options.get("config"), _filled(TuneConfig, options), _filled(RunConfig, options), origin)
+    if options.get("resources_per_trial"):
+        plan.trainable = with_resources(plan.trainable, options["resources_per_trial"])
+    return conduct(plan, _resume(options.get("resume"), plan.run))
+
+
+def _filled(settings: Any, options: Metrics) -> Any:
+    """Returns an instance of a dataclass with those options that are its fields."""
+    return settings(**{field.name: options[field.name] for field in dataclasses.fields(settings) if options.get(field.name) is not None})
+
+
+def _checkpoint_config(options: Metrics) -> CheckpointConfig:
+    given = options.get("checkpoint_config") or {}
+    fields = dict(given if isinstance(given, Mapping) else vars(given))
+    for old, new in (("checkpoint_freq", "checkpoint_frequency"), ("keep_checkpoints_num", "num_to_keep")):
+        if options.get(old):
+            fields[new] = options[old]
+    if score := options.get("checkpoint_score_attr"):
+        fields.update(checkpoint_score_attribute=score.removeprefix("min-"), checkpoint_score_order="min" if score.startswith("min-") else "max")
+    fields["checkpoint_at_end"] = bool(options.get("checkpoint_at_end") or fields.get("checkpoint_at_end"))
+    return CheckpointConfig(**fields)
+
+
+def _resume(resume: bool | str | None, config: RunConfig) -> Resume | None:
+    if not resume:
+        return None
+    text = "" if resume is True else resume
+    which = text.removeprefix("AUTO").removeprefix("LOCAL").removeprefix("+")
+    if which not in _RESUMES:
+        raise ValueError(f'resume is True, "AUTO", or "AUTO+" and one of {", ".join(filter(None, _RESUMES))}, not {resume!r}')
+    if config.name and _journal.events(os.path.join(str(config.storage_path), config.name)):
+        return _RESUMES[which]
+    if not text.startswith("AUTO"):
+        raise ValueError(f'{config.storage_path} has no experiment named {config.name!r} to resume; resume="AUTO" would begin one')
+    return None
+
+
+def is_session_enabled() -> bool:
+    """Reports whether the caller runs in a trial."""
+    return get_context().trial_id is not None
+
+
+def get_trial_id() -> str | None:
+    """Returns the id of the calling trial."""
+    return get_context().trial_id
+
+
+def get_trial_name() -> str | None:
+    """Returns the name of the calling trial."""
+    return get_context().trial_name
+
+
+def get_trial_dir() -> str | None:
+    """Returns the directory of the calling trial."""
+    return get_context().trial_dir

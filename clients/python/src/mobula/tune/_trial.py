@@ -1,0 +1,119 @@
+"""One configuration and what became of it."""
+
+from __future__ import annotations
+
+import math
+import os
+from dataclasses import dataclass, field
+from typing import ClassVar
+
+from mobula.air import Checkpoint, CheckpointConfig, PlacementGroupFactory
+from mobula.air._keeper import Keeper
+from mobula.air._metrics import Metrics
+from mobula.tune._progress import AUTO_RESULT_KEYS
+
+ERROR_FILE = "error.txt"
+
+_UNMEASURED = frozenset(AUTO_RESULT_KEYS) - {"time_this_iter_s"}
+
+
+def scalars(flat: Metrics) -> dict[str, float]:
+    """Returns the numbers of a flattened result that make a curve: the user's, and the duration of the iteration."""
+    return {name: value for name, value in flat.items() if name not in _UNMEASURED and isinstance(value, (int, float))}
+
+
+class _Series:
+    """What is remembered of the finite values of a metric."""
+
+    __slots__ = ("count", "greatest", "least", "recent", "total")
+
+    def __init__(self) -> None:
+        self.count, self.total, self.least, self.greatest = 0, 0.0, math.inf, -math.inf
+        self.recent: list[float] = []
+
+    def add(self, value: float) -> None:
+        self.count += 1
+        self.total += value
+        if value < self.least:
+            self.least = value
+        if value > self.greatest:
+            self.greatest = value
+        self.recent.append(value)
+        del self.recent[:-10]
+
+    def analysis(self) -> dict[str, float]:
+        means = {f"last-{n}-avg": sum(self.recent[-n:]) / len(self.recent[-n:]) for n in (5, 10)}
+        return {"min": self.least, "max": self.greatest, "avg": self.total / self.count, "last": self.recent[-1], **means}
+
+
+@dataclass(eq=False, repr=False)
+class Trial:
+    """A trial, as callbacks, schedulers and ``ExperimentAnalysis`` see it.
+
+    Attributes:
+        evaluated_params: the values of config that were searched, by the names of their paths.
+        experiment_tag: its number and those values.
+        path: its directory.
+        placement_group_factory: what it holds while it runs.
+    """
+
+    PENDING: ClassVar[str] = "PENDING"
+    RUNNING: ClassVar[str] = "RUNNING"
+    PAUSED: ClassVar[str] = "PAUSED"
+    TERMINATED: ClassVar[str] = "TERMINATED"
+    ERROR: ClassVar[str] = "ERROR"
+
+    trainable_name: str
+    trial_id: str
+    config: Metrics = field(default_factory=dict)
+    evaluated_params: Metrics = field(default_factory=dict)
+    experiment_tag: str = ""
+    custom_trial_name: str | None = None
+    path: str = ""
+    status: str = "PENDING"
+    last_result: Metrics = field(default_factory=dict)
+    error: BaseException | None = None
+    num_failures: int = 0
+    placement_group_factory: PlacementGroupFactory | None = None
+    checkpoints: Keeper = field(default_factory=lambda: Keeper(CheckpointConfig()))
+    _series: dict[str, _Series] = field(default_factory=dict)
+
+    def note(self, result: Metrics, numbers: dict[str, float]) -> None:
+        """Takes a result, and its ``scalars``."""
+        self.last_result = result
+        for name, value in numbers.items():
+            if -1e308 < value < 1e308:
+                (self._series.get(name) or self._series.setdefault(name, _Series())).add(value)
+
+    def forget(self) -> None:
+        """Drops all results, for a start from the beginning."""
+        self.last_result, self._series = {}, {}
+
+    def is_finished(self) -> bool:
+        """Reports whether the trial has ended, well or not."""
+        return self.status in (self.TERMINATED, self.ERROR)
+
+    @property
+    def metric_analysis(self) -> dict[str, dict[str, float]]:
+        """For each metric the "min", "max", "avg", "last", "last-5-avg" and "last-10-avg" of its finite values."""
+        return {name: series.analysis() for name, series in self._series.items()}
+
+    @property
+    def checkpoint(self) -> Checkpoint | None:
+        """The latest checkpoint."""
+        return self.checkpoints.latest
+
+    @property
+    def error_file(self) -> str | None:
+        """The file with the traceback of a trial that has failed."""
+        return None if self.error is None else os.path.join(self.path, ERROR_FILE)
+
+    @property
+    def local_path(self) -> str:
+        """Another name of ``path``."""
+        return self.path
+
+    logdir = local_path
+
+    def __repr__(self) -> str:
+        return self.custom_trial_name or f"{self.trainable_name}_{self.trial_id}"

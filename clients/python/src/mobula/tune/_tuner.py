@@ -1,0 +1,87 @@
+"""The Tuner."""
+
+from __future__ import annotations
+
+import os
+import pickle
+from pathlib import Path
+
+from mobula.air import RunConfig
+from mobula.air._storage import StrPath, local_path
+from mobula.tune import _journal
+from mobula.tune._analysis import ExperimentAnalysis, ResultGrid
+from mobula.tune._errors import TuneError
+from mobula.tune._experiment import SETTINGS_FILE, conduct
+from mobula.tune._plan import Plan, Resume, Space, TuneConfig
+from mobula.tune._registry import Tunable
+
+
+class Tuner:
+    """An experiment: a function, a Trainable class, a trainer or a registered name, run with configurations from a search space."""
+
+    def __init__(
+        self, trainable: Tunable, *, param_space: Space | None = None, tune_config: TuneConfig | None = None, run_config: RunConfig | None = None
+    ) -> None:
+        self._trainable, self._space = trainable, param_space
+        self._tune = tune_config or TuneConfig()
+        self._run = run_config or getattr(trainable, "run_config", None) or RunConfig()
+        if not isinstance(self._tune, TuneConfig) or not isinstance(self._run, RunConfig):
+            raise TypeError(f"tune_config and run_config are a TuneConfig and a RunConfig, not {tune_config!r} and {run_config!r}")
+        self._resume: Resume | None = None
+        self._results: ResultGrid | None = None
+
+    def fit(self) -> ResultGrid:
+        """Runs the trials. Those that fail are in the results' ``errors``. After Ctrl-C it returns what there is.
+
+        Raises:
+            TuneError: a trial needs what the cluster does not have, or does not report the metric.
+            OSError: the results cannot be written.
+        """
+        self._results = ResultGrid(conduct(Plan(self._trainable, self._space, self._tune, self._run), self._resume))
+        return self._results
+
+    def get_results(self) -> ResultGrid:
+        """Returns what ``fit`` returned, or what the directory of a restored experiment has."""
+        if self._results is not None:
+            return self._results
+        if self._resume is None:
+            raise RuntimeError("there are no results before fit()")
+        return ResultGrid(ExperimentAnalysis(os.path.join(str(self._run.storage_path), str(self._run.name))))
+
+    @classmethod
+    def can_restore(cls, path: StrPath) -> bool:
+        """Reports whether a directory is that of an experiment."""
+        return Path(local_path(path), SETTINGS_FILE).exists() and bool(_journal.events(local_path(path)))
+
+    @classmethod
+    def restore(
+        cls,
+        path: StrPath,
+        trainable: Tunable,
+        resume_unfinished: bool = True,
+        resume_errored: bool = False,
+        restart_errored: bool = False,
+        param_space: Space | None = None,
+    ) -> Tuner:
+        """Returns the experiment of a directory; ``fit`` does what is left of it. It reads pickles, so the directory must be trusted.
+
+        Args:
+            path: the directory of the experiment, which may have been moved.
+            trainable: what it ran.
+            resume_unfinished: unfinished trials go on from their latest checkpoints, and the remaining ones are made.
+            resume_errored: failed trials go on from their latest checkpoints.
+            restart_errored: failed trials start from the beginning.
+            param_space: the same space again, if it has refs or other things that ended with the earlier program.
+        """
+        directory = local_path(path)
+        if not cls.can_restore(directory):
+            raise TuneError(f"{directory} has no experiment to restore: that is the directory with {SETTINGS_FILE} and {_journal.FILE}")
+        try:
+            space, tune, run = pickle.loads(Path(directory, SETTINGS_FILE).read_bytes())
+            param_space = pickle.loads(space) if param_space is None else param_space
+        except Exception as e:  # unpickling runs the user's code
+            raise TuneError(f"the settings in {os.path.join(directory, SETTINGS_FILE)} cannot be read: {e!r}") from e
+        run.storage_path, run.name = os.path.split(directory)
+        tuner = cls(trainable, param_space=param_space, tune_config=tune, run_config=run)
+        tuner._resume = Resume(resume_unfinished, resume_errored, restart_errored)
+        return tuner

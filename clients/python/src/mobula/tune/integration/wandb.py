@@ -1,0 +1,64 @@
+"""Logs trials to Weights & Biases."""
+
+from __future__ import annotations
+
+import importlib
+import os
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+from mobula.air._metrics import Metrics, flatten
+from mobula.tune._trial import Trial
+from mobula.tune.logger import LoggerCallback
+
+__all__ = ["WandbLoggerCallback"]
+
+
+class WandbLoggerCallback(LoggerCallback):
+    """Makes a run of each trial, from the driver. It needs wandb 0.19.10 or newer; further options are those of ``wandb.init``."""
+
+    def __init__(
+        self,
+        project: str | None = None,
+        group: str | None = None,
+        api_key_file: str | None = None,
+        api_key: str | None = None,
+        excludes: Sequence[str] | None = None,
+        log_config: bool = False,
+        upload_checkpoints: bool = False,
+        **options: object,
+    ) -> None:
+        if api_key or api_key_file:  # not kept here, since callbacks are pickled into the experiment's directory
+            os.environ["WANDB_API_KEY"] = api_key or Path(str(api_key_file)).expanduser().read_text().strip()
+        self._group, self._upload, self._options = group, upload_checkpoints, {"project": project, **options}
+        self._excludes = {*(excludes or ()), *(() if log_config else ("config",))}
+        self._runs: dict[str, Any] = {}
+
+    def log_trial_start(self, trial: Trial) -> None:
+        """Begins the trial's run."""
+        if trial.trial_id not in self._runs:
+            group = self._group or os.path.basename(os.path.dirname(trial.path))
+            config = {name: value for name, value in trial.config.items() if name not in self._excludes}
+            options = {"id": trial.trial_id, "name": str(trial), "group": group, "config": config, "dir": trial.path, "resume": "allow"}
+            self._runs[trial.trial_id] = importlib.import_module("wandb").init(**{**options, **self._options, "reinit": "create_new"})
+
+    def log_trial_result(self, iteration: int, trial: Trial, result: Metrics) -> None:
+        """Logs a result."""
+        wanted = {name: value for name, value in flatten(result).items() if self._excludes.isdisjoint((name, *name.split("/")))}
+        self._runs[trial.trial_id].log({name: value for name, value in wanted.items() if value is not None and not callable(value)})
+
+    def log_trial_save(self, trial: Trial) -> None:
+        """Uploads a checkpoint, if that is wanted."""
+        if self._upload and trial.checkpoint:
+            self._runs[trial.trial_id].log_artifact(trial.checkpoint.path, name=f"checkpoint_{trial.trial_id}", type="model")
+
+    def log_trial_end(self, trial: Trial, failed: bool = False) -> None:
+        """Ends the trial's run."""
+        if (run := self._runs.pop(trial.trial_id, None)) is not None:
+            run.finish(exit_code=int(failed))
+
+    def on_experiment_end(self, trials: list[Trial], **info: object) -> None:
+        """Ends the runs of trials that were interrupted."""
+        for trial in trials:
+            self.log_trial_end(trial)

@@ -1,0 +1,37 @@
+"""Schedulers decide at each result whether a trial goes on, waits or ends."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Callable
+
+from mobula.tune.schedulers._asha import ASHAScheduler
+from mobula.tune.schedulers._hyperband import HyperBandScheduler
+from mobula.tune.schedulers._median import MedianStoppingRule
+from mobula.tune.schedulers._pbt import PopulationBasedTraining
+from mobula.tune.schedulers._scheduler import Controller, FIFOScheduler, TrialScheduler
+
+AsyncHyperBandScheduler = ASHAScheduler
+
+__all__ = [
+    "ASHAScheduler", "AsyncHyperBandScheduler", "Controller", "FIFOScheduler", "HyperBandScheduler", "MedianStoppingRule",
+    "PopulationBasedTraining", "TrialScheduler", "create_scheduler",
+]  # fmt: skip
+
+_BY_NAME: dict[str, Callable[..., TrialScheduler]] = {
+    "fifo": FIFOScheduler,
+    "asha": ASHAScheduler,
+    "asynchyperband": ASHAScheduler,
+    "hyperband": HyperBandScheduler,
+    "medianstopping": MedianStoppingRule,
+    "medianstoppingrule": MedianStoppingRule,
+    "pbt": PopulationBasedTraining,
+}
+
+
+def create_scheduler(scheduler: str, **options: object) -> TrialScheduler:
+    """Returns a scheduler by its name, made with those of the options that it has."""
+    kind = _BY_NAME.get(scheduler.lower().replace("_", ""))
+    if kind is None:
+        raise ValueError(f"there is no scheduler {scheduler!r}, only {', '.join(_BY_NAME)}")
+    return kind(**{key: options[key] for key in inspect.signature(kind).parameters if key in options})

@@ -1,0 +1,62 @@
+"""Asynchronous successive halving (Li et al., 2018)."""
+
+from __future__ import annotations
+
+import bisect
+import math
+
+from mobula.air._metrics import Metrics
+from mobula.tune._trial import Trial
+from mobula.tune.schedulers._scheduler import Controller, Ranking, quantile
+
+
+class ASHAScheduler(Ranking):
+    """Stops a trial at a rung unless it is among the best 1/reduction_factor of those that came there before. No trial waits for another.
+
+    The rungs are at grace_period times the powers of reduction_factor. Trials are dealt in turn to the brackets, each of which leaves out one more
+    of the lowest rungs. With stop_last_trials, a trial ends at max_t.
+    """
+
+    def __init__(
+        self,
+        time_attr: str = "training_iteration",
+        metric: str | None = None,
+        mode: str | None = None,
+        max_t: float = 100,
+        grace_period: float = 1,
+        reduction_factor: float = 4,
+        brackets: int = 1,
+        stop_last_trials: bool = True,
+        *,
+        reward_attr: str | None = None,
+    ) -> None:
+        if not 0 < grace_period <= max_t < math.inf:
+            raise ValueError(f"grace_period must be positive and at most max_t, which is finite; they are {grace_period} and {max_t}")
+        if reduction_factor <= 1 or brackets < 1:
+            raise ValueError(f"reduction_factor must be above 1 and brackets at least 1; they are {reduction_factor} and {brackets}")
+        super().__init__(time_attr, metric, mode, reward_attr)
+        self._max_t, self._factor, self._brackets, self._stop_last = max_t, reduction_factor, brackets, stop_last_trials
+        self._rungs = [grace_period]
+        while self._rungs[-1] * reduction_factor <= max_t:
+            self._rungs.append(self._rungs[-1] * reduction_factor)
+        self._scores: dict[tuple[int, int], list[float]] = {}  # sorted, by bracket and rung
+        self._places: dict[str, tuple[int, int]] = {}  # each trial's bracket and its next rung
+
+    def on_trial_result(self, tune_controller: Controller, trial: Trial, result: Metrics) -> str:
+        """Judges a trial that has reached a rung."""
+        if (read := self._read(result)) is None:
+            return self.CONTINUE
+        time, score = read
+        if time >= self._max_t and self._stop_last:
+            return self.STOP
+        turn = len(self._places) % self._brackets
+        bracket, due = self._places.setdefault(trial.trial_id, (turn, turn))
+        rung = bisect.bisect_right(self._rungs, time) - 1
+        if rung < due:
+            return self.CONTINUE
+        self._places[trial.trial_id] = bracket, rung + 1
+        scores = self._scores.setdefault((bracket, rung), [])
+        behind = bool(scores) and score < quantile(scores, 1 - 1 / self._factor)
+        if math.isfinite(score):
+            bisect.insort(scores, score)
+        return self.STOP if behind else self.CONTINUE

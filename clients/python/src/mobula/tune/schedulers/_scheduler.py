@@ -1,0 +1,115 @@
+"""What a scheduler is, and what it may ask of the experiment."""
+
+from __future__ import annotations
+
+import math
+from typing import Final, Protocol
+
+from mobula.air._metrics import Metrics, lookup, number, sign
+from mobula.tune._trial import Trial
+
+
+class Controller(Protocol):
+    """The experiment, as a scheduler sees it."""
+
+    def get_trials(self) -> list[Trial]:
+        """Returns all trials so far. Trials are made as they are needed: at most one waits for its first start."""
+        ...
+
+    def get_live_trials(self) -> list[Trial]:
+        """Returns the trials that have not ended."""
+        ...
+
+    def stop_trial(self, trial: Trial) -> None:
+        """Ends a trial: at once if it waits, else at its next result."""
+
+    def request_checkpoint(self, trial: Trial) -> bool:
+        """Has a Trainable class saved before its next step. Reports whether the trial has, or will then have, a checkpoint."""
+        ...
+
+    def clone(self, trial: Trial, donor: Trial, config: Metrics) -> None:
+        """Has a trial that is paused, or is about to be, go on from the latest checkpoint of another, with a new configuration."""
+
+
+class TrialScheduler:
+    """Lets every trial run to its end. A subclass decides otherwise in ``on_trial_result``. The driver calls it, one method at a time."""
+
+    CONTINUE: Final = "CONTINUE"
+    PAUSE: Final = "PAUSE"
+    STOP: Final = "STOP"
+
+    _metric: str | None = None
+    _mode: str | None = None
+
+    @property
+    def metric(self) -> str | None:
+        """What trials are compared by."""
+        return self._metric
+
+    def set_search_properties(self, metric: str | None, mode: str | None, **spec: object) -> bool:
+        """Takes the goal of the experiment, unless it has its own."""
+        self._metric, self._mode = self._metric or metric, self._mode or mode
+        return True
+
+    def on_trial_add(self, tune_controller: Controller, trial: Trial) -> None:
+        """Is told of a new trial."""
+
+    def on_trial_result(self, tune_controller: Controller, trial: Trial, result: Metrics) -> str:
+        """Returns CONTINUE, PAUSE or STOP. The trial waits for the answer."""
+        return self.CONTINUE
+
+    def on_trial_complete(self, tune_controller: Controller, trial: Trial, result: Metrics) -> None:
+        """Is told that a running trial has ended."""
+
+    def on_trial_error(self, tune_controller: Controller, trial: Trial) -> None:
+        """Is told that a trial has failed for good."""
+
+    def on_trial_remove(self, tune_controller: Controller, trial: Trial) -> None:
+        """Is told that a trial was ended while it waited."""
+
+    def choose_trial_to_run(self, tune_controller: Controller) -> Trial | None:
+        """Returns the pending or paused trial that is to start when there is room."""
+        live = tune_controller.get_live_trials()
+        return next((trial for status in (Trial.PENDING, Trial.PAUSED) for trial in live if trial.status == status), None)
+
+
+class FIFOScheduler(TrialScheduler):
+    """Runs trials in the order in which they were made, each to its end."""
+
+
+class Ranking(FIFOScheduler):
+    """A scheduler that compares trials by a metric at points of their time. reward_attr is the older way to name a metric to maximize."""
+
+    def __init__(self, time_attr: str, metric: str | None, mode: str | None, reward_attr: str | None) -> None:
+        self._time_attr = time_attr
+        self._metric, self._mode = (reward_attr, "max") if reward_attr else (metric, mode)
+        if self._mode is not None:
+            sign(self._mode)
+
+    @property
+    def time_attr(self) -> str:
+        """The metric that says how far a trial has come."""
+        return self._time_attr
+
+    def set_search_properties(self, metric: str | None, mode: str | None, **spec: object) -> bool:
+        """Takes the goal of the experiment. Raises ValueError if there is none."""
+        super().set_search_properties(metric, mode)
+        if self._mode is None:
+            raise ValueError(f"{type(self).__name__} needs metric and mode: give them to it or to TuneConfig")
+        self._metric = self._metric or "_metric"
+        return True
+
+    def _read(self, result: Metrics) -> tuple[float, float] | None:
+        """Returns the time and the score of a result that has both. More is better, and what is not finite is worst."""
+        time, metric = number(result, self._time_attr), self._metric or "_metric"
+        if time is None or lookup(result, metric) is None:
+            return None
+        value = number(result, metric)
+        return time, -math.inf if value is None else value * sign(self._mode)
+
+
+def quantile(ordered: list[float], share: float) -> float:
+    """Returns the value below which a share of the sorted values lie, interpolated between two of them."""
+    position = (len(ordered) - 1) * share
+    below, above = ordered[math.floor(position)], ordered[math.ceil(position)]
+    return below + (above - below) * (position % 1)

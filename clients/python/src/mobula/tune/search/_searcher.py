@@ -1,0 +1,161 @@
+"""The interface of searches that learn from results, and searchers that wrap another."""
+
+from __future__ import annotations
+
+import inspect
+import os
+import pickle
+from pathlib import Path
+from typing import Final
+
+import cloudpickle
+
+from mobula.air._metrics import Metrics, number
+from mobula.air._storage import StrPath, local_path
+
+STATE_FILE = "searcher-state.pkl"
+TRIAL_INDEX = "__trial_index__"
+"""The key under which a Repeater puts the number of the repetition into a configuration."""
+
+
+class Searcher:
+    """Suggests configurations and is told what became of them. The driver calls it, one method at a time."""
+
+    FINISHED: Final = "FINISHED"
+
+    _metric: str | list[str] | None = None
+    _mode: str | list[str] | None = None
+
+    def __init__(self, metric: str | list[str] | None = None, mode: str | list[str] | None = None) -> None:
+        self._metric, self._mode = metric, mode
+
+    @property
+    def metric(self) -> str | list[str] | None:
+        """What is optimized."""
+        return self._metric
+
+    @property
+    def mode(self) -> str | list[str] | None:
+        """Whether the metric is to be "min" or "max"."""
+        return self._mode
+
+    def set_search_properties(self, metric: str | None, mode: str | None, config: Metrics, **spec: object) -> bool:
+        """Takes the goal and the search space of the experiment, and reports whether it will search that space."""
+        self._metric, self._mode = self._metric or metric, self._mode or mode
+        return False
+
+    def suggest(self, trial_id: str) -> Metrics | str | None:
+        """Returns the values for a new trial, None to be asked again later, or FINISHED."""
+        raise NotImplementedError(f"{type(self).__name__} must define suggest()")
+
+    def on_trial_result(self, trial_id: str, result: Metrics) -> None:
+        """Takes a result of a trial that goes on."""
+
+    def on_trial_complete(self, trial_id: str, result: Metrics | None = None, error: bool = False) -> None:
+        """Takes the last result of a trial, or the news that it failed."""
+
+    def save(self, checkpoint_path: str) -> None:
+        """Writes the state to a file; by default all attributes, pickled."""
+        Path(checkpoint_path).write_bytes(cloudpickle.dumps(vars(self)))
+
+    def restore(self, checkpoint_path: str) -> None:
+        """Reads what ``save`` wrote."""
+        vars(self).update(pickle.loads(Path(checkpoint_path).read_bytes()))
+
+    def restore_from_dir(self, checkpoint_dir: StrPath) -> None:
+        """Takes the state that a searcher left in the directory of an experiment."""
+        self.restore(os.path.join(local_path(checkpoint_dir), STATE_FILE))
+
+
+def introduce(searcher: Searcher, metric: str | None, mode: str | None, space: Metrics, **spec: object) -> bool:
+    """Calls ``set_search_properties``, which in older searchers takes no further arguments."""
+    takes_more = inspect.getfullargspec(searcher.set_search_properties).varkw is not None
+    return searcher.set_search_properties(metric, mode, space, **(spec if takes_more else {}))
+
+
+class _Wrapper(Searcher):
+    """Stands before another searcher."""
+
+    def __init__(self, searcher: Searcher) -> None:
+        if not hasattr(searcher, "suggest"):
+            raise TypeError(f"{type(self).__name__} wraps a Searcher, not {type(searcher).__name__}; see also max_concurrent_trials")
+        super().__init__(searcher.metric, searcher.mode)
+        self.searcher = searcher
+
+    def set_search_properties(self, metric: str | None, mode: str | None, config: Metrics, **spec: object) -> bool:
+        super().set_search_properties(metric, mode, config)
+        return introduce(self.searcher, metric, mode, config, **spec)
+
+
+class ConcurrencyLimiter(_Wrapper):
+    """Lets a searcher have at most max_concurrent unfinished trials. With batch, all of them end before the next begins."""
+
+    def __init__(self, searcher: Searcher, max_concurrent: int, batch: bool = False) -> None:
+        if max_concurrent < 1:
+            raise ValueError(f"max_concurrent must be at least 1, not {max_concurrent}")
+        super().__init__(searcher)
+        self.max_concurrent, self.batch = max_concurrent, batch
+        self.live_trials: set[str] = set()
+        self._in_batch = 0
+
+    def suggest(self, trial_id: str) -> Metrics | str | None:
+        """Asks the searcher, if there is room."""
+        if not self.live_trials:
+            self._in_batch = 0
+        if (self._in_batch if self.batch else len(self.live_trials)) >= self.max_concurrent:
+            return None
+        values = self.searcher.suggest(trial_id)
+        if isinstance(values, dict):
+            self.live_trials.add(trial_id)
+            self._in_batch += 1
+        return values
+
+    def on_trial_result(self, trial_id: str, result: Metrics) -> None:
+        """Tells the searcher."""
+        self.searcher.on_trial_result(trial_id, result)
+
+    def on_trial_complete(self, trial_id: str, result: Metrics | None = None, error: bool = False) -> None:
+        """Tells the searcher, and makes room."""
+        self.live_trials.discard(trial_id)
+        self.searcher.on_trial_complete(trial_id, result=result, error=error)
+
+    def save(self, checkpoint_path: str) -> None:
+        """Saves the searcher."""
+        self.searcher.save(checkpoint_path)
+
+    def restore(self, checkpoint_path: str) -> None:
+        """Restores the searcher."""
+        self.searcher.restore(checkpoint_path)
+
+
+class Repeater(_Wrapper):
+    """Runs each suggestion repeat times, and tells the searcher the mean. Every repetition counts as a sample."""
+
+    def __init__(self, searcher: Searcher, repeat: int = 1, set_index: bool = True) -> None:
+        if repeat < 1:
+            raise ValueError(f"repeat must be at least 1, not {repeat}")
+        super().__init__(searcher)
+        self.repeat, self._set_index = repeat, set_index
+        self._values: Metrics = {}
+        self._group: list[str] = []  # the trials of the latest suggestion; the searcher knows the first
+        self._groups: dict[str, list[str]] = {}
+        self._scores: dict[str, float | None] = {}
+
+    def suggest(self, trial_id: str) -> Metrics | str | None:
+        """Repeats the latest suggestion, or asks for the next."""
+        if len(self._group) % self.repeat == 0:
+            values = self.searcher.suggest(trial_id)
+            if not isinstance(values, dict):
+                return values
+            self._values, self._group = values, []
+        self._group.append(trial_id)
+        self._groups[trial_id] = self._group
+        return {**self._values, TRIAL_INDEX: len(self._group) - 1} if self._set_index else self._values
+
+    def on_trial_complete(self, trial_id: str, result: Metrics | None = None, error: bool = False) -> None:
+        """Tells the searcher when the last repetition has ended."""
+        metric, group = str(self.metric), self._groups.pop(trial_id)
+        self._scores[trial_id] = number(result or {}, metric)
+        if sum(member in self._scores for member in group) == self.repeat:
+            scores = [score for member in group if (score := self._scores.pop(member)) is not None]
+            self.searcher.on_trial_complete(group[0], result={metric: sum(scores) / len(scores)} if scores else None, error=not scores)

@@ -1,0 +1,47 @@
+"""Grid and random search."""
+
+from __future__ import annotations
+
+import itertools
+import random
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+from mobula.air._metrics import Metrics
+from mobula.tune.search import _space
+
+
+@dataclass
+class BasicVariantGenerator:
+    """Tries the whole grid once for each sample, and draws the other values at random. It is the search where no other is given.
+
+    Attributes:
+        points_to_evaluate: the values of the first samples; what they leave out is searched.
+        max_concurrent: how many trials run at a time; 0 is as many as fit.
+        constant_grid_search: all points of a sample's grid have the same random values.
+        random_state: a seed or a generator, to repeat a search.
+    """
+
+    points_to_evaluate: Sequence[Metrics] | None = None
+    max_concurrent: int = 0
+    constant_grid_search: bool = False
+    random_state: object = None
+
+    def count(self, space: Metrics, num_samples: int) -> int | None:
+        """Returns the number of configurations; None if they have no end."""
+        size = _space.grid_size(space)
+        first = self._first(space)
+        return None if num_samples < 0 else sum(map(_space.grid_size, first)) + size * max(0, num_samples - len(first))
+
+    def configs(self, space: Metrics, num_samples: int, seed: int) -> Iterator[Metrics]:
+        """Yields the configurations, the same ones for the same seed."""
+        rng = random.Random(seed)
+        first = self._first(space)
+        rest = itertools.repeat(space) if num_samples < 0 else itertools.repeat(space, num_samples - len(first))
+        for sample in itertools.chain(first, rest):
+            seed = rng.getrandbits(64)
+            for point in _space.grid_points(sample):
+                yield _space.drawn(point, random.Random(seed) if self.constant_grid_search else rng)
+
+    def _first(self, space: Metrics) -> list[Metrics]:
+        return [_space.merged(space, point) for point in self.points_to_evaluate or ()]

@@ -1,0 +1,145 @@
+"""Search by Optuna's samplers."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from mobula.air._metrics import Metrics, flatten, lookup, number, sign
+from mobula.tune.search import _space
+from mobula.tune.search._axes import Span, axes
+from mobula.tune.search._searcher import Searcher
+from mobula.tune.search.sample import Categorical, Integer
+
+__all__ = ["OptunaSearch"]
+
+
+def _optuna() -> Any:
+    try:
+        import optuna
+    except ImportError as e:
+        raise ImportError("OptunaSearch needs Optuna: pip install optuna") from e
+    return optuna
+
+
+def _labels(axis: Categorical) -> list[object]:
+    """Returns what stands for the values in a study, which can store plain ones only."""
+    plain = all(value is None or isinstance(value, int | float | str) for value in axis)
+    return axis.categories if plain else list(range(len(axis)))
+
+
+def _distribution(name: str, axis: Span | Categorical) -> object:
+    kinds = _optuna().distributions
+    if isinstance(axis, Categorical):
+        return kinds.CategoricalDistribution(_labels(axis))
+    if axis.normal:
+        raise ValueError(f"{name}: Optuna has no normal distribution; use uniform")
+    step = None if axis.log else axis.step
+    if isinstance(axis.domain, Integer):
+        return kinds.IntDistribution(int(axis.low), int(axis.high), log=axis.log, step=int(step or 1))
+    return kinds.FloatDistribution(axis.low, axis.high, log=axis.log, step=step)
+
+
+def _listed(value: Any) -> list[Any]:
+    return list(value) if isinstance(value, list | tuple) else [value]
+
+
+class OptunaSearch(Searcher):
+    """Asks a study of Optuna for configurations.
+
+    Args:
+        space: instead of the experiment's space: Tune's domains, Optuna's distributions, or a function that calls ``trial.suggest_…``.
+        metric: one name, or a list for several objectives.
+        mode: "min" or "max" for each metric.
+        points_to_evaluate: configurations that are tried first.
+        sampler: by default a TPESampler with seed.
+        study_name: the name of the study in storage.
+        storage: where Optuna keeps the study; by default in memory.
+        seed: for the default sampler.
+        evaluated_rewards: the known results of points_to_evaluate, which are then not run.
+    """
+
+    def __init__(
+        self,
+        space: Metrics | Callable[..., Metrics | None] | None = None,
+        metric: str | list[str] | None = None,
+        mode: str | list[str] | None = None,
+        points_to_evaluate: Sequence[Metrics] | None = None,
+        sampler: object = None,
+        study_name: str | None = None,
+        storage: object = None,
+        seed: int | None = None,
+        evaluated_rewards: Sequence[float | Sequence[float]] | None = None,
+    ) -> None:
+        super().__init__(metric, mode)
+        self._points, self._rewards = list(points_to_evaluate or ()), list(evaluated_rewards or ())
+        if self._rewards and len(self._rewards) != len(self._points):
+            raise ValueError(f"there are {len(self._rewards)} evaluated_rewards for {len(self._points)} points_to_evaluate")
+        self._options = {"sampler": sampler or _optuna().samplers.TPESampler(seed=seed), "study_name": study_name or "optuna", "storage": storage}
+        self._define = space if callable(space) else None
+        self._own: Metrics = {} if callable(space) else space or {}
+        self._search(self._own)
+        self._ot_study: Any = None
+        self._trials: dict[str, Any] = {}
+
+    def _search(self, space: Metrics) -> None:
+        self._axes = axes(space)
+        base = _optuna().distributions.BaseDistribution
+        self._native = {path: leaf for path, leaf in _space.leaves(self._own) if isinstance(leaf, base)}
+        self._distributions = {name: _distribution(name, axis) for name, axis in self._axes.items()}
+        self._distributions.update({_space.name_of(path): leaf for path, leaf in self._native.items()})
+
+    def set_search_properties(self, metric: str | None, mode: str | None, config: Metrics, **spec: object) -> bool:
+        """Takes the goal, and the space unless it has one."""
+        super().set_search_properties(metric, mode, config)
+        if self._define or self._own:
+            return False
+        if config:
+            self._search(config)
+        return True
+
+    @property
+    def study(self) -> Any:
+        """The ``optuna.Study``, for its plots and importances."""
+        if self._ot_study is None:
+            if not self._mode:
+                raise ValueError("OptunaSearch needs metric and mode: give them to it or to TuneConfig")
+            optuna = _optuna()
+            directions = ["maximize" if sign(mode) > 0 else "minimize" for mode in _listed(self._mode)]
+            self._ot_study = optuna.create_study(directions=directions, load_if_exists=True, **self._options)
+            for index, params in enumerate(map(self._params, self._points)):
+                if self._rewards:
+                    known = optuna.trial.create_trial(params=params, distributions=self._distributions, values=_listed(self._rewards[index]))
+                    self._ot_study.add_trial(known)
+                else:
+                    self._ot_study.enqueue_trial(params)
+        return self._ot_study
+
+    def _params(self, point: Metrics) -> Metrics:
+        params = {name: value for name, value in flatten(point).items() if self._define or name in self._distributions}
+        for name, axis in self._axes.items():
+            if isinstance(axis, Categorical) and (value := lookup(point, name, axis)) is not axis:
+                params[name] = _labels(axis)[axis.categories.index(value)]
+        return params
+
+    def suggest(self, trial_id: str) -> Metrics:
+        """Asks the study."""
+        trial = self._trials[trial_id] = self.study.ask(self._distributions)
+        if self._define:
+            constants = self._define(trial)
+            return {**trial.params, **(constants or {})}
+        params = trial.params
+        values = {
+            name: axis[_labels(axis).index(params[name])] if isinstance(axis, Categorical) else axis.value(params[name])
+            for name, axis in self._axes.items()
+        }
+        return _space.merged(_space.replaced(self._own, {path: params[_space.name_of(path)] for path in self._native}), values)
+
+    def on_trial_complete(self, trial_id: str, result: Metrics | None = None, error: bool = False) -> None:
+        """Tells the study; a result without a finite metric is a failure."""
+        trial = self._trials.pop(trial_id)
+        values = [number(result or {}, metric) for metric in _listed(self._metric or "_metric")]
+        if error or None in values:
+            self.study.tell(trial, state=_optuna().trial.TrialState.FAIL, skip_if_finished=True)
+        else:
+            self.study.tell(trial, values, skip_if_finished=True)

@@ -1,0 +1,138 @@
+"""Conditions that end a trial or the whole experiment: ``RunConfig(stop=…)``."""
+
+from __future__ import annotations
+
+import datetime
+import math
+import time
+from collections import Counter, deque
+from collections.abc import Callable, Collection
+
+from mobula.air._metrics import Metrics, number, sign
+
+__all__ = [
+    "CombinedStopper", "ExperimentPlateauStopper", "FunctionStopper", "MaximumIterationStopper", "Stopper", "TimeoutStopper", "TrialPlateauStopper",
+]  # fmt: skip
+
+
+def _deviation(values: Collection[float]) -> float:
+    mean = sum(values) / len(values)
+    return math.hypot(*(value - mean for value in values)) / math.sqrt(len(values))
+
+
+class Stopper:
+    """Stops nothing. A subclass overrides one method or both; the driver calls them."""
+
+    def __call__(self, trial_id: str, result: Metrics) -> bool:
+        """Reports whether the trial ends with this result."""
+        return False
+
+    def stop_all(self) -> bool:
+        """Reports whether the experiment ends now."""
+        return False
+
+
+class FunctionStopper(Stopper):
+    """Ends a trial when a function of its id and result says so."""
+
+    def __init__(self, function: Callable[[str, Metrics], bool]) -> None:
+        self._function = function
+
+    def __call__(self, trial_id: str, result: Metrics) -> bool:
+        """Asks the function."""
+        return self._function(trial_id, result)
+
+
+class CombinedStopper(Stopper):
+    """Stops what any of several stoppers stops."""
+
+    def __init__(self, *stoppers: Stopper) -> None:
+        self._stoppers = stoppers
+
+    def __call__(self, trial_id: str, result: Metrics) -> bool:
+        """Shows the result to every stopper."""
+        answers = [stopper(trial_id, result) for stopper in self._stoppers]
+        return any(answers)
+
+    def stop_all(self) -> bool:
+        """Asks the stoppers."""
+        return any(stopper.stop_all() for stopper in self._stoppers)
+
+
+class MaximumIterationStopper(Stopper):
+    """Ends a trial after max_iter iterations."""
+
+    def __init__(self, max_iter: int) -> None:
+        self._max_iter = max_iter
+
+    def __call__(self, trial_id: str, result: Metrics) -> bool:
+        """Looks at the count of iterations."""
+        return bool(result["training_iteration"] >= self._max_iter)
+
+
+class TimeoutStopper(Stopper):
+    """Ends the experiment after so many seconds. The time between its interruption and its restoration does not count."""
+
+    def __init__(self, timeout: float | datetime.timedelta) -> None:
+        self._left_s = timeout.total_seconds() if isinstance(timeout, datetime.timedelta) else float(timeout)
+        self._asked: float | None = None
+
+    def stop_all(self) -> bool:
+        """Looks at the clock."""
+        now = time.monotonic()
+        if self._asked is not None:
+            self._left_s -= now - self._asked
+        self._asked = now
+        return self._left_s <= 0
+
+    def __reduce__(self) -> tuple[type[TimeoutStopper], tuple[float]]:
+        return TimeoutStopper, (self._left_s,)
+
+
+class TrialPlateauStopper(Stopper):
+    """Ends a trial whose last num_results values deviate less than std, once it has grace_period results and has passed metric_threshold."""
+
+    def __init__(
+        self,
+        metric: str,
+        std: float = 0.01,
+        num_results: int = 4,
+        grace_period: int = 4,
+        metric_threshold: float | None = None,
+        mode: str | None = None,
+    ) -> None:
+        self._metric, self._std, self._window, self._results_min = metric, std, num_results, max(num_results, grace_period)
+        self._sign, self._threshold = (1, -math.inf) if metric_threshold is None else (sign(mode), metric_threshold)
+        self._recent: dict[str, deque[float]] = {}
+        self._counts: Counter[str] = Counter()
+
+    def __call__(self, trial_id: str, result: Metrics) -> bool:
+        """Looks at the trial's recent values."""
+        if (value := number(result, self._metric)) is None:
+            return False
+        recent = self._recent.setdefault(trial_id, deque(maxlen=self._window))
+        recent.append(value)
+        self._counts[trial_id] += 1
+        return self._counts[trial_id] >= self._results_min and self._sign * (value - self._threshold) >= 0 and _deviation(recent) < self._std
+
+
+class ExperimentPlateauStopper(Stopper):
+    """Ends the experiment when its top best values have deviated by at most std for patience results."""
+
+    def __init__(self, metric: str, std: float = 0.001, top: int = 10, mode: str = "min", patience: int = 0) -> None:
+        if top < 2:
+            raise ValueError(f"top must be at least 2, not {top}")
+        self._metric, self._std, self._top, self._sign, self._patience = metric, std, top, sign(mode), max(1, patience)
+        self._best: list[float] = []
+        self._flat_for = 0
+
+    def __call__(self, trial_id: str, result: Metrics) -> bool:
+        """Notes the value."""
+        if (value := number(result, self._metric)) is not None:
+            self._best = sorted([*self._best, self._sign * value])[-self._top :]
+            self._flat_for = self._flat_for + 1 if len(self._best) == self._top and _deviation(self._best) <= self._std else 0
+        return self.stop_all()
+
+    def stop_all(self) -> bool:
+        """Reports whether the plateau has lasted."""
+        return self._flat_for >= self._patience
