@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
-	"pgregory.net/rapid"
 )
 
 // set sets options of a target, one after the other.
@@ -89,44 +88,6 @@ func FuzzOption(f *testing.F) {
 		}
 		if err.What == "" || err.Why == "" || err.Fix == "" || err.Fault == 0 {
 			t.Errorf("%q: incomplete explanation %+v", text, err)
-		}
-	})
-}
-
-func TestNearestFindsWhatWasMeant(t *testing.T) {
-	t.Parallel()
-	names := OptionNames(OnTask | OnActor | OnMethod)
-	for word, want := range map[string]string{
-		"max_retry": "max_retries", "Max-Retries": "max_retries", "cpus": "cpu", "memroy": "memory", "mem": "", "lables": "label",
-		"maxretries": "max_retries", "retry_exceptions": "", "x": "", "": "", "colour": "", strings.Repeat("cpu", 1000): "",
-	} {
-		if got := Nearest(word, names); got != want {
-			t.Errorf("Nearest(%.20q) = %q, want %q", word, got, want)
-		}
-	}
-}
-
-// slowDistance is distance by its definition.
-func slowDistance(a, b string) int {
-	switch {
-	case a == "":
-		return len(b)
-	case b == "":
-		return len(a)
-	case a[0] == b[0]:
-		return slowDistance(a[1:], b[1:])
-	default:
-		return 1 + min(slowDistance(a[1:], b), slowDistance(a, b[1:]), slowDistance(a[1:], b[1:]))
-	}
-}
-
-func TestDistanceIsTheLeastNumberOfEdits(t *testing.T) {
-	t.Parallel()
-	rapid.Check(t, func(t *rapid.T) {
-		word := rapid.StringMatching(`[abc]{0,6}`)
-		a, b := word.Draw(t, "a"), word.Draw(t, "b")
-		if got, want := distance(a, b), slowDistance(a, b); got != want {
-			t.Errorf("distance(%q, %q) = %d, want %d", a, b, got, want)
 		}
 	})
 }

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/mobula-dev/mobula/internal/spelling"
 )
 
 // Target is what an annotation stands on.
@@ -187,7 +189,7 @@ func unknownOption(on Target, name string) *OptionError {
 	for _, k := range knownOptions {
 		all = append(all, k.name)
 	}
-	if near := Nearest(name, all); near != "" {
+	if near := spelling.Nearest(name, all); near != "" {
 		e.Fix = "did you mean " + near + "?"
 	} else {
 		e.Fix = "use one of " + strings.Join(OptionNames(on), ", ")

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mobula-dev/mobula/codegen/model"
+	"github.com/mobula-dev/mobula/internal/spelling"
 )
 
 // tool is the tool of our directives: //mobula:name args.
@@ -191,7 +191,7 @@ func (sc *fileScan) problem(at token.Pos, code Code, what, why, fix string) {
 // unknown reports a directive that does not exist.
 func (sc *fileScan) unknown(d ast.Directive) {
 	fix := "use one of " + strings.Join(directiveNames, ", ")
-	if near := model.Nearest(d.Name, directiveNames); near != "" {
+	if near := spelling.Nearest(d.Name, directiveNames); near != "" {
 		fix = "did you mean //mobula:" + near + "?"
 	}
 	sc.problem(d.Slash, UnknownDirective, fmt.Sprintf("unknown directive //mobula:%s", d.Name), "no directive has this name", fix)

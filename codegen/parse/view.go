@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/mobula-dev/mobula/codegen/model"
+	"github.com/mobula-dev/mobula/internal/spelling"
 )
 
 // views marks the parameters that a function reads in place, as the option view names them, and reports names for which that means nothing.
@@ -22,7 +23,7 @@ func (d *describer) views(f *model.Function, decl *ast.FuncDecl) {
 		i := slices.Index(all, name)
 		if i < 0 {
 			fix := "name one of " + strings.Join(all, ", ")
-			if near := model.Nearest(name, all); near != "" {
+			if near := spelling.Nearest(name, all); near != "" {
 				fix = "did you mean " + near + "?"
 			} else if len(all) == 0 {
 				fix = "remove view="

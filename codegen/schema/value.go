@@ -15,8 +15,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mobula-dev/mobula/codegen/model"
 	schemav1 "github.com/mobula-dev/mobula/gen/mobula/schema/v1"
+	"github.com/mobula-dev/mobula/internal/spelling"
 )
 
 // Find returns the function of that name: within its module, or with the module before it. An error names those that are near.
@@ -31,12 +31,8 @@ func Find(schemas []*schemav1.Schema, name string) (*schemav1.Schema, *schemav1.
 			known = append(known, local)
 		}
 	}
-	words := map[string]string{}
-	for _, k := range known {
-		words[strings.ToLower(k)] = k
-	}
-	if near := model.Nearest(name[strings.LastIndexByte(name, '.')+1:], slices.Sorted(maps.Keys(words))); near != "" {
-		return nil, nil, fmt.Errorf("there is no function %s: did you mean %s?", name, words[near])
+	if near := spelling.Nearest(name[strings.LastIndexByte(name, '.')+1:], known); near != "" {
+		return nil, nil, fmt.Errorf("there is no function %s: did you mean %s?", name, near)
 	}
 	slices.Sort(known)
 	return nil, nil, fmt.Errorf("there is no function %s; there are %s", name, strings.Join(known[:min(len(known), 20)], ", "))

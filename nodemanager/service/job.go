@@ -9,6 +9,7 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/spelling"
 	"github.com/mobula-dev/mobula/nodemanager/life"
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 )
@@ -87,7 +88,11 @@ func (j *job) notServed(t *template) string {
 	fingerprint, ok := j.functions[t.name]
 	switch {
 	case !ok:
-		return fmt.Sprintf("function %s is not known: no generated code registers it in this program; run go generate and import its package", t.name)
+		why := fmt.Sprintf("function %s is not known: no generated code registers it in this program; run go generate and import its package", t.name)
+		if near := spelling.NearestFunction(t.name, slices.Sorted(maps.Keys(j.functions))); near != "" {
+			why += ", or did you mean " + near + "?"
+		}
+		return why
 	case t.frame.GetFingerprint() != 0 && fingerprint != t.frame.GetFingerprint():
 		return fmt.Sprintf("the stub of %s does not match the function that is served: run go generate and build again", t.name)
 	default:

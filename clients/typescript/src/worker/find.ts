@@ -3,6 +3,7 @@ import { pathToFileURL } from "node:url";
 import type { AnyFunction } from "../calls.js";
 import { MobulaError } from "../errors.js";
 import { lookUp, names } from "../modules.js";
+import { nearestFirst } from "./nearest.js";
 
 /** Imports a module as one does in the directory in which the worker was started. */
 export type Import = (specifier: string) => Promise<object>;
@@ -40,7 +41,7 @@ export class Finder {
     const own = names(this.#directory)
       .filter((one) => one.startsWith(`${module}#`))
       .map((one) => one.slice(at + 1));
-    const others = [...new Set([...own, ...Object.keys(exported).filter((key) => typeof exported[key] === "function")])];
+    const others = nearestFirst(name, new Set([...own, ...Object.keys(exported).filter((key) => typeof exported[key] === "function")]));
     const has = others.length > 0 ? `it has ${others.slice(0, 10).join(", ")}` : "it has no function at all";
     const what = found === undefined ? `neither exports nor registers ${name} when it is imported` : `exports ${name}, which is no function`;
     throw missing(

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -15,6 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/codec"
+	"github.com/mobula-dev/mobula/internal/spelling"
 )
 
 // Option changes the options of a call, an actor or a function.
@@ -127,6 +129,17 @@ func Lookup(name string) *Func {
 	registry.mu.RLock()
 	defer registry.mu.RUnlock()
 	return registry.funcs[name]
+}
+
+// Unknown returns the error of a call of a function that is not registered.
+func Unknown(name string) error {
+	registry.mu.RLock()
+	defer registry.mu.RUnlock()
+	message := fmt.Sprintf("function %s is not in this program", name)
+	if near := spelling.NearestFunction(name, slices.Sorted(maps.Keys(registry.funcs))); near != "" {
+		message += ": did you mean " + near + "?"
+	}
+	return &Error{Value: &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_NOT_FOUND, Message: message}}
 }
 
 // Infos lists the registered functions, for the handshake, in order of name.

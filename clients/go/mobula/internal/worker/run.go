@@ -130,10 +130,7 @@ func (u *userError) Exception() (name, stack string) {
 func (w *Worker) invoke(c *call, o *outcome) {
 	f := c.tmpl.f
 	if f == nil {
-		o.err = &core.Error{Value: &mobulav1.ErrorValue{
-			Kind:    mobulav1.ErrorKind_ERROR_KIND_NOT_FOUND,
-			Message: fmt.Sprintf("function %s is not in this program", c.tmpl.frame.GetName()),
-		}}
+		o.err = core.Unknown(c.tmpl.frame.GetName())
 		return
 	}
 	if err := checkStream(f, c.tmpl.frame.GetOptions().GetStreaming()); err != nil {

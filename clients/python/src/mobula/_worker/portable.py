@@ -73,16 +73,25 @@ def find(name: str) -> Callable[..., Any]:
             tail.insert(0, rest)
             continue
         for part in tail:
-            found = getattr(found, part, None)
+            if not hasattr(found, part):
+                raise _not_found(f"module {module} has no {'.'.join(tail)}{_meant(part, found)}")
+            found = getattr(found, part)
         if isinstance(found, RemoteFunction):
             found = found._function
         elif isinstance(found, ActorClass):
             found = found._class
         if not callable(found):
-            what = "has no" if found is None else "has, but as neither a function nor a class,"
-            raise _not_found(f"module {module} {what} {'.'.join(tail)}")
+            raise _not_found(f"module {module} has, but as neither a function nor a class, {'.'.join(tail)}")
         return found  # type: ignore[no-any-return]
     raise _not_found(f"no module of {name} can be imported by the Python worker; its path is {sys.path}")
+
+
+def _meant(name: str, owner: object) -> str:
+    """Returns a question that names the attributes whose names are near; nothing if none is."""
+    import difflib
+
+    near = difflib.get_close_matches(name, dir(owner))
+    return f": did you mean {' or '.join(near)}?" if near else ""
 
 
 def _not_found(message: str) -> RefusalError:
