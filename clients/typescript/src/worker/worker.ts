@@ -89,11 +89,18 @@ class Lane {
   running = 0;
   limit = 1;
   isActor = false;
+  readonly #forget: (call: Call) => void;
+
+  /** `forget` is told of calls that leave without having run. */
+  constructor(forget: (call: Call) => void) {
+    this.#forget = forget;
+  }
 
   /** Takes out what has not begun, for the node to place anew. */
   takeQueue(): TaskNumber[] {
     return this.queue.splice(0).map((call) => {
       call.ended = true;
+      this.#forget(call);
       return call.number;
     });
   }
@@ -171,7 +178,7 @@ export class Worker {
     if (!template) throw new MobulaError("INTERNAL", `template ${execute.template} was not announced`);
     let lane = this.#lanes.get(execute.lane);
     if (!lane) {
-      lane = new Lane();
+      lane = new Lane((call) => this.#calls.delete(key(call.number)));
       this.#lanes.set(execute.lane, lane);
     }
     if (template.kind === TemplateKind.ACTOR) {
