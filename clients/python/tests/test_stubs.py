@@ -85,13 +85,13 @@ def test_arguments_are_sent_by_their_place() -> None:
     assert spread.arrange(("-", 1, "a", "b"), {}) == (("-", 1, "a", "b"), {})
     assert spread.arrange((), {"between": "-"}) == (("-",), {})
     assert named.arrange(("-",), {"limit": 2}) == (("-",), {"limit": 2})
-    assert not packed.low <= 1 <= packed.high, "a call with a list to pack is always arranged"
+    assert packed.plain is None, "a call with a list to pack is always arranged"
     with pytest.raises(TypeError, match="unexpected keyword argument 'betwen'"):
         spread.arrange((), {"betwen": "-"})
 
 
 def test_types_of_a_declaration_need_no_numpy_to_be_known() -> None:
-    assert str(type_hints(Order)["data"]).endswith("name='float32')]")
+    assert str(type_hints(Order)["data"]).endswith(".float32]")
 
 
 def test_programs_are_found_by_package(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -17,6 +17,7 @@ import {
   typescriptClass,
   typescriptFunction,
 } from "./calls.js";
+import { type CheckArguments, Contract } from "./contract.js";
 import { MobulaError, type RemoteError } from "./errors.js";
 import { knownErrors } from "./known-errors.js";
 import type { ActorOptions, MethodOptions, TaskOptions } from "./options.js";
@@ -124,27 +125,13 @@ function programOf(goPackage: string): string {
  * Returns the source for a package of Go, by its import path. The contract is what the declarations believe of it, a line for each function and each type: a program
  * that has changed so that a call could not work refuses it.
  */
-export function goPackage(path: string, contract = ""): Source {
-  const lines = new Map(contract.split("\n").map((line) => [line.split(/[({]/, 1)[0] ?? "", line]));
-  const of = (name: string) => concerning(lines, name);
+export function goPackage(path: string, believed = ""): Source {
+  const contract = new Contract(believed);
   return source(
-    (name) => goFunction(`${path}.${name}`, programOf(path), of(name)),
-    (name, maker) => goActor(`${path}.${name}`, programOf(path), maker, of(maker)),
-    of,
+    (name) => goFunction(`${path}.${name}`, programOf(path), contract.concerning(name)),
+    (name, maker) => goActor(`${path}.${name}`, programOf(path), maker, contract.concerning(maker)),
+    contract,
   );
-}
-
-/** Returns the lines of a contract that concern a function: its own, and those of the types that it mentions. */
-function concerning(lines: ReadonlyMap<string, string>, name: string): string {
-  const found = new Set<string>();
-  for (const left = [name]; left.length > 0; ) {
-    const next = left.pop() ?? "";
-    const line = lines.get(next);
-    if (!line || found.has(line)) continue;
-    found.add(line);
-    left.push(...(line.slice(next.length).match(/[\p{L}_][\p{L}\p{N}_]*/gu) ?? []));
-  }
-  return [...found].join("\n");
 }
 
 /** Returns the source for a module of Python. */
@@ -163,85 +150,93 @@ export function typescriptModule(module: string): Source {
   );
 }
 
+const NO_CONTRACT = new Contract("");
+
 type Plain = Remote<AnyFunction, TaskOptions>;
 type PlainClass = ReturnType<typeof goActor>;
 
-function source(functionOf: (name: string) => Plain, classOf: (name: string, maker: string) => PlainClass, contract = (_: string) => ""): Source {
+function source(functionOf: (name: string) => Plain, classOf: (name: string, maker: string) => PlainClass, contract = NO_CONTRACT): Source {
   const declare = (declared: string | DeclaredFunction): unknown => {
     const { options = {}, ...known } = typeof declared === "string" ? { name: declared } : declared;
-    return shaped(() => functionOf(known.name), known, options);
+    return shaped(() => functionOf(known.name), known, options, contract.checker(known.name));
   };
   return {
     function: <F extends AnyFunction>(declared: string | DeclaredFunction) => declare(declared) as Remote<F, TaskOptions>,
     several: <F extends AnyFunction>(declared: DeclaredFunction) => declare(declared) as RemoteSeveral<F, TaskOptions>,
     actor: <H, A extends readonly unknown[]>(declared: DeclaredActor) =>
-      maker<H, A>(
-        () => classOf(declared.name, declared.maker),
-        declared,
-        declared.options ?? {},
-        (method) => contract(`${declared.name}.${method}`),
-      ),
+      maker<H, A>(() => classOf(declared.name, declared.maker), declared, declared.options ?? {}, contract),
   };
 }
 
 /** Returns a function or a method whose arguments and results have shapes. It is looked for when it is first called. */
-function shaped<O extends TaskOptions | MethodOptions>(find: () => Remote<AnyFunction, O>, declared: Declared, options: O): Remote<AnyFunction, O> {
+function shaped<O extends TaskOptions | MethodOptions>(
+  find: () => Remote<AnyFunction, O>,
+  declared: Declared,
+  options: O,
+  check: CheckArguments,
+): Remote<AnyFunction, O> {
   let found: Remote<AnyFunction, O> | undefined;
   const { takes, gives, results } = declared;
   const read = gives?.read ?? plain.read;
   const called = () => {
+    if (found) return found;
     const given = results ? { ...options, numReturns: results.length } : options;
-    found ??= Object.keys(given).length > 0 ? (find().options(given as O) as Remote<AnyFunction, O>) : find();
+    found = Object.keys(given).length > 0 ? (find().options(given as O) as Remote<AnyFunction, O>) : find();
     return found;
   };
   const calls = {
     remote: (...args: never[]) => {
-      const ref: unknown = called().remote(...sentAll(args, takes));
+      const ref: unknown = called().remote(...sentAll(args, takes, check));
       if (results) for (const [i, one] of (ref as object[]).entries()) heldBy(one).read = (results[i] ?? plain).read;
       else heldBy(ref as object).read = read;
       return ref;
     },
     stream: (...args: never[]) => {
-      const stream = called().stream(...sentAll(args, takes));
+      const stream = called().stream(...sentAll(args, takes, check));
       heldBy(stream).read = read;
       return stream;
     },
-    options: (more: O) => shaped(find, declared, { ...options, ...more }),
+    options: (more: O) => shaped(find, declared, { ...options, ...more }, check),
   };
   return calls as unknown as Remote<AnyFunction, O>;
 }
 
-/** Returns an argument as it is sent. A ref is handed on as its value, which has its form already. */
+/** Returns an argument as it is sent. A ref is handed on as its value, which has its form already; what is no object has no other. */
 function sent(arg: unknown, shape: Shape | null | undefined): unknown {
-  return shape?.write && !(arg instanceof Ref) ? shape.write(arg as never) : arg;
+  return shape?.write && typeof arg === "object" && arg !== null && !(arg instanceof Ref) ? shape.write(arg as never) : arg;
 }
 
-function sentAll(args: readonly unknown[], takes: Declared["takes"]): never[] {
-  return (takes ? args.map((arg, i) => sent(arg, takes[i])) : args) as never[];
+function sentAll(args: readonly unknown[], takes: Declared["takes"], check: CheckArguments): never[] {
+  const all = takes ? args.map((arg, i) => sent(arg, takes[i])) : args;
+  check(all);
+  return all as never[];
 }
 
 function maker<H, A extends readonly unknown[]>(
   find: () => PlainClass,
   declared: DeclaredActor,
   options: ActorOptions,
-  contract: (method: string) => string,
+  contract: Contract,
 ): ActorMaker<H, A> {
   const { takes, methods } = declared;
+  const check = contract.checker(declared.maker);
   let found: PlainClass | undefined;
+  const typed = (raw: Actor<unknown>) => {
+    Object.assign(heldBy(raw).actor ?? {}, { contract: (method: string) => contract.concerning(`${declared.name}.${method}`) });
+    return handle(raw, methods, contract, declared.name) as H;
+  };
   return {
     remote: (...args) => {
       found ??= find().options(options);
-      const made = found.remote(...sentAll(args, takes));
-      Object.assign(heldBy(made).actor ?? {}, { contract });
-      return handle(made, methods) as H;
+      return typed(found.remote(...sentAll(args, takes, check)));
     },
     options: (more) => maker(find, declared, { ...options, ...more }, contract),
-    named: async (name, options) => handle(await getActor(name, options), methods) as H,
+    named: async (name, options) => typed(await getActor(name, options)),
   };
 }
 
 /** Returns a handle whose methods have their names here. */
-function handle(raw: Actor<unknown>, methods: DeclaredActor["methods"]): object {
+function handle(raw: Actor<unknown>, methods: DeclaredActor["methods"], contract = NO_CONTRACT, type = ""): object {
   const named = raw as unknown as Record<string, Remote<AnyFunction, MethodOptions>>;
   const made: Record<string, unknown> = {};
   for (const [name, known] of Object.entries(methods)) {
@@ -250,7 +245,12 @@ function handle(raw: Actor<unknown>, methods: DeclaredActor["methods"]): object 
     Object.defineProperty(made, name, {
       enumerable: true,
       get: () => {
-        method ??= shaped(() => named[declared.name] as Remote<AnyFunction, MethodOptions>, declared, options);
+        method ??= shaped(
+          () => named[declared.name] as Remote<AnyFunction, MethodOptions>,
+          declared,
+          options,
+          contract.checker(`${type}.${declared.name}`),
+        );
         return method;
       },
     });
@@ -287,7 +287,7 @@ export function list(element: Shape = plain): Shape {
   const { write } = element;
   return {
     read: (value) => ((value ?? []) as unknown[]).map(element.read),
-    ...(write ? { write: (value: readonly never[]) => value.map(write) } : {}),
+    ...(write ? { write: (value: unknown) => (Array.isArray(value) ? value.map((one) => sent(one, element)) : value) } : {}),
   };
 }
 
@@ -306,7 +306,7 @@ export function record(element: Shape = plain): Shape {
   const { write } = element;
   return {
     read: (value) => each(value ?? {}, element.read),
-    ...(write ? { write: (value: object) => each(value, write) } : {}),
+    ...(write ? { write: (value: object) => each(value, (one) => sent(one, element)) } : {}),
   };
 }
 
@@ -314,7 +314,7 @@ export function record(element: Shape = plain): Shape {
 export function map(key: Shape = plain, element: Shape = plain): Shape {
   return {
     read: (value) => new Map([...(value instanceof Map ? value : [])].map(([k, v]) => [key.read(k), element.read(v)])),
-    write: (value: ReadonlyMap<unknown, unknown>) => new Map([...value].map(([k, v]) => [sent(k, key), sent(v, element)])),
+    write: (value: unknown) => (value instanceof Map ? new Map([...value].map(([k, v]) => [sent(k, key), sent(v, element)])) : value),
   };
 }
 
@@ -323,7 +323,7 @@ export function optional(element: Shape = plain): Shape {
   const { write } = element;
   return {
     read: (value) => (value === null || value === undefined ? null : element.read(value)),
-    ...(write ? { write: (value: never) => (value === null || value === undefined ? null : write(value)) } : {}),
+    ...(write ? { write } : {}),
   };
 }
 

@@ -78,6 +78,17 @@ func accept(t *testing.T, dir, name string, args ...string) {
 	}
 }
 
+// readAnnotations evaluates those of every function and method, as its first call does.
+const readAnnotations = `
+import importlib, pathlib
+from mobula import stubs
+for path in pathlib.Path().glob("*/__init__.py"):
+    for one in vars(importlib.import_module(path.parent.name)).values():
+        for declared in vars(one).values() if isinstance(one, type) else [one]:
+            if isinstance(declared, (stubs.Function, stubs.MethodOf)):
+                stubs._check.Parameters(declared.__wrapped__, ()).check((), {})
+`
+
 // checkPython has ruff, mypy and pyright look at generated packages, as strictly as they can.
 func checkPython(t *testing.T, dir string) {
 	t.Helper()
@@ -85,6 +96,7 @@ func checkPython(t *testing.T, dir string) {
 	accept(t, dir, filepath.Join(bin, "ruff"), "format", "--isolated", "--diff", ".")
 	accept(t, dir, filepath.Join(bin, "ruff"), "check", "--isolated", "--select=E4,E7,E9,F,I,UP,B", "--target-version=py311", ".")
 	accept(t, dir, filepath.Join(bin, "mypy"), "--strict", "--python-executable="+filepath.Join(bin, "python"), "--cache-dir="+t.TempDir(), ".")
+	accept(t, dir, filepath.Join(bin, "python"), "-B", "-c", readAnnotations)
 	writeFile(t, filepath.Join(dir, "pyrightconfig.json"), `{"typeCheckingMode": "strict", "reportMissingModuleSource": false}`)
 	accept(t, dir, filepath.Join(bin, "basedpyright"), "--pythonpath="+filepath.Join(bin, "python"), ".")
 }

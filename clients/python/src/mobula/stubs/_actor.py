@@ -110,7 +110,7 @@ class Method(Generic[P, Out_co]):
         given: tuple[Any, ...] = args
         named: dict[str, Any] = {}
         arguments = declared.arguments
-        if kwargs or not arguments.low <= len(given) <= arguments.high:
+        if kwargs or [*map(type, given)] != arguments.plain:
             given, named = arguments.arrange(given, kwargs)
         if handle._mobula_pending is None:
             made = call.submit(given, named, handle._mobula_id)
@@ -148,7 +148,8 @@ class MethodOf(Generic[P, Out_co]):
 
     def call(self, handle: Any, overrides: dict[str, Any]) -> Call:
         """Returns what calls of the method share."""
-        self.arguments = Arguments(self.__wrapped__, handle._source.language, skip_first=True)
+        if not self.calls:
+            self.arguments = Arguments(self.__wrapped__, handle._source.language, skip_first=True)
         options, self.finish = finisher(self.__wrapped__, {**self.options, **overrides})
         contract = handle._source.contract(f"{handle._name}.{self.name}")
         return bind_call(Called(self.name, ANYTHING, False, {}), handle, options, contract)

@@ -14,6 +14,7 @@ from mobula._calls.signature import signature_of
 from mobula._calls.streams import ObjectRefGenerator
 from mobula._session.process import process
 from mobula.exceptions import InvalidArgumentError
+from mobula.stubs._check import Parameters
 from mobula.stubs._programs import program_of
 from mobula.stubs._read import Reader, reader_of, ref_class, returned, stream_class
 
@@ -105,7 +106,6 @@ class Function(Generic[P, Out_co]):
         self.__name__, self.__qualname__ = declared.__name__, declared.__qualname__
         self.__module__, self.__doc__ = declared.__module__, declared.__doc__
         self._arguments = Arguments(declared, source.language)
-        self._low, self._high = self._arguments.low, self._arguments.high
 
     def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> NoReturn:
         """Raises TypeError: the function runs elsewhere."""
@@ -118,7 +118,7 @@ class Function(Generic[P, Out_co]):
             call = self._connect()
         given: tuple[Any, ...] = args
         named: dict[str, Any] = {}
-        if kwargs or not self._low <= len(given) <= self._high:
+        if kwargs or [*map(type, given)] != self._arguments.plain:
             given, named = self._arguments.arrange(given, kwargs)
         made = call.submit(given, named)
         return made if self._finish is None else self._finish(made)  # type: ignore[no-any-return]
@@ -166,7 +166,7 @@ def finisher(declared: Any, options: dict[str, Any]) -> tuple[dict[str, Any], Re
 class Arguments:
     """How the arguments of a call become those that are sent: by their place, and for Python by name where they are given so."""
 
-    __slots__ = ("by_name", "high", "low", "names", "pack", "signature")
+    __slots__ = ("by_name", "names", "pack", "parameters", "plain", "signature")
 
     def __init__(self, declared: Any, language: int, skip_first: bool = False) -> None:
         """Reads a declaration. Any number of last arguments are sent as one list where the language is Go, as it has them."""
@@ -174,12 +174,15 @@ class Arguments:
         self.signature = signature_of(declared, skip_first=skip_first)
         self.names = self.signature.names
         self.pack = language == GO and bool(declared.__code__.co_flags & _VARARGS)
-        # Calls that need nothing but to be sent; none where there is something to pack.
-        self.low, self.high = (1, 0) if self.pack else (self.signature.low, self.signature.high)
+        self.parameters = Parameters(declared, self.names)
+        self.plain: list[type] | None = None  # the types of the last arguments that needed nothing but to be sent: a loop pays for one check
 
     def arrange(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> tuple[tuple[Any, ...], dict[str, Any]]:
         """Returns the arguments in their order, and those that go by name. Raises TypeError when they do not fit."""
         self.signature.check(args, kwargs)
+        self.parameters.check(args, kwargs)
+        if not kwargs and not self.pack:
+            self.plain = [*map(type, args)]
         if self.by_name:
             return args, kwargs
         places = len(self.names)

@@ -32,7 +32,7 @@ def structure(*names: str) -> Callable[[type[C]], type[C]]:
     return name
 
 
-class _Array:
+class Array:
     """Stands for numpy's NDArray where annotations are read: generated packages import numpy for type checkers alone."""
 
     def __class_getitem__(cls, element: Any) -> types.GenericAlias:
@@ -42,11 +42,11 @@ class _Array:
 class _Numpy:
     """Stands for numpy there."""
 
-    def __getattr__(self, name: str) -> Any:
-        return types.SimpleNamespace(name=name)
+    def __getattr__(self, name: str) -> type:
+        return type(name, (), {})
 
 
-_NAMES: dict[str, Any] = {"np": _Numpy(), "NDArray": _Array}
+_NAMES: dict[str, Any] = {"np": _Numpy(), "NDArray": Array}
 
 
 def type_hints(thing: Any) -> dict[str, Any]:
@@ -77,8 +77,8 @@ def reader_of(hint: Any) -> Reader | None:
         return _Map(reader_of(args[0]), reader_of(args[1]))
     if origin is tuple:
         return _Tuple([reader_of(a) for a in args])
-    if origin is _Array:
-        return _Numbers(args[0].name)
+    if origin is Array:
+        return _Numbers(args[0].__name__)
     if origin is ObjectRef:
         return _ref_reader(reader_of(args[0]))
     return None

@@ -1,0 +1,143 @@
+// What a generated module believes of its functions, as text (internal/contract has the grammar). The program that serves them compares it with what it has; here it
+// stops the calls that no compiler has looked at.
+import { MobulaError } from "./errors.js";
+import { Ref } from "./refs.js";
+import { Complex, Duration, Float, Tensor } from "./values/types.js";
+
+/** Returns nothing for a value that fits, else the path within it and what is wrong there: ".Cents is a string, where int is declared". */
+type Check = (value: unknown) => string | undefined;
+
+interface Field {
+  readonly name: string;
+  readonly check: Check;
+}
+
+/** Throws for arguments, in the form in which they are sent, that the function cannot take. */
+export type CheckArguments = (args: readonly unknown[]) => void;
+
+const isReal = (value: unknown) => typeof value === "number" || typeof value === "bigint" || value instanceof Float;
+const isRecord = (value: unknown): value is Record<string, unknown> => Object.prototype.toString.call(value) === "[object Object]";
+
+/** What the words take. Those that are missing take anything. */
+const WORDS = new Map<string, (value: unknown) => boolean>([
+  ["bool", (value) => typeof value === "boolean"],
+  ["int", (value) => Number.isSafeInteger(value) || typeof value === "bigint"],
+  ["float", isReal],
+  ["complex", (value) => isReal(value) || value instanceof Complex],
+  ["text", (value) => typeof value === "string"],
+  ["bytes", (value) => value instanceof Uint8Array || value instanceof ArrayBuffer],
+  ["time", (value) => value instanceof Date],
+  ["duration", (value) => value instanceof Duration],
+]);
+
+/** The functions and types of one package. */
+export class Contract {
+  readonly #lines: ReadonlyMap<string, string>;
+  readonly #structures = new Map<string, readonly Field[]>();
+
+  constructor(text: string) {
+    this.#lines = new Map(text.split("\n").map((line) => [line.split(/[({]/, 1)[0] ?? "", line]));
+  }
+
+  /** Returns the lines that concern a function: its own, and those of the types that it mentions. */
+  concerning(name: string): string {
+    const found = new Set<string>();
+    for (const left = [name]; left.length > 0; ) {
+      const next = left.pop() ?? "";
+      const line = this.#lines.get(next);
+      if (!line || found.has(line)) continue;
+      found.add(line);
+      left.push(...(line.slice(next.length).match(/[\p{L}_][\p{L}\p{N}_]*/gu) ?? []));
+    }
+    return [...found].join("\n");
+  }
+
+  /** Returns the check of a function's arguments; one that the contract lacks takes any. */
+  checker(name: string): CheckArguments {
+    if (!this.#lines.has(name)) return () => {};
+    const parameters = this.#fields(name);
+    const refuse = (what: string) =>
+      new MobulaError("INVALID_ARGUMENT", `${name}: ${what}`, { execution: "not executed", hint: `it is declared as ${this.#lines.get(name)}` });
+    return (args) => {
+      if (args.length > parameters.length) throw refuse(`${args.length} arguments are given, and it takes ${parameters.length}`);
+      for (let i = 0; i < parameters.length; i++) {
+        const { name, check } = parameters[i] as Field;
+        const wrong = args[i] instanceof Ref ? undefined : check(args[i]);
+        if (wrong) throw refuse(`argument ${name}${wrong}`);
+      }
+    };
+  }
+
+  /** Returns the parameters of a function or the fields of a structure. */
+  #fields(name: string): readonly Field[] {
+    let fields = this.#structures.get(name);
+    if (!fields) {
+      fields = parts(this.#lines.get(name)?.slice(name.length) ?? "", ",").map((part) => {
+        const space = part.indexOf(" ");
+        return { name: part.slice(0, space), check: this.#check(part.slice(space + 1)) };
+      });
+      this.#structures.set(name, fields);
+    }
+    return fields;
+  }
+
+  #check(type: string): Check {
+    const misfit = (value: unknown) => ` is ${kindOf(value)}, where ${type} is declared`;
+    if (type.endsWith("?")) {
+      const check = this.#check(type.slice(0, -1));
+      return (value) => (value === null || value === undefined ? undefined : check(value));
+    }
+    if (type.startsWith("[")) {
+      const check = this.#check(type.slice(1, -1));
+      return (value) => {
+        if (Array.isArray(value)) return each(value.entries(), check);
+        return ArrayBuffer.isView(value) || value instanceof Tensor ? undefined : misfit(value);
+      };
+    }
+    if (type.startsWith("{")) {
+      const check = this.#check(parts(type, ":")[1] ?? "");
+      return (value) => (value instanceof Map ? each(value, check) : isRecord(value) ? each(Object.entries(value), check) : misfit(value));
+    }
+    if (this.#lines.get(type)?.[type.length] === "{") {
+      return (value) => {
+        if (!isRecord(value)) return misfit(value);
+        for (const { name, check } of this.#fields(type)) {
+          const wrong = check(value[name]);
+          if (wrong) return `.${name}${wrong}`;
+        }
+        return undefined;
+      };
+    }
+    const fits = WORDS.get(type);
+    return fits ? (value) => (fits(value) ? undefined : misfit(value)) : () => undefined;
+  }
+}
+
+function each(entries: Iterable<readonly [unknown, unknown]>, check: Check): string | undefined {
+  for (const [key, value] of entries) {
+    const wrong = check(value);
+    if (wrong) return `[${String(key)}]${wrong}`;
+  }
+  return undefined;
+}
+
+/** Returns what stands in the brackets with which a text begins, cut at the separators that are in no further ones. */
+function parts(text: string, separator: string): string[] {
+  const found: string[] = [];
+  for (let i = 1, from = 1, depth = 1; i < text.length && depth > 0; i++) {
+    const c = text.charAt(i);
+    if ("([{<".includes(c)) depth++;
+    else if (")]}>".includes(c)) depth--;
+    if (depth === 0 || (depth === 1 && c === separator)) {
+      if (i > from) found.push(text.slice(from, i).trim());
+      from = i + 1;
+    }
+  }
+  return found;
+}
+
+function kindOf(value: unknown): string {
+  if (value === undefined) return "missing";
+  if (value === null || typeof value === "number") return String(value);
+  return typeof value === "object" ? `of type ${value.constructor?.name ?? "Object"}` : `a ${typeof value}`;
+}
