@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -54,6 +55,9 @@ func TestAnyNodeListsWhatAllHave(t *testing.T) {
 			t.Errorf("%s by the head: %v; by the member: %v; want %d", noun, want, got, count)
 		}
 	}
+	eventually(t, "functions are recorded with their types", func() bool {
+		return regexp.MustCompile(`\(\w+ (int|text)\b`).MatchString(must(t, "list", "functions", "--address", b))
+	})
 	for _, noun := range []string{"tasks", "actors", "objects", "workers", "jobs"} {
 		if out := must(t, "list", noun, "--address", b); !strings.Contains(out, titleNode) || !strings.Contains(out, head[:8]) {
 			t.Errorf("the list of %s does not say where they are:\n%s", noun, out)

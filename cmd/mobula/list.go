@@ -50,6 +50,7 @@ func newList() *cobra.Command {
 		newListOf("objects", "List objects, the largest first", objectColumns(), listObjects, mobulav1.ObjectState_name, "job", "min-size"),
 		newListOf("nodes", "List nodes, dead ones too", nodeColumns(), listNodes, nil),
 		newListOf("jobs", "List jobs, ended ones too", jobColumns(), listJobs, mobulav1.JobStatus_name),
+		newListOf("functions", "List the functions, constructors and methods of jobs in Go, with their signatures", functionColumns(), listFunctions, nil, "job"),
 		newListOf("groups", "List placement groups", groupColumns(), listGroups, mobulav1.PlacementGroupInfo_State_name, "job"),
 		newListOf("runtime-envs", "List the runtime environments of jobs that have not ended", runtimeEnvColumns(), listRuntimeEnvs, nil),
 		newListOf("events", "List what has happened to nodes, jobs, workers and actors, the newest first", eventColumns(), listEvents, nil),

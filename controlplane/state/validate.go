@@ -157,6 +157,9 @@ func validatePutFunctions(c *mobulav1.PutFunctions) error {
 		if err := first(checkID("job_id", f.GetJobId()), checkName("function", f.GetName())); err != nil {
 			return err
 		}
+		if n := len(f.GetSignature()); n > MaxMessage {
+			return invalid("a signature of %d bytes, the most is %d", n, MaxMessage)
+		}
 		if string(f.GetJobId()) != string(fs[0].GetJobId()) {
 			return invalid("functions of more than one job")
 		}

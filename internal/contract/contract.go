@@ -73,6 +73,34 @@ type Func struct {
 	Results []*Type
 }
 
+// String returns the parameters and results as contracts write them behind a name, then a line for each declared type that they mention.
+func (f *Func) String() string {
+	var b strings.Builder
+	writeFields(&b, "(", f.Params, ")", nil)
+	for _, r := range f.Results {
+		b.WriteString(" " + r.String())
+	}
+	seen := map[*Type]bool{}
+	var declare func(t *Type)
+	declare = func(t *Type) {
+		if seen[t] {
+			return
+		}
+		seen[t] = true
+		if t.Kind == Structure && t.Name != "" {
+			writeFields(&b, "\n"+t.Name+"{", t.Fields, "}", nil)
+		}
+		for _, field := range t.Fields {
+			declare(field.Type)
+		}
+		for _, e := range t.Elems {
+			declare(e)
+		}
+	}
+	declare(&Type{Fields: f.Params, Elems: f.Results})
+	return b.String()
+}
+
 // OrNil returns a type whose values may also be nil.
 func OrNil(t *Type) *Type {
 	if t.Optional {
@@ -84,7 +112,7 @@ func OrNil(t *Type) *Type {
 // bare returns a type without what says that it may be nil, and whether something does.
 func (t *Type) bare() (*Type, bool) {
 	optional := t.Optional
-	for t.Kind == Union && len(t.Elems) == 1 {
+	for depth := 0; t.Kind == Union && len(t.Elems) == 1 && depth < depthMax; depth++ { // a pointer may point to its own type
 		t = t.Elems[0]
 		optional = optional || t.Optional
 	}
@@ -94,11 +122,17 @@ func (t *Type) bare() (*Type, bool) {
 // String returns the type as contracts write it.
 func (t *Type) String() string {
 	var b strings.Builder
-	t.write(&b)
+	t.write(&b, nil)
 	return b.String()
 }
 
-func (t *Type) write(b *strings.Builder) {
+// write writes a type that lies within others. Where one without a name lies in itself, as a list of such lists does, it is any there.
+func (t *Type) write(b *strings.Builder, around []*Type) {
+	if slices.Contains(around, t) {
+		b.WriteString(words[Any])
+		return
+	}
+	around = append(around, t)
 	t, optional := t.bare()
 	list := func(open, between, end string) {
 		b.WriteString(open)
@@ -106,7 +140,7 @@ func (t *Type) write(b *strings.Builder) {
 			if i > 0 {
 				b.WriteString(between)
 			}
-			e.write(b)
+			e.write(b, around)
 		}
 		b.WriteString(end)
 	}
@@ -126,25 +160,26 @@ func (t *Type) write(b *strings.Builder) {
 	case t.Kind == Ref:
 		list("*", "", "")
 	default:
-		writeFields(b, t.Fields)
+		writeFields(b, "{", t.Fields, "}", around)
 	}
 	if optional {
 		b.WriteString("?")
 	}
 }
 
-func writeFields(b *strings.Builder, fields []Field) {
-	b.WriteString("{")
+func writeFields(b *strings.Builder, open string, fields []Field, end string, around []*Type) {
+	b.WriteString(open)
 	for i, f := range fields {
 		if i > 0 {
 			b.WriteString(", ")
 		}
-		b.WriteString(f.Name + " " + f.Type.String())
+		b.WriteString(f.Name + " ")
+		f.Type.write(b, around)
 		if f.Optional && !f.Type.Optional {
 			b.WriteString("?")
 		}
 	}
-	b.WriteString("}")
+	b.WriteString(end)
 }
 
 // comparison is the state of Differences.

@@ -105,3 +105,26 @@ func FuzzParse(f *testing.F) {
 		}
 	})
 }
+
+func TestAFunctionIsWrittenAsItWasRead(t *testing.T) {
+	t.Parallel()
+	const text = "(order Order, note text?) {text: Item} int\nOrder{Items [Item], Parent Order?}\nItem{Name text}"
+	set, err := Parse("Ship" + text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := set.Funcs["Ship"].String(); got != text {
+		t.Errorf("got\n%s\nwant\n%s", got, text)
+	}
+}
+
+func TestATypeThatLiesInItselfIsWritten(t *testing.T) {
+	t.Parallel()
+	for kind, want := range map[Kind]string{List: "[any]", Union: "<any>"} {
+		endless := &Type{Kind: kind}
+		endless.Elems = []*Type{endless}
+		if got := endless.String(); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}

@@ -202,7 +202,7 @@ func (n *Node) openDriver(s *session, h *mobulav1.Hello, executable *os.File) er
 	s.job = j
 	n.enterJob(j)
 	n.register(s)
-	n.recordJobStart(j, h.GetPid())
+	n.recordJobStart(j, h)
 	n.prestart(j)
 	return nil
 }

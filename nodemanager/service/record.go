@@ -251,16 +251,25 @@ func (n *Node) recordNode() {
 	n.record(&mobulav1.Command{Kind: &mobulav1.Command_RegisterNode{RegisterNode: m}}, nil)
 }
 
-func (n *Node) recordJobStart(j *job, pid int32) {
+// signatureMax is the longest signature of a function that the control plane takes; a longer one is recorded without its last structures.
+const signatureMax = 4 << 10
+
+func (n *Node) recordJobStart(j *job, h *mobulav1.Hello) {
 	n.record(&mobulav1.Command{Kind: &mobulav1.Command_StartJob{StartJob: &mobulav1.StartJob{
-		JobId: j.id[:], Namespace: j.namespace, Program: j.program, Language: j.language, Pid: pid, Node: n.nodeRef(),
+		JobId: j.id[:], Namespace: j.namespace, Program: j.program, Language: j.language, Pid: h.GetPid(), Node: n.nodeRef(),
 	}}}, nil)
 	if len(j.functions) == 0 {
 		return
 	}
 	functions := &mobulav1.PutFunctions{}
-	for name, fingerprint := range j.functions {
-		functions.Functions = append(functions.Functions, &mobulav1.FunctionRecord{JobId: j.id[:], Name: name, Fingerprint: fingerprint, Language: j.language})
+	for _, f := range h.GetFunctions() {
+		signature := f.GetSignature()
+		if len(signature) > signatureMax {
+			signature = signature[:max(0, strings.LastIndexByte(signature[:signatureMax], '\n'))]
+		}
+		functions.Functions = append(functions.Functions, &mobulav1.FunctionRecord{
+			JobId: j.id[:], Name: f.GetName(), Fingerprint: f.GetFingerprint(), Language: j.language, Signature: signature,
+		})
 	}
 	slices.SortFunc(functions.Functions, func(a, b *mobulav1.FunctionRecord) int { return strings.Compare(a.GetName(), b.GetName()) })
 	n.record(&mobulav1.Command{Kind: &mobulav1.Command_PutFunctions{PutFunctions: functions}}, nil)

@@ -195,7 +195,7 @@ func connect(ctx context.Context, c *initConfig) (*core.Runtime, func(context.Co
 	if err != nil && !c.quiet {
 		core.Warn("tracing is off: " + err.Error())
 	}
-	rt := &core.Runtime{Session: s, Tracer: tracer}
+	rt := &core.Runtime{Session: s, Tracer: tracer, AnyRef: anyRef}
 	s.SetOwner(rt)
 	if p == nil {
 		return rt, closeNode, nil
@@ -213,7 +213,7 @@ func hello(c *initConfig) *mobulav1.Hello {
 	}
 	h := &mobulav1.Hello{
 		Build: Version(), Role: mobulav1.Role_ROLE_DRIVER, Language: mobulav1.Language_LANGUAGE_GO, LanguageVersion: runtime.Version(),
-		Program: os.Args[0], Namespace: c.namespace, Functions: core.Infos(), WorkingDir: wd, WantsLogs: !c.quiet,
+		Program: os.Args[0], Namespace: c.namespace, Functions: core.Signed(), WorkingDir: wd, WantsLogs: !c.quiet,
 		WorkerEnv: maps.Clone(c.workerEnv),
 	}
 	for _, kv := range os.Environ() {

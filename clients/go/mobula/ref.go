@@ -231,6 +231,16 @@ func (r *Ref[T]) MobulaDecodeRef(src codec.RefSource, from codec.Ref) error {
 	return err
 }
 
+// anyRef reads a ref of which no type is declared: as a Ref[any], or a Handle.
+func anyRef(src codec.RefSource, from codec.Ref) (any, error) {
+	if from.Kind == codec.RefActor {
+		a, err := core.DecodeActor(src, from)
+		return Handle{actor: a}, err
+	}
+	o, err := core.DecodeRef(src, from)
+	return Ref[any]{object: o}, err
+}
+
 // RefOf returns the ref of a handle, or of an error. It is for package stub: users cannot name its parameter's type.
 func RefOf[T any](o *session.Object, err error) Ref[T] {
 	if err != nil {

@@ -92,7 +92,7 @@ func runWorker(child *takeover.Child) error {
 		},
 		Worker: w,
 		Opened: func(s *session.Session) {
-			rt := &core.Runtime{Session: s, Tracer: tracer, Worker: w}
+			rt := &core.Runtime{Session: s, Tracer: tracer, Worker: w, AnyRef: anyRef}
 			s.SetOwner(rt)
 			w.Attach(rt)
 			core.Enter(rt)

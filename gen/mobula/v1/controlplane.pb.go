@@ -1728,7 +1728,9 @@ type FunctionRecord struct {
 	// Fingerprint of the canonical signature.
 	Fingerprint uint64 `protobuf:"varint,3,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
 	// Language that serves it.
-	Language      Language `protobuf:"varint,4,opt,name=language,proto3,enum=mobula.v1.Language" json:"language,omitempty"`
+	Language Language `protobuf:"varint,4,opt,name=language,proto3,enum=mobula.v1.Language" json:"language,omitempty"`
+	// As in FunctionInfo; at most 4 KiB.
+	Signature     string `protobuf:"bytes,5,opt,name=signature,proto3" json:"signature,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1789,6 +1791,13 @@ func (x *FunctionRecord) GetLanguage() Language {
 		return x.Language
 	}
 	return Language_LANGUAGE_UNSPECIFIED
+}
+
+func (x *FunctionRecord) GetSignature() string {
+	if x != nil {
+		return x.Signature
+	}
+	return ""
 }
 
 // KeyRecord is a key and its value.
@@ -6918,12 +6927,13 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x19\n" +
 	"\bactor_id\x18\x03 \x01(\fR\aactorId\x12,\n" +
-	"\x05actor\x18\x04 \x01(\v2\x16.mobula.v1.ActorRecordR\x05actor\"\x8e\x01\n" +
+	"\x05actor\x18\x04 \x01(\v2\x16.mobula.v1.ActorRecordR\x05actor\"\xac\x01\n" +
 	"\x0eFunctionRecord\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\fR\x05jobId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12 \n" +
 	"\vfingerprint\x18\x03 \x01(\x04R\vfingerprint\x12/\n" +
-	"\blanguage\x18\x04 \x01(\x0e2\x13.mobula.v1.LanguageR\blanguage\"k\n" +
+	"\blanguage\x18\x04 \x01(\x0e2\x13.mobula.v1.LanguageR\blanguage\x12\x1c\n" +
+	"\tsignature\x18\x05 \x01(\tR\tsignature\"k\n" +
 	"\tKeyRecord\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x14\n" +

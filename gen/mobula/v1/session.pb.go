@@ -586,7 +586,9 @@ type FunctionInfo struct {
 	// "import/path.Name" or "import/path.Type.Method".
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Fingerprint of the canonical signature.
-	Fingerprint   uint64 `protobuf:"varint,2,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
+	Fingerprint uint64 `protobuf:"varint,2,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
+	// Parameters and results, then a line for each structure, as Template.contract writes them; may be empty. The cluster keeps it for people and tools.
+	Signature     string `protobuf:"bytes,3,opt,name=signature,proto3" json:"signature,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -633,6 +635,13 @@ func (x *FunctionInfo) GetFingerprint() uint64 {
 		return x.Fingerprint
 	}
 	return 0
+}
+
+func (x *FunctionInfo) GetSignature() string {
+	if x != nil {
+		return x.Signature
+	}
+	return ""
 }
 
 // Hello opens a session. A driver that serves functions from its own executable sends that executable's descriptor beside it.
@@ -4668,10 +4677,11 @@ var File_mobula_v1_session_proto protoreflect.FileDescriptor
 
 const file_mobula_v1_session_proto_rawDesc = "" +
 	"\n" +
-	"\x17mobula/v1/session.proto\x12\tmobula.v1\x1a\x14mobula/v1/task.proto\x1a\x15mobula/v1/value.proto\"D\n" +
+	"\x17mobula/v1/session.proto\x12\tmobula.v1\x1a\x14mobula/v1/task.proto\x1a\x15mobula/v1/value.proto\"b\n" +
 	"\fFunctionInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
-	"\vfingerprint\x18\x02 \x01(\x04R\vfingerprint\"\x90\a\n" +
+	"\vfingerprint\x18\x02 \x01(\x04R\vfingerprint\x12\x1c\n" +
+	"\tsignature\x18\x03 \x01(\tR\tsignature\"\x90\a\n" +
 	"\x05Hello\x12)\n" +
 	"\x10protocol_version\x18\x01 \x01(\rR\x0fprotocolVersion\x12\x14\n" +
 	"\x05build\x18\x02 \x01(\tR\x05build\x12#\n" +

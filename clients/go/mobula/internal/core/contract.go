@@ -64,3 +64,19 @@ func (f *Func) Stale(believed string) error {
 	}
 	return nil
 }
+
+// signatureBytes bounds all signatures of a handshake, which is one frame; functions beyond it are listed without one.
+const signatureBytes = 256 << 10
+
+// Signed is Infos with the signatures, which the cluster keeps with a driver's job.
+func Signed() []*mobulav1.FunctionInfo {
+	infos, left := Infos(), signatureBytes
+	for _, info := range infos {
+		if c := Lookup(info.GetName()).Contract(); c != nil {
+			if text := c.String(); len(text) <= left {
+				info.Signature, left = text, left-len(text)
+			}
+		}
+	}
+	return infos
+}

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/mobula-dev/mobula/clients/go/mobula/internal/codec"
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/session"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/telemetry"
@@ -23,6 +24,8 @@ type Runtime struct {
 	Worker Worker
 	// CatchUp returns when what workers have printed until now was written, or that takes too long; nil in a worker and when nobody reads it.
 	CatchUp func()
+	// AnyRef makes the public type of a ref or a handle that is read into an empty interface.
+	AnyRef func(codec.RefSource, codec.Ref) (any, error)
 
 	watch watches
 }

@@ -143,6 +143,9 @@ type RefSource struct {
 // Object returns the handle of a ref.
 func (s *RefSource) Object(oid id.Object) *session.Object { return s.Scope.Object(oid) }
 
+// AnyRef implements codec.AnyRefMaker.
+func (s *RefSource) AnyRef(r codec.Ref) (any, error) { return s.RT.AnyRef(s, r) }
+
 // Get waits for an object and decodes a copy of its value.
 func Get[T any](ctx context.Context, rt *Runtime, o *session.Object) (T, error) {
 	var v T

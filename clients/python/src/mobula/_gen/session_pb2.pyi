@@ -127,12 +127,14 @@ PLACEMENT_GROUP_STRATEGY_STRICT_PACK: PlacementGroupStrategy
 PLACEMENT_GROUP_STRATEGY_STRICT_SPREAD: PlacementGroupStrategy
 
 class FunctionInfo(_message.Message):
-    __slots__ = ("name", "fingerprint")
+    __slots__ = ("name", "fingerprint", "signature")
     NAME_FIELD_NUMBER: _ClassVar[int]
     FINGERPRINT_FIELD_NUMBER: _ClassVar[int]
+    SIGNATURE_FIELD_NUMBER: _ClassVar[int]
     name: str
     fingerprint: int
-    def __init__(self, name: _Optional[str] = ..., fingerprint: _Optional[int] = ...) -> None: ...
+    signature: str
+    def __init__(self, name: _Optional[str] = ..., fingerprint: _Optional[int] = ..., signature: _Optional[str] = ...) -> None: ...
 
 class Hello(_message.Message):
     __slots__ = ("protocol_version", "build", "role", "secret", "pid", "language", "language_version", "program", "namespace", "functions", "result_credit_bytes", "has_executable", "worker_args", "working_dir", "worker_env", "worker_id", "owns_node", "wants_logs", "reads_files", "unpins", "job_id", "address", "sends_executable", "executable_hash")
