@@ -165,9 +165,12 @@ typescript-package: build typescript ## Make the npm packages, with the mobula p
 	@node clients/typescript/pack.js clients/typescript/build
 
 .PHONY: bench-typescript
-bench-typescript: build typescript ## Measure calls from Node.js to an actor of Go.
+bench-typescript: python typescript ## Measure calls from Node.js, and from Python, to an actor of Go: by name and through typed stubs.
 	@mkdir -p clients/typescript/build && go build -o clients/typescript/build/actors ./examples/actors
+	@go run ./codegen/cmd/mobula-gen -ts clients/typescript/build/stubs -python clients/typescript/build/stubs ./examples/actors
+	@cd clients/typescript && npx tsc --ignoreConfig --noCheck --module nodenext --target es2022 build/stubs/actors.ts
 	@node clients/typescript/bench/calls.js clients/typescript/build/actors
+	@PYTHONPATH=clients/typescript/build/stubs .venv/bin/python tests/bench/typed_calls.py clients/typescript/build/actors
 
 .PHONY: unit
 unit: ## Run the short tests, without the race detector.

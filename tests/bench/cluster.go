@@ -54,23 +54,30 @@ func (r *runner) cluster(ctx context.Context) (*cluster, error) {
 	if c.first, err = r.fresh(ctx, "--listen", "127.0.0.1", "--resource", "n0=1000"); err != nil {
 		return c, err
 	}
-	join, err := joinCommand(c.first.output())
-	if err != nil {
-		return c, err
-	}
-	for i := range members {
-		n, err := launch(r.binary, r.dir, append(join, "--resource", fmt.Sprintf("n%d=1000", i+1))...)
-		if err != nil {
+	for range members {
+		if err := c.grow(ctx, r); err != nil {
 			return c, err
-		}
-		c.others = append(c.others, n)
-	}
-	for i := range 1 + members { // until all are there
-		if _, err := workload.SmallValueRemote(c.first.ctx, at(i)).Get(ctx); err != nil {
-			return c, fmt.Errorf("use node %d: %w", i, err)
 		}
 	}
 	return c, nil
+}
+
+// grow has one more node join, and returns when it runs tasks.
+func (c *cluster) grow(ctx context.Context, r *runner) error {
+	join, err := joinCommand(c.first.output())
+	if err != nil {
+		return err
+	}
+	number := len(c.others) + 1
+	n, err := launch(r.binary, r.dir, append(join, "--resource", fmt.Sprintf("n%d=1000", number))...)
+	if err != nil {
+		return err
+	}
+	c.others = append(c.others, n)
+	if _, err := workload.SmallValueRemote(c.first.ctx, at(number)).Get(ctx); err != nil {
+		return fmt.Errorf("use node %d: %w", number, err)
+	}
+	return nil
 }
 
 // joinCommand finds the arguments with which others join in what a node has printed.
@@ -174,6 +181,9 @@ func callsBetweenNodes(ctx context.Context, r *runner, c *cluster) ([]row, error
 // valuesBetweenNodes gives a value to a task at another node, and to one at each other node at once. Beside it stands a plain copy over TCP. All memory has been
 // written before: what fresh pages cost, the lines of cold puts say.
 func valuesBetweenNodes(ctx context.Context, r *runner, c *cluster) ([]row, error) {
+	if err := c.grow(ctx, r); err != nil { // four beside the one that has the value
+		return nil, err
+	}
 	value := make([]int64, travelling/8)
 	for i := range value {
 		value[i] = int64(i)
@@ -182,7 +192,7 @@ func valuesBetweenNodes(ctx context.Context, r *runner, c *cluster) ([]row, erro
 	ways := []func() (time.Duration, error){
 		func() (time.Duration, error) { return tcp.run(2) },
 		func() (time.Duration, error) { return give(ctx, c, value, 1) },
-		func() (time.Duration, error) { return give(ctx, c, value, members) },
+		func() (time.Duration, error) { return give(ctx, c, value, len(c.others)) },
 	}
 	took := make([][]float64, len(ways))
 	const first = 2 // rounds that touch the memory: a node keeps the last value for a while
@@ -206,7 +216,7 @@ func valuesBetweenNodes(ctx context.Context, r *runner, c *cluster) ([]row, erro
 	rows := []row{
 		figuresOf(rates[0]).row("1 GiB over TCP, two connections, in plain text", "GB/s"),
 		figuresOf(rates[1]).row("1 GiB to another node", "GB/s"),
-		figuresOf(took[2]).row(fmt.Sprintf("1 GiB to %d other nodes at once", members), "s"),
+		figuresOf(took[2]).row(fmt.Sprintf("1 GiB to %d other nodes at once", len(c.others)), "s"),
 	}
 	rows[1].Want = 0.6 * rows[0].Mean
 	rows[2].Want, rows[2].AtMost = 2*travelling/1e9/rows[1].Mean, true

@@ -1,45 +1,49 @@
-// Calls per second from Node.js to an actor of Go, one at a time and pipelined: `make bench-typescript`.
+// Calls per second from Node.js to an actor of Go, one at a time and pipelined, by name and through generated stubs: `make bench-typescript`.
 import { loadavg } from "node:os";
 
+import { Account } from "../build/stubs/actors.js";
 import * as mobula from "../dist/index.js";
 
-const ROUNDS = 5;
-const PIPELINED = 100_000;
-const ROUND_MS = 1000;
+const ROUNDS = 11;
+const PIPELINED = 50_000;
+const ROUND_MS = 500;
 
 const program = process.argv[2] ?? "clients/typescript/build/actors";
+mobula.stubs.goProgram(program);
 await mobula.init({ address: "", numCpus: 2 });
-const account = mobula.goActor("github.com/mobula-dev/mobula/examples/actors.Account", program).remote("Ann", 0);
-const deposit = account.Deposit;
+const ways = {
+  "by name": mobula.goActor("github.com/mobula-dev/mobula/examples/actors.Account", program).remote("Ann", 0).Deposit,
+  typed: Account.remote("Bob", 0).deposit,
+};
 
-async function oneAtATime() {
+async function oneAtATime(deposit) {
   const end = performance.now() + ROUND_MS;
   let calls = 0;
   for (; performance.now() < end; calls++) await mobula.get(deposit.remote(1));
   return calls;
 }
 
-async function pipelined() {
-  let last = deposit.remote(1);
-  for (let i = 1; i < PIPELINED; i++) last = deposit.remote(1);
-  await mobula.get(last);
-  return PIPELINED;
+async function pipelined(deposit) {
+  return (await mobula.get(Array.from({ length: PIPELINED }, () => deposit.remote(1)))).length;
 }
 
+const median = (figures) => figures.toSorted((a, b) => a - b)[Math.floor(figures.length / 2)];
+
+console.log("| line | calls/s | µs of processor time in Node.js |\n|---|--:|--:|");
 for (const measure of [oneAtATime, pipelined]) {
-  await measure(); // once for the compiler
-  const rates = [];
-  const before = process.cpuUsage();
-  let all = 0;
-  for (let i = 0; i < ROUNDS; i++) {
-    const began = performance.now();
-    const calls = await measure();
-    all += calls;
-    rates.push((1000 * calls) / (performance.now() - began));
+  const lines = Object.entries(ways).map(([way, deposit]) => ({ way, deposit, rates: [], costs: [] }));
+  for (const { deposit } of lines) await measure(deposit); // once for the compiler
+  for (let round = 0; round < ROUNDS; round++) {
+    for (const { deposit, rates, costs } of round % 2 ? lines.toReversed() : lines) {
+      const [began, before] = [performance.now(), process.cpuUsage()];
+      const calls = await measure(deposit);
+      rates.push((1000 * calls) / (performance.now() - began));
+      const { user, system } = process.cpuUsage(before);
+      costs.push((user + system) / calls);
+    }
   }
-  const { user, system } = process.cpuUsage(before);
-  rates.sort((a, b) => a - b);
-  const [median, best] = [rates[Math.floor(ROUNDS / 2)], rates[ROUNDS - 1]].map((rate) => Math.round(rate).toLocaleString("en"));
-  console.log(`${measure.name}: ${median} calls/s, at best ${best}; ${((user + system) / all).toFixed(1)} µs of processor time each in this process`);
+  for (const { way, rates, costs } of lines) {
+    console.log(`| ${measure.name}, ${way} | ${Math.round(median(rates)).toLocaleString("en")} | ${median(costs).toFixed(1)} |`);
+  }
 }
-console.log(`Node.js ${process.version}, load of the machine ${loadavg()[0].toFixed(1)}`);
+console.log(`\nMedians of ${ROUNDS} rounds in turn. Node.js ${process.version}, load of the machine ${loadavg()[0].toFixed(1)}`);
