@@ -66,6 +66,22 @@ const things = {
   async crash({ of }) {
     await fails(of("die").options({ maxRetries: 0 }).remote(), "WORKER_CRASHED");
   },
+  async values({ of }) {
+    const echo = (value) => mobula.get(of("echo").remote(value));
+    const deep = Array.from({ length: 100 }).reduce((inner) => [inner], "bottom");
+    const numbers = [-(2n ** 63n), 2n ** 63n - 1n, 2n ** 64n - 1n, 10n ** 30n, Number.NaN, Infinity, -Infinity, -0, Number.MIN_VALUE];
+    const buffers = [new Uint8Array(), new Uint8Array(15 << 20).fill(7), new Float32Array([0.5]), new BigInt64Array([-(2n ** 63n)])];
+    const texts = ["", "Zoë \0 🐟", "é".repeat(100_000)];
+    const others = [null, true, new mobula.Complex(1, -2), new mobula.Time(1e9, 1), new mobula.Duration(1n), [], { "": [null] }, new Map([[1, 2]]), deep];
+    for (const value of [...numbers, ...buffers, ...texts, ...others]) assert.deepEqual(await echo(value), value);
+    assert.equal(await mobula.get((await echo([of("add").remote(1, 2)]))[0]), 3);
+    const cycle = [];
+    cycle.push(cycle);
+    assert.throws(() => echo(cycle), /args\[0\]\[0\] is a value that lies inside itself/);
+  },
+  async misspelt({ of }) {
+    await assert.rejects(mobula.get(of("dooble").remote()), /(did you mean|it has) \S*double/i);
+  },
   async array({ of }) {
     const xs = new Float64Array(1_000_000);
     xs[xs.length - 1] = 21;
@@ -76,6 +92,12 @@ const things = {
 };
 
 await mobula.init();
+if (process.argv[2] === "trace") {
+  for (const language of languages) await things.task(language);
+  await process.stdin.toArray();
+  await mobula.shutdown();
+  process.exit();
+}
 for (const [i, language] of languages.entries()) {
   for (const [what, thing] of Object.entries(things)) {
     let verdict = "ok";

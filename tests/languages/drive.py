@@ -1,8 +1,12 @@
 """Calls functions and actors of all languages, and prints a line for each thing that it has tried; see languages_test.go."""
 
+import functools
+import math
 import sys
+from datetime import UTC, datetime, timedelta
 
 import numpy as np
+import pytest
 import tools
 
 import mobula
@@ -99,10 +103,40 @@ def array(lang, _):
     assert ys.shape == xs.shape and ys[-1] == 42, ys
 
 
+def values(lang, _):
+    def echo(value):
+        return mobula.get(lang.function("echo").remote(value))
+
+    deep = functools.reduce(lambda inner, _: [inner], range(100), "bottom")
+    numbers = [-(2**63), 2**63 - 1, 2**64 - 1, 10**30, math.nan, math.inf, -math.inf, -0.0, 5e-324, 1 - 2j]
+    arrays = [np.zeros(0), np.array([-(2**63)]), np.arange(6, dtype=np.float32).reshape(2, 3)]
+    for value in [*numbers, *arrays, None, True, [], {"": [None]}, {1: 2}, deep]:
+        assert repr(echo(value)) == repr(value), value
+    for value in ["", "Zoë \0 🐟", "é" * 100_000, b"", b"abc" * (5 << 20), datetime(2001, 9, 9, 1, 2, 3, 4, UTC), timedelta(microseconds=1)]:
+        assert echo(value) == value, type(value)
+    assert mobula.get(echo([lang.function("add").remote(1, 2)])[0]) == 3
+    if lang.name != "python":  # whose pickles have cycles
+        cycle = []
+        cycle.append(cycle)
+        pytest.raises(TypeError, echo, cycle)
+
+
+def misspelt(lang, _):
+    if lang.name == "python":  # the program has the function itself, and no name of it
+        pytest.raises(AttributeError, lang.function, "dooble")
+    else:
+        fails(lang.function("dooble").remote(), mobula.exceptions.RayError, "ouble")
+
+
 mobula.init()
 languages = [Go(), Python(), TypeScript()]
+if sys.argv[1:] == ["trace"]:
+    for language in languages:
+        task(language, None)
+    sys.stdin.read()
+    sys.exit()
 for i, language in enumerate(languages):
-    for what in (task, actor, ref, stream, cancel, deadline, error, crash, array):
+    for what in (task, actor, ref, stream, cancel, deadline, error, crash, array, values, misspelt):
         verdict = "ok"
         try:
             what(language, languages[(i + 1) % 3])

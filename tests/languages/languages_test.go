@@ -19,7 +19,7 @@ import (
 const patience = 3 * time.Minute
 
 // things are what each driver tries with each language; drive.go, drive.py and drive.js say how.
-var things = []string{"task", "actor", "ref", "stream", "cancel", "deadline", "error", "crash", "array"}
+var things = []string{"task", "actor", "ref", "stream", "cancel", "deadline", "error", "crash", "array", "values", "misspelt"}
 
 // built is where mobulaBinary builds.
 var built string
@@ -98,20 +98,23 @@ func run(t *testing.T, dir string, env []string, command ...string) string {
 	return string(out)
 }
 
+// driver is a program that calls all languages.
+type driver struct {
+	name    string
+	command []string
+}
+
+func drivers(python string) []driver {
+	return []driver{{"go", []string{"./tools"}}, {"python", []string{python, "drive.py"}}, {"typescript", []string{"node", "drive.js"}}}
+}
+
 func TestEachLanguageCallsEach(t *testing.T) { //nolint:tparallel // one driver after another: a machine with two cores has enough to do with one
 	t.Parallel()
 	dir, env, python := setUp(t)
 	if err := build(filepath.Join(dir, "tools"), "./tools"); err != nil {
 		t.Fatal(err)
 	}
-	for _, caller := range []struct {
-		name    string
-		command []string
-	}{
-		{"go", []string{"./tools"}},
-		{"python", []string{python, "drive.py"}},
-		{"typescript", []string{"node", "drive.js"}},
-	} {
+	for _, caller := range drivers(python) {
 		t.Run("from "+caller.name, func(t *testing.T) {
 			out := run(t, dir, env, caller.command...)
 			for _, language := range []string{"go", "python", "typescript"} {

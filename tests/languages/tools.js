@@ -1,7 +1,15 @@
 // Functions and a class of JavaScript that all languages call; see languages_test.go.
-import { currentTask } from "mobula";
+import { currentTask, get, goFunction } from "mobula";
 
 export const add = (a, b) => a + b;
+
+export const echo = (value) => value;
+
+export class Relay {
+  add(a, b) {
+    return get(goFunction("github.com/mobula-dev/mobula/tests/languages/tools.Add", "./tools").remote(a, b));
+  }
+}
 
 export function* count(n) {
   for (let i = 0; i < n; i++) yield i;

@@ -3,9 +3,22 @@
 import os
 import time
 
+import mobula
+
+relays = []  # they live on, so that their spans are exported
+
 
 def add(a, b):
     return a + b
+
+
+def echo(value):
+    return value
+
+
+def relay(a, b):
+    relays.append(mobula.typescript_actor("./tools.js#Relay").remote())
+    return mobula.get(relays[-1].add.remote(a, b))
 
 
 def count(n):

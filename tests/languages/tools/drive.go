@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"strings"
 	"time"
 
@@ -13,14 +14,17 @@ import (
 
 // callee has the functions of one language.
 type callee struct {
-	name    string
-	add     func(ctx context.Context, a, b mobula.Ref[int]) mobula.Ref[int]
-	count   func(ctx context.Context, n int) mobula.Stream[int]
-	fail    func(ctx context.Context, text string) pending
-	die     func(ctx context.Context) pending
-	wait    func(ctx context.Context) pending
-	double  func(ctx context.Context, xs []float64) mobula.Ref[[]float64]
-	counter func(ctx context.Context, n int) func(by int) mobula.Ref[int]
+	name   string
+	add    func(ctx context.Context, a, b mobula.Ref[int]) mobula.Ref[int]
+	count  func(ctx context.Context, n int) mobula.Stream[int]
+	fail   func(ctx context.Context, text string) pending
+	die    func(ctx context.Context) pending
+	wait   func(ctx context.Context) pending
+	double func(ctx context.Context, xs []float64) mobula.Ref[[]float64]
+	echo   func(ctx context.Context, v any) mobula.Ref[any]
+	// misspelt calls a function whose name is nearly that of double.
+	misspelt func(ctx context.Context) pending
+	counter  func(ctx context.Context, n int) func(by int) mobula.Ref[int]
 }
 
 // pending is a call of which only the end matters.
@@ -48,6 +52,10 @@ func ofGo() callee {
 		die:    func(ctx context.Context) pending { return endOf(DieRemote(ctx)) },
 		wait:   func(ctx context.Context) pending { return endOf(WaitRemote(ctx)) },
 		double: func(ctx context.Context, xs []float64) mobula.Ref[[]float64] { return DoubleRemote(ctx, xs) },
+		echo:   func(ctx context.Context, v any) mobula.Ref[any] { return EchoRemote(ctx, v) },
+		misspelt: func(ctx context.Context) pending {
+			return endOf(mobula.ProgramFunction[int]("./tools", "github.com/mobula-dev/mobula/tests/languages/tools.Dooble").Remote(ctx))
+		},
 		counter: func(ctx context.Context, n int) func(by int) mobula.Ref[int] {
 			c := NewCounterRemote(ctx, n)
 			return func(by int) mobula.Ref[int] { return c.AddRemote(ctx, by) }
@@ -57,7 +65,7 @@ func ofGo() callee {
 
 // named are those of another language, by their names.
 func named(name string, ints func(string) mobula.PythonFunc[int], floats func(string) mobula.PythonFunc[[]float64], class mobula.PythonClass,
-	method func(mobula.Actor, string, ...mobula.Option) mobula.PythonFunc[int],
+	method func(mobula.Actor, string, ...mobula.Option) mobula.PythonFunc[int], echo mobula.PythonFunc[any],
 ) callee {
 	once := mobula.MaxRetries(0)
 	return callee{
@@ -66,10 +74,12 @@ func named(name string, ints func(string) mobula.PythonFunc[int], floats func(st
 		count: func(ctx context.Context, n int) mobula.Stream[int] {
 			return ints("count").Stream(ctx, n)
 		},
-		fail:   func(ctx context.Context, text string) pending { return endOf(ints("fail").Remote(ctx, text)) },
-		die:    func(ctx context.Context) pending { return endOf(ints("die").With(once).Remote(ctx)) },
-		wait:   func(ctx context.Context) pending { return endOf(ints("wait").Remote(ctx)) },
-		double: func(ctx context.Context, xs []float64) mobula.Ref[[]float64] { return floats("double").Remote(ctx, xs) },
+		fail:     func(ctx context.Context, text string) pending { return endOf(ints("fail").Remote(ctx, text)) },
+		die:      func(ctx context.Context) pending { return endOf(ints("die").With(once).Remote(ctx)) },
+		wait:     func(ctx context.Context) pending { return endOf(ints("wait").Remote(ctx)) },
+		double:   func(ctx context.Context, xs []float64) mobula.Ref[[]float64] { return floats("double").Remote(ctx, xs) },
+		echo:     func(ctx context.Context, v any) mobula.Ref[any] { return echo.Remote(ctx, v) },
+		misspelt: func(ctx context.Context) pending { return endOf(ints("dooble").Remote(ctx)) },
 		counter: func(ctx context.Context, n int) func(by int) mobula.Ref[int] {
 			c := class.Remote(ctx, n)
 			return func(by int) mobula.Ref[int] { return method(c, "add").Remote(ctx, by) }
@@ -83,23 +93,26 @@ func callees() []callee {
 		named("python",
 			func(f string) mobula.PythonFunc[int] { return mobula.PythonFunction[int]("tools", f) },
 			func(f string) mobula.PythonFunc[[]float64] { return mobula.PythonFunction[[]float64]("tools", f) },
-			mobula.NewPythonClass("tools", "Counter"), mobula.PythonMethod[int]),
+			mobula.NewPythonClass("tools", "Counter"), mobula.PythonMethod[int], mobula.PythonFunction[any]("tools", "echo")),
 		named("typescript",
 			func(f string) mobula.PythonFunc[int] { return mobula.TypeScriptFunction[int]("./tools.js", f) },
 			func(f string) mobula.PythonFunc[[]float64] {
 				return mobula.TypeScriptFunction[[]float64]("./tools.js", f)
 			},
-			mobula.NewTypeScriptClass("./tools.js", "Counter"), mobula.TypeScriptMethod[int]),
+			mobula.NewTypeScriptClass("./tools.js", "Counter"), mobula.TypeScriptMethod[int], mobula.TypeScriptFunction[any]("./tools.js", "echo")),
 	}
 }
 
 // drive calls every language, and writes a line for each thing that it has tried: the language, the thing, and ok or what was wrong.
-func drive(ctx context.Context, out io.Writer) error {
+func drive(ctx context.Context, out io.Writer, traces bool) error {
 	ctx, stop, err := mobula.Init(ctx)
 	if err != nil {
 		return err
 	}
 	defer stop()
+	if traces {
+		return trace(ctx)
+	}
 	all := callees()
 	for i, c := range all {
 		next := all[(i+1)%len(all)]
@@ -140,6 +153,8 @@ func drive(ctx context.Context, out io.Writer) error {
 			}},
 			{"error", func() error { return fails(ctx, c.fail(ctx, "no luck"), mobula.TaskFailed, "no luck") }},
 			{"crash", func() error { return fails(ctx, c.die(ctx), mobula.WorkerCrashed, "") }},
+			{"values", func() error { return tryValues(ctx, c) }},
+			{"misspelt", func() error { return fails(ctx, c.misspelt(ctx), mobula.NotFound, "ouble") }},
 			{"array", func() error {
 				xs := make([]float64, 1_000_000)
 				xs[len(xs)-1] = 21
@@ -160,6 +175,20 @@ func drive(ctx context.Context, out io.Writer) error {
 		}
 	}
 	return nil
+}
+
+// trace makes the calls whose spans trace_test.go expects, and stays until its input ends.
+func trace(ctx context.Context) error {
+	for _, c := range callees() {
+		if err := is(5)(c.add(ctx, mobula.Val(2), mobula.Val(3)).Get(ctx)); err != nil {
+			return err
+		}
+	}
+	if err := is(5)(mobula.PythonFunction[int]("tools", "relay").Remote(ctx, 2, 3).Get(ctx)); err != nil {
+		return err
+	}
+	_, err := io.Copy(io.Discard, os.Stdin)
+	return err
 }
 
 // is checks a result.

@@ -15,6 +15,11 @@ import (
 //mobula:remote
 func Add(a, b int) int { return a + b }
 
+// Echo returns what it is given.
+//
+//mobula:remote
+func Echo(v any) any { return v }
+
 // Count gives the numbers from 0 up to n.
 //
 //mobula:remote
@@ -71,7 +76,7 @@ func (c *Counter) Add(by int) int {
 }
 
 func main() {
-	if err := drive(context.Background(), os.Stdout); err != nil {
+	if err := drive(context.Background(), os.Stdout, len(os.Args) > 1); err != nil {
 		_, _ = os.Stderr.WriteString(err.Error() + "\n") // there is nobody else to tell
 		os.Exit(1)                                       //nolint:forbidigo // this is main
 	}

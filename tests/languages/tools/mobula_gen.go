@@ -78,6 +78,23 @@ func DoubleRefs(ctx context.Context, xs mobula.Ref[[]float64], opts ...mobula.Op
 	return stub.Submit1[[]float64](call)
 }
 
+// EchoRemote submits Echo as a task and returns at once.
+//
+// Echo returns what it is given.
+func EchoRemote(ctx context.Context, v any, opts ...mobula.Option) mobula.Ref[any] {
+	call := stub.NewCall(ctx, mobulaFuncs.Echo, 1, opts)
+	stub.Arg(call, v)
+	return stub.Submit1[any](call)
+}
+
+// EchoRefs is EchoRemote with refs for arguments: the task starts when all of them are ready. mobula.Val
+// turns a plain value into a ref.
+func EchoRefs(ctx context.Context, v mobula.Ref[any], opts ...mobula.Option) mobula.Ref[any] {
+	call := stub.NewCall(ctx, mobulaFuncs.Echo, 1, opts)
+	stub.ArgRef(call, v)
+	return stub.Submit1[any](call)
+}
+
 // FailRemote submits Fail as a task and returns at once.
 //
 // Fail returns an error with a text.
@@ -155,6 +172,7 @@ var mobulaFuncs struct {
 	Count       *stub.Func
 	Die         *stub.Func
 	Double      *stub.Func
+	Echo        *stub.Func
 	Fail        *stub.Func
 	Wait        *stub.Func
 	NewCounter  *stub.Func
@@ -223,6 +241,22 @@ func init() {
 				return err
 			}
 			result := Double(xs)
+			stub.Set(out, result)
+			return out.Err()
+		},
+	})
+	mobulaFuncs.Echo = stub.Function(stub.FuncInfo{
+		Name:        "github.com/mobula-dev/mobula/tests/languages/tools.Echo",
+		Fingerprint: 0xbcdae9f98a4c609d,
+		Params:      []string{"v"},
+		Returns:     1,
+		Types:       []reflect.Type{reflect.TypeFor[func(any) any]()},
+		Handler: func(ctx context.Context, in *stub.Args, out *stub.Results) error {
+			v := stub.Next[any](in)
+			if err := in.Err(); err != nil {
+				return err
+			}
+			result := Echo(v)
 			stub.Set(out, result)
 			return out.Err()
 		},
@@ -298,6 +332,8 @@ func _() {
 	var _ DieHasChanged_RunGoGenerate = Die
 	type DoubleHasChanged_RunGoGenerate func([]float64) []float64
 	var _ DoubleHasChanged_RunGoGenerate = Double
+	type EchoHasChanged_RunGoGenerate func(any) any
+	var _ EchoHasChanged_RunGoGenerate = Echo
 	type FailHasChanged_RunGoGenerate func(string) error
 	var _ FailHasChanged_RunGoGenerate = Fail
 	type WaitHasChanged_RunGoGenerate func(context.Context) error

@@ -116,7 +116,7 @@ class Tracer:
         attributes = {**self._own, "mobula.function": function, "mobula.call_site": _call_site()}
         if name:
             attributes["mobula.name"] = name
-        return Span(self._tracer.start_span(f"submit {function}", parent, trace.SpanKind.CLIENT, attributes))
+        return Span(self._tracer.start_span(f"submit {function.rpartition('/')[2]}", parent, trace.SpanKind.CLIENT, attributes))
 
     def run(self, execute: session_pb2.Execute, task: Task) -> Span:
         """Begins the span of a run, and makes it the current one of the calling code."""
