@@ -1,0 +1,1 @@
+"""The algorithms. Each file has one: its settings, its loss, and how it uses the runners."""

@@ -1,0 +1,96 @@
+"""Asynchronous Advantage Actor-Critic (Mnih et al., 2016).
+
+Runners compute gradients from a few steps each. The algorithm applies each gradient as it comes, and sends the new weights to that runner only.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import ClassVar, Literal, NamedTuple
+
+from mobula.rl._algorithm import Algorithm
+from mobula.rl._algorithms.actor_critic import ActorCriticConfig, Steps, assess
+from mobula.rl._learner import scheduled
+from mobula.rl._metrics import Report
+from mobula.rl._models.observations import Moments
+from mobula.rl._models.policy import Policy
+from mobula.rl._rollouts.runner import EnvRunner
+from mobula.rl._types import Array, PolicyID, Schedule
+
+_FRAGMENT = 10
+
+
+@dataclass(kw_only=True)
+class A3CConfig(ActorCriticConfig):
+    """The settings of A3C. A gradient is made from ``rollout_fragment_length`` steps in each environment of a runner."""
+
+    algorithm_name: ClassVar[str] = "A3C"
+
+    lr: Schedule = 1e-4
+    rollout_fragment_length: int | Literal["auto"] = _FRAGMENT
+    grad_clip: float | None = 40.0
+    vf_loss_coeff: float = 0.5
+    entropy_coeff: Schedule = 0.01
+    min_time_s_per_iteration: float | None = 5.0
+
+
+class Loss(NamedTuple):
+    """The settings that a runner needs for the gradient of one policy."""
+
+    gamma: float
+    lambda_: float
+    vf_loss_coeff: float
+    entropy_coeff: float
+
+    def gradient(self, policy: Policy, steps: Steps) -> tuple[Array, dict[str, float]]:
+        """Returns the gradient of the loss, which is a sum over the steps, and its parts."""
+        outputs, values = policy.forward(steps.observations)
+        log_prob, entropies = policy.distribution.log_prob(outputs, steps.actions), policy.distribution.entropy(outputs)
+        error = values - steps.targets
+        by_outputs = -steps.advantages[:, None] * log_prob.gradient - self.entropy_coeff * entropies.gradient
+        policy_loss, vf_loss, entropy = float(-steps.advantages @ log_prob.value), float(error @ error) / 2, float(entropies.value.sum())
+        return policy.backward(by_outputs, self.vf_loss_coeff * error), {
+            "total_loss": policy_loss + self.vf_loss_coeff * vf_loss - self.entropy_coeff * entropy,
+            "policy_loss": policy_loss,
+            "vf_loss": vf_loss,
+            "policy_entropy": entropy,
+        }
+
+
+class _Lesson(NamedTuple):
+    gradient: Array
+    figures: dict[str, float]
+    moments: Moments
+
+
+def _lessons(runner: EnvRunner, losses: dict[PolicyID, Loss]) -> tuple[dict[PolicyID, _Lesson], Report]:
+    length = runner.config.rollout_fragment_length
+    rollout = runner.sample(_FRAGMENT if length == "auto" else length)
+    lessons = {}
+    for name, loss in losses.items():
+        if own := [trajectory for trajectory in rollout.trajectories if trajectory.policy == name]:
+            policy = runner.policies[name]
+            steps = assess(own, policy, loss.gamma, loss.lambda_)
+            lessons[name] = _Lesson(*loss.gradient(policy, steps), policy.measure([steps.observations]))
+    return lessons, rollout.report
+
+
+class A3C(Algorithm):
+    """Asynchronous Advantage Actor-Critic. With several runners the order of gradients varies, so a seed does not fix the result."""
+
+    config_class = A3CConfig
+
+    def training_step(self) -> None:
+        """Applies gradients until they have covered ``train_batch_size`` steps."""
+        losses = {name: self._loss(learner.config) for name, learner in self._learners.items()}
+        goal = self._tally.steps + self.config.train_batch_size
+        while self._tally.steps < goal:
+            lessons, report = self.env_runner_group.first(_lessons, losses)
+            self._tally.add(report)
+            for name, lesson in lessons.items():
+                self._learners[name].descend(lesson.gradient, self._tally.steps, lesson.figures)
+                self._policies[name].moments += lesson.moments
+
+    def _loss(self, config: A3CConfig) -> Loss:
+        entropy_coeff = scheduled(config.entropy_coeff_schedule or config.entropy_coeff, self._tally.steps)
+        return Loss(config.gamma, config.lambda_ if config.use_gae else 1.0, config.vf_loss_coeff, entropy_coeff)

@@ -1,0 +1,80 @@
+"""What PPO and A3C share: how much better than expected each step turned out (Schulman et al., 2016)."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+import numpy as np
+
+from mobula.rl._config import AlgorithmConfig
+from mobula.rl._models.policy import Policy
+from mobula.rl._rollouts.trajectory import Trajectory
+from mobula.rl._settings import check_schedule, number
+from mobula.rl._types import Array, Schedule
+
+_ROWS_MAX = 512
+"""How many observations a network reads at once, which bounds its memory."""
+
+
+@dataclass(kw_only=True)
+class ActorCriticConfig(AlgorithmConfig):
+    """The settings of algorithms that learn a distribution of actions and the value of observations."""
+
+    use_gae: bool = True
+    lambda_: float = 1.0
+    vf_loss_coeff: float = 1.0
+    entropy_coeff: Schedule = 0.0
+    entropy_coeff_schedule: Schedule | None = None
+
+    def validate(self) -> None:
+        """Raises ValueError for a value that cannot be used."""
+        super().validate()
+        number("lambda", self.lambda_, most=1)
+        number("vf_loss_coeff", self.vf_loss_coeff)
+        check_schedule("entropy_coeff", self.entropy_coeff_schedule or self.entropy_coeff)
+
+
+@dataclass(slots=True)
+class Steps:
+    """Steps to learn from, one in each row."""
+
+    observations: Array
+    actions: Array
+    outputs: Array
+    advantages: Array
+    targets: Array
+    """What the values should have been."""
+
+    def __len__(self) -> int:
+        return len(self.actions)
+
+    def __getitem__(self, rows: Array) -> Steps:
+        return Steps(self.observations[rows], self.actions[rows], self.outputs[rows], self.advantages[rows], self.targets[rows])
+
+
+def assess(trajectories: Sequence[Trajectory], policy: Policy, gamma: float, lambda_: float) -> Steps:
+    """Returns the steps of trajectories with their advantages."""
+    seen = np.concatenate([t.observations for t in trajectories])
+    values = np.concatenate([policy.forward(seen[start : start + _ROWS_MAX])[1] for start in range(0, len(seen), _ROWS_MAX)])
+    ends = np.cumsum([len(t.observations) for t in trajectories])
+    pieces = zip(trajectories, np.split(values, ends[:-1]), strict=True)
+    advantages = np.concatenate([advantages_of(trajectory, own, gamma, lambda_) for trajectory, own in pieces])
+    return Steps(
+        observations=np.delete(seen, ends - 1, axis=0),
+        actions=np.concatenate([t.actions for t in trajectories]),
+        outputs=np.concatenate([t.outputs for t in trajectories]),
+        advantages=advantages,
+        targets=advantages + np.delete(values, ends - 1),
+    )
+
+
+def advantages_of(trajectory: Trajectory, values: Array, gamma: float, lambda_: float) -> Array:
+    """Returns the advantage of each step, given the value of each observation."""
+    following = values[1:].copy()
+    if trajectory.terminated:
+        following[-1] = 0
+    advantages = (trajectory.rewards + gamma * following - values[:-1]).tolist()
+    for step in reversed(range(len(advantages) - 1)):
+        advantages[step] += gamma * lambda_ * advantages[step + 1]
+    return np.array(advantages, np.float32)

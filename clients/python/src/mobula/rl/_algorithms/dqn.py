@@ -1,0 +1,194 @@
+"""Deep Q-Networks (Mnih et al., 2015), with double Q-learning, a dueling head, n-step returns and prioritised replay."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from typing import Any, ClassVar, Literal, Self
+
+import numpy as np
+from gymnasium import spaces
+
+from mobula.rl._algorithm import Algorithm
+from mobula.rl._algorithms.replay import Replay, Transitions
+from mobula.rl._config import AlgorithmConfig
+from mobula.rl._learner import Learner, scheduled
+from mobula.rl._models.blueprint import Blueprint
+from mobula.rl._models.policy import Policy
+from mobula.rl._policies import blueprint_of
+from mobula.rl._rollouts.trajectory import Trajectory
+from mobula.rl._settings import canonical, check_choice, check_schedule, number, whole
+from mobula.rl._types import Array, Schedule, Settings, State
+
+_REPLAY = {"type": "PrioritizedEpisodeReplayBuffer", "capacity": 50_000, "alpha": 0.6, "beta": 0.4, "eps": 1e-6}
+_REPLAY_ALIASES = {"buffer_size": "capacity", "prioritized_replay_alpha": "alpha", "prioritized_replay_beta": "beta", "prioritized_replay_eps": "eps"}
+_REPLAY_TYPES = [f"{a}{b}{c}ReplayBuffer" for a in ("", "MultiAgent") for b in ("", "Prioritized") for c in ("", "Episode")]
+_EXPLORATION = {"initial_epsilon": 1.0, "final_epsilon": 0.02, "warmup_timesteps": 0, "epsilon_timesteps": 10_000}
+
+
+@dataclass(kw_only=True)
+class DQNConfig(AlgorithmConfig):
+    """The settings of DQN."""
+
+    algorithm_name: ClassVar[str] = "DQN"
+
+    num_env_runners: int = 0
+    lr: Schedule = 5e-4
+    grad_clip: float | None = 40.0
+    min_sample_timesteps_per_iteration: int = 1000
+    evaluation_config: Settings | None = field(default_factory=lambda: {"explore": False})
+    epsilon: Schedule = ((0, 1.0), (10_000, 0.05))
+    """The share of random actions. The older ``exploration_config`` replaces it."""
+    num_steps_sampled_before_learning_starts: int = 1000
+    training_intensity: float | None = None
+    """Transitions learnt from for each step played. With None there is one update after each call of the runners."""
+    target_network_update_freq: int = 500
+    """In steps played."""
+    tau: float = 1.0
+    """How far the target network then moves to the one that learns."""
+    double_q: bool = True
+    dueling: bool = True
+    hiddens: list[int] = field(default_factory=lambda: [256])
+    """The layers of the heads, unless the model has ``head_fcnet_hiddens``."""
+    n_step: int = 1
+    td_error_loss_fn: Literal["huber", "mse"] = "huber"
+    replay_buffer_config: Settings = field(default_factory=_REPLAY.copy)
+    prioritized_replay: bool = True
+    store_buffer_in_checkpoints: bool = False
+
+    def update_from_dict(self, config_dict: Mapping[str, Any]) -> Self:
+        """Changes settings. Those of the replay buffer may stand among the others, as they did at first."""
+        settings = dict(config_dict)
+        replay = {new: settings.pop(old) for old, new in _REPLAY_ALIASES.items() if old in settings}
+        super().update_from_dict(settings)
+        return super().update_from_dict({"replay_buffer_config": replay}) if replay else self
+
+    def validate(self) -> None:
+        """Raises ValueError for a value that cannot be used."""
+        super().validate()
+        self._check_counts(0, "num_steps_sampled_before_learning_starts", "target_network_update_freq")
+        self._check_counts(1, "n_step")
+        number("tau", self.tau, most=1)
+        number("training_intensity", self.training_intensity or 0)
+        check_choice("td_error_loss_fn", self.td_error_loss_fn, "huber", "mse")
+
+    def _check_exploration(self) -> None:
+        check_schedule("epsilon", _epsilon(self))
+
+
+def _epsilon(config: DQNConfig) -> Schedule:
+    if not config.exploration_config:
+        return config.epsilon
+    own = _EXPLORATION | canonical("exploration_config", config.exploration_config, _EXPLORATION, aliases={}, fixed={"type": ("EpsilonGreedy",)})
+    return (own["warmup_timesteps"], own["initial_epsilon"]), (own["warmup_timesteps"] + own["epsilon_timesteps"], own["final_epsilon"])
+
+
+def _replay(config: DQNConfig) -> Replay:
+    fixed = {"_enable_replay_buffer_api": (False, True), "replay_sequence_length": (1,), "storage_unit": ("timesteps",)}
+    own = _REPLAY | canonical("replay_buffer_config", config.replay_buffer_config, _REPLAY, aliases=_REPLAY_ALIASES, fixed=fixed)
+    check_choice("the type of the replay buffer", own["type"], *_REPLAY_TYPES)
+    alpha = number("alpha", own["alpha"]) if config.prioritized_replay and "Prioritized" in str(own["type"]) else 0.0
+    return Replay(whole("capacity", own["capacity"], 1), alpha, number("beta", own["beta"]), number("eps", own["eps"]))
+
+
+class DQNLearner(Learner[DQNConfig]):
+    """Improves one policy."""
+
+    def __init__(self, policy: Policy, config: DQNConfig) -> None:
+        super().__init__(policy, config)
+        self.replay = _replay(config)
+        self.target = Policy(policy.blueprint, on_gpu=config.num_gpus > 0)
+        self.target.adopt(policy.snapshot())
+        self._target_at = 0  # the steps played when the target last moved
+        self._owed = 0.0  # updates
+        self._warm_up = config.num_steps_sampled_before_learning_starts  # steps still to play before the first
+        self._epsilon = _epsilon(config)
+        policy.noise = scheduled(self._epsilon, 0)
+
+    def learn(self, trajectories: list[Trajectory], played: int, sampled: int) -> None:
+        """Remembers the trajectories of ``played`` steps, which make ``sampled`` in all, and does the updates that are due."""
+        config, policy = self.config, self.policy
+        for trajectory in trajectories:
+            transitions = Transitions.of(trajectory, config.gamma, config.n_step)
+            self.replay.add(transitions)
+            policy.moments += policy.measure([transitions.observations])
+        policy.noise = scheduled(self._epsilon, sampled)
+        self._warm_up -= played
+        if self._warm_up > 0 or not len(self.replay):
+            return
+        self._owed += played * config.training_intensity / config.train_batch_size if config.training_intensity else 1
+        self.target.moments = policy.moments
+        while self._owed >= 1:
+            self._owed -= 1
+            batch, places, weights = self.replay.sample(config.train_batch_size, policy.rng)
+            gradient, figures, errors = self.gradient(batch, weights)
+            self.descend(gradient, sampled, figures)
+            self.replay.rate(places, errors)
+        if sampled - self._target_at >= config.target_network_update_freq:
+            self._target_at = sampled
+            self.target.network.weights += config.tau * (policy.network.weights - self.target.network.weights)
+
+    def gradient(self, batch: Transitions, weights: Array) -> tuple[Array, dict[str, float], Array]:
+        """Returns the gradient of the loss, its figures, and the error of each transition."""
+        rows = np.arange(len(weights))
+        later, _ = self.target.forward(batch.later)
+        best = (self.policy.forward(batch.later)[0] if self.config.double_q else later).argmax(1)
+        worth, _ = self.policy.forward(batch.observations)
+        chosen = worth[rows, batch.actions]
+        errors = chosen - (batch.rewards + batch.discounts * later[rows, best])
+        if self.config.td_error_loss_fn == "huber":
+            slopes = errors.clip(-1, 1)
+            losses = slopes * (errors - slopes / 2)
+        else:
+            slopes, losses = 2 * errors, errors**2
+        by_worth = np.zeros_like(worth)
+        by_worth[rows, batch.actions] = weights * slopes / len(rows)
+        loss, mean_q, mean_error = np.mean([weights * losses, chosen, np.abs(errors)], axis=1).tolist()
+        figures = {
+            "total_loss": loss,
+            "qf_loss": loss,
+            "qf_mean": mean_q,
+            "mean_q": mean_q,
+            "td_error_mean": mean_error,
+            "epsilon": self.policy.noise,
+        }
+        return self.policy.backward(by_worth, np.zeros(len(rows))), figures, errors
+
+    def get_state(self) -> State:
+        replay = self.replay.get_state() if self.config.store_buffer_in_checkpoints else None
+        return super().get_state() | {"target": self.target.get_weights(), "target_at": self._target_at, "replay": replay}
+
+    def set_state(self, state: State) -> None:
+        super().set_state(state)
+        self.target.set_weights(state["target"])
+        self._target_at = state["target_at"]
+        if state["replay"] is not None:
+            self.replay.set_state(state["replay"])
+        # Many updates on a buffer that has only begun to fill again would ruin the restored policy.
+        self._warm_up = self.config.num_steps_sampled_before_learning_starts - len(self.replay)
+
+
+class DQN(Algorithm):
+    """Deep Q-Networks, for actions of a Discrete space."""
+
+    config_class = DQNConfig
+    learner_class = DQNLearner
+
+    def _blueprint(self, config: DQNConfig) -> Blueprint:
+        if not isinstance(config.action_space, spaces.Discrete):
+            raise ValueError(f"DQN needs actions of a Discrete space, not of {config.action_space}: PPO, A3C and ES take any")
+        if config.n_step != self.config.n_step:
+            raise ValueError("n_step must be the same for all policies")
+        blueprint = blueprint_of(config, "q")
+        if blueprint.model_class is not None:  # it gives the Q-values itself
+            return blueprint
+        heads = blueprint.model["head_fcnet_hiddens"] or config.hiddens
+        return replace(blueprint, kind="dueling_q" if config.dueling else "q", model=blueprint.model | {"head_fcnet_hiddens": heads})
+
+    def training_step(self) -> None:
+        """Plays a few steps, and learns from remembered ones."""
+        config: DQNConfig = self.config
+        length, before = config.rollout_fragment_length, self._tally.steps
+        trajectories = self._sample(config.n_step if length == "auto" else length, overlap=config.n_step - 1)
+        for name, learner in self._learners.items():
+            learner.learn([trajectory for trajectory in trajectories if trajectory.policy == name], self._tally.steps - before, self._tally.steps)

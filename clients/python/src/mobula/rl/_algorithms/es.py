@@ -1,0 +1,207 @@
+"""Evolution Strategies (Salimans et al., 2017): play with randomly changed weights, and move towards the changes that did well.
+
+A change is a stretch of one table of noise, which each node has once in shared memory, so it is named by its offset alone. An iteration
+goes through a tree of runners twice: offsets go down and returns come up, then ranks go down and the sum of the weighted changes comes up.
+The algorithm draws all offsets and seeds, so the number of runners changes the result only by rounding.
+"""
+
+from __future__ import annotations
+
+import functools
+import math
+from dataclasses import dataclass, field
+from typing import ClassVar, Literal, NamedTuple
+
+import numpy as np
+
+import mobula
+from mobula.rl._algorithm import Algorithm
+from mobula.rl._config import AlgorithmConfig
+from mobula.rl._learner import Learner
+from mobula.rl._metrics import Report
+from mobula.rl._models.blueprint import Blueprint
+from mobula.rl._models.observations import Moments
+from mobula.rl._models.policy import Policy
+from mobula.rl._policies import blueprint_of
+from mobula.rl._rollouts.actor import seed_globals
+from mobula.rl._rollouts.runner import EnvRunner
+from mobula.rl._settings import check_choice, number
+from mobula.rl._types import Array, Schedule
+
+_NOISE_SEED = 0
+
+
+@dataclass(kw_only=True)
+class ESConfig(AlgorithmConfig):
+    """The settings of ES. An iteration has at least ``episodes_per_batch`` episodes and ``train_batch_size`` steps."""
+
+    algorithm_name: ClassVar[str] = "ES"
+
+    lr: Schedule = 0.01
+    """Also called ``stepsize``."""
+    train_batch_size: int = 10_000
+    observation_filter: Literal["NoFilter", "MeanStdFilter"] = "MeanStdFilter"
+    metrics_num_episodes_for_smoothing: int = 10
+    episodes_per_batch: int = 1000
+    noise_stdev: float = 0.02
+    noise_size: int = 25_000_000
+    """The numbers in the table, of four bytes each."""
+    action_noise_std: float = 0.01
+    l2_coeff: float = 0.005
+    eval_prob: float = 0.03
+    """The share of episodes that are played with unchanged weights as well. Only their returns are reported."""
+    return_proc_mode: Literal["centered_rank"] = "centered_rank"
+    tree_fan_out: int = 8
+    """How many runners the algorithm calls, and how many each of those calls."""
+
+    def validate(self) -> None:
+        """Raises ValueError for a value that cannot be used."""
+        super().validate()
+        self._check_counts(1, "episodes_per_batch", "noise_size", "tree_fan_out")
+        for name in ("noise_stdev", "action_noise_std", "l2_coeff", "eval_prob"):
+            number(name, self[name])
+        check_choice("return_proc_mode", self.return_proc_mode, "centered_rank")
+        if len(self.policies) != 1 or (self.policies_to_train is not None and not self.policies_to_train):
+            raise ValueError("ES trains exactly one policy, which all agents share")
+
+
+class _Table(NamedTuple):
+    """The noise: in the object store, unless this process plays alone."""
+
+    source: mobula.ObjectRef[Array] | Array
+
+    def read(self, runner: EnvRunner) -> Array:
+        if runner.kept is None:  # while it is held, the runner's node keeps its copy
+            runner.kept = mobula.get(self.source) if isinstance(self.source, mobula.ObjectRef) else self.source
+        return runner.kept
+
+
+@dataclass(slots=True)
+class _Harvest:
+    """What runners have found."""
+
+    returns: list[tuple[float, float]] = field(default_factory=list)
+    """For each change: with it added, and with it subtracted."""
+    moments: Moments = field(default_factory=Moments)
+    report: Report = field(default_factory=Report)
+
+    @staticmethod
+    def join(parts: list[_Harvest]) -> _Harvest:
+        whole = _Harvest()
+        for part in parts:
+            whole.returns += part.returns
+            whole.moments += part.moments
+            whole.report.merge(part.report)
+        return whole
+
+    def play(self, runner: EnvRunner, policy: Policy, seed: int, *, reported: bool) -> float:
+        """Returns the mean return of an episode in each environment. Equal seeds bring equal luck."""
+        policy.rng = np.random.default_rng(seed)
+        runner.seed(policy.rng)
+        if runner.worker_index or runner.config.seed is not None:  # else the global generators are the program's own
+            seed_globals(np.random.default_rng(seed))
+        rollout = runner.play(len(runner.env.envs))
+        self.moments += policy.measure([trajectory.observations for trajectory in rollout.trajectories])
+        if not reported:
+            rollout.report.outcomes.clear()
+        self.report.merge(rollout.report)
+        return sum(float(trajectory.rewards.sum()) for trajectory in rollout.trajectories) / rollout.report.episodes
+
+
+def _try_changes(table: _Table, stdev: float, runner: EnvRunner, share: tuple[Array, Array]) -> _Harvest:
+    """Plays with the changes at some offsets, each of which is also the seed of its episodes, and without change for some more seeds."""
+    (policy,), (offsets, seeds) = runner.policies.values(), share
+    noise, weights, harvest = table.read(runner), policy.network.weights, _Harvest()
+    center, rng = weights.copy(), policy.rng
+    try:
+        for seed in seeds:
+            harvest.play(runner, policy, seed, reported=True)
+        for offset in offsets:
+            change = stdev * noise[offset : offset + len(weights)]
+            weights[:] = center + change
+            added = harvest.play(runner, policy, offset, reported=False)
+            weights[:] = center - change
+            harvest.returns.append((added, harvest.play(runner, policy, offset, reported=False)))
+    finally:
+        weights[:], policy.rng = center, rng
+    return harvest
+
+
+def _sum_changes(table: _Table, size: int, runner: EnvRunner, share: tuple[Array, Array]) -> Array:
+    noise = table.read(runner)
+    total: Array = np.zeros(size, np.float32)
+    for offset, factor in zip(*share, strict=True):
+        total += float(factor) * noise[offset : offset + size]
+    return total
+
+
+def _add(parts: list[Array]) -> Array:
+    return np.sum(parts, axis=0)
+
+
+def centered_ranks(values: Array) -> Array:
+    """Returns the ranks of values, from -0.5 to 0.5. Equal values have equal ranks, so that a tie moves nothing."""
+    ordered = np.sort(values, axis=None)
+    return (ordered.searchsorted(values, "left") + ordered.searchsorted(values, "right") - 1) / (2 * (values.size - 1)) - 0.5
+
+
+class ESLearner(Learner[ESConfig]):
+    """The optimiser of the one policy."""
+
+    def __init__(self, policy: Policy, config: ESConfig) -> None:
+        super().__init__(policy, config)
+        policy.noise = config.action_noise_std
+        if config.noise_size < 2 * len(policy.network.weights):
+            raise ValueError(
+                f"noise_size is {config.noise_size}, and must be at least twice the {len(policy.network.weights)} weights of the network"
+            )
+
+
+class ES(Algorithm):
+    """Evolution Strategies. It learns from the undiscounted returns of whole episodes."""
+
+    config_class = ESConfig
+    learner_class = ESLearner
+
+    def _blueprint(self, config: ESConfig) -> Blueprint:
+        return blueprint_of(config, "direct")
+
+    @functools.cached_property
+    def _table(self) -> _Table:
+        noise = np.random.default_rng(_NOISE_SEED).standard_normal(self.config.noise_size, np.float32)
+        return _Table(mobula.put(noise) if self.config.num_env_runners else noise)
+
+    def training_step(self) -> None:
+        """Tries a batch of changes, and takes one step."""
+        (learner,) = self._learners.values()
+        config, weights = learner.config, learner.policy.network.weights
+        offsets, harvest = self._try_batch(config, len(weights))
+        self._tally.add(harvest.report)
+        ranks = centered_ranks(np.array(harvest.returns))
+        shares = self._shares(offsets, (ranks[:, 0] - ranks[:, 1]) / ranks.size)
+        ascent = self.env_runner_group.tree(functools.partial(_sum_changes, self._table, len(weights)), shares, _add, config.tree_fan_out)
+        figures = {"weights_norm": float(np.linalg.norm(weights)), "noisy_return_mean": float(np.mean(harvest.returns))}
+        learner.descend(config.l2_coeff * weights - ascent, self._tally.steps, figures)
+        learner.policy.moments += harvest.moments
+
+    def _try_batch(self, config: ESConfig, size: int) -> tuple[Array, _Harvest]:
+        work = functools.partial(_try_changes, self._table, config.noise_stdev)
+        tried: Array = np.zeros(0, int)
+        harvest = _Harvest()
+        count = math.ceil(config.episodes_per_batch / (2 * config.num_envs_per_env_runner))
+        while count > 0:
+            offsets = self._rng.integers(config.noise_size - size + 1, size=count)
+            seeds = self._rng.integers(1 << 63, size=math.ceil(2 * count * config.eval_prob))
+            more = self.env_runner_group.tree(work, self._shares(offsets, seeds), _Harvest.join, config.tree_fan_out)
+            tried, harvest = np.concatenate([tried, offsets]), _Harvest.join([harvest, more])
+            count = math.ceil((config.train_batch_size / harvest.report.steps - 1) * len(tried))
+        return tried, harvest
+
+    def _shares(self, first: Array, second: Array) -> list[tuple[Array, Array]]:
+        runners = self.env_runner_group.size
+        return list(zip(np.array_split(first, runners), np.array_split(second, runners), strict=True))
+
+    def cleanup(self) -> None:
+        """Ends the runners, and frees the noise."""
+        vars(self).pop("_table", None)
+        super().cleanup()

@@ -1,0 +1,235 @@
+"""The settings that all algorithms have."""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Callable, Collection, ItemsView, KeysView, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, ClassVar, Literal, Self
+
+from mobula.rl._callbacks import RLlibCallback
+from mobula.rl._registry import algorithm_class
+from mobula.rl._settings import ALIASES, FIXED, canonical, check_choice, check_schedule, number, whole
+from mobula.rl._specs import MODEL_DEFAULTS, DefaultModelConfig, MultiRLModuleSpec, RLModuleSpec
+from mobula.rl._types import DEFAULT_POLICY_ID, EnvCreator, PolicyID, Schedule, Settings, Space
+
+if TYPE_CHECKING:
+    from mobula.rl._algorithm import Algorithm
+
+_DICT_NAMES = {"lambda_": "lambda", "framework_str": "framework", "callbacks_class": "callbacks"}
+_MERGED = ("model", "env_config", "replay_buffer_config", "exploration_config", "evaluation_config", "callback_functions")
+"""Dicts of which an update changes only the entries that it names."""
+
+
+@dataclass(kw_only=True)
+class AlgorithmConfig:
+    """Settings, which are attributes. The methods that change them return the configuration, and each of them takes any setting.
+
+    Names are checked at once. Values are checked when the algorithm is built, since until then they may be search spaces of Tune.
+    """
+
+    algorithm_name: ClassVar[str] = ""
+
+    env: str | EnvCreator | None = None
+    env_config: Settings = field(default_factory=dict)
+    observation_space: Space = None
+    action_space: Space = None
+    horizon: int | None = None
+    """After so many steps an episode is truncated."""
+    clip_rewards: bool | float | None = None
+    """True learns from the signs of rewards, a number from rewards of at most that size. Reported returns are never clipped."""
+    normalize_actions: bool = True
+    """Whether the network gives continuous actions from -1 to 1, which are stretched and clipped to the bounds of their space."""
+    clip_actions: bool = False
+    action_mask_key: str = "action_mask"
+    render_env: bool = False
+
+    num_env_runners: int = 2
+    """The number of actors that play; with 0 the algorithm's own process does."""
+    num_envs_per_env_runner: int = 1
+    rollout_fragment_length: int | Literal["auto"] = "auto"
+    """The steps that a runner takes in each environment at a call."""
+    batch_mode: Literal["truncate_episodes", "complete_episodes"] = "truncate_episodes"
+    observation_filter: Literal["NoFilter", "MeanStdFilter"] = "NoFilter"
+    env_to_module_connector: Callable[..., object] | None = None
+    explore: bool = True
+    exploration_config: Settings = field(default_factory=dict)
+
+    num_cpus_per_env_runner: float = 1
+    num_gpus_per_env_runner: float = 0
+    custom_resources_per_env_runner: Mapping[str, float] = field(default_factory=dict)
+    num_cpus_for_main_process: float | Literal["auto"] = "auto"
+    """With "auto" the learner has one thread, and in a trial it takes turns with the runners on their CPUs."""
+    num_gpus: float = 0
+    placement_strategy: str = "PACK"
+
+    gamma: float = 0.99
+    lr: Schedule = 0.001
+    lr_schedule: Schedule | None = None
+    adam_epsilon: float = 1e-8
+    grad_clip: float | None = None
+    grad_clip_by: Literal["global_norm", "value"] = "global_norm"
+    train_batch_size: int = 32
+    model: Settings = field(default_factory=lambda: copy.deepcopy(MODEL_DEFAULTS))
+    rl_module_spec: RLModuleSpec | MultiRLModuleSpec | None = None
+    framework_str: str = "torch"
+    """The framework of the user's own networks. The built-in ones are the same for every value."""
+
+    policies: Collection[PolicyID] = (DEFAULT_POLICY_ID,)
+    """Names, or a dict of a PolicySpec for each."""
+    policy_mapping_fn: Callable[..., PolicyID] | None = None
+    policies_to_train: Collection[PolicyID] | None = None
+    algorithm_config_overrides_per_module: Mapping[PolicyID, Settings] = field(default_factory=dict)
+
+    evaluation_interval: int | None = None
+    evaluation_duration: int = 10
+    evaluation_duration_unit: Literal["episodes", "timesteps"] = "episodes"
+    evaluation_num_env_runners: int = 0
+    evaluation_config: Settings | None = field(default_factory=dict)
+    in_evaluation: bool = False
+
+    min_time_s_per_iteration: float | None = None
+    min_sample_timesteps_per_iteration: int = 0
+    metrics_num_episodes_for_smoothing: int = 100
+    callbacks_class: type[RLlibCallback] | Sequence[type[RLlibCallback]] | None = None
+    callback_functions: Settings = field(default_factory=dict)
+    log_level: str = "WARN"
+    seed: int | None = None
+
+    restart_failed_env_runners: bool = True
+    max_num_env_runner_restarts: int = 1000
+    restart_failed_sub_environments: bool = False
+    env_runner_health_probe_timeout_s: float = 120.0
+    """How long runners may wait for their resources."""
+    sample_timeout_s: float | None = 1800.0
+    """How long a call of a runner may take."""
+
+    def update_from_dict(self, config_dict: Mapping[str, Any]) -> Self:
+        """Changes settings. Raises ValueError for one that this algorithm does not have."""
+        settings = dict(config_dict)
+        settings.update(settings.pop("multiagent", {}))
+        shared = settings.pop("vf_share_layers", None)
+        for name, value in self._canonical(settings).items():
+            old, new = getattr(self, name), vars(value) if isinstance(value, DefaultModelConfig) else value
+            merges = name in _MERGED and all(isinstance(side, dict) and "grid_search" not in side for side in (old, new))
+            setattr(self, name, {**old, **new} if merges else new)
+        if shared is not None:
+            self.model = {**self.model, "vf_share_layers": shared}
+        return self
+
+    def training(self, **settings: object) -> Self:
+        """Changes settings. RLlib sorts them into sections, whose names are other names of this method."""
+        return self.update_from_dict(settings)
+
+    env_runners = rollouts = learners = resources = rl_module = multi_agent = evaluation = exploration = training
+    reporting = debugging = fault_tolerance = api_stack = experimental = checkpointing = offline_data = training
+
+    def environment(self, env: str | EnvCreator | None = None, **settings: object) -> Self:
+        """Sets the environment: an id of Gymnasium, a registered name, or a class or function that takes the ``env_config``."""
+        return self.training(env=self.env if env is None else env, **settings)
+
+    def framework(self, framework: str = "torch", **settings: object) -> Self:
+        """Sets ``framework_str``."""
+        return self.training(framework=framework, **settings)
+
+    def callbacks(self, callbacks_class: type[RLlibCallback] | Sequence[type[RLlibCallback]] | None = None, **hooks: Callable[..., object]) -> Self:
+        """Sets classes whose methods are called at events, and functions for single ones, such as ``on_episode_end=f``."""
+        return self.training(callbacks_class=callbacks_class or self.callbacks_class, callback_functions=hooks)
+
+    def build_algo(self, env: str | EnvCreator | None = None) -> Algorithm:
+        """Returns the algorithm, which has a copy of these settings."""
+        return self.algo_class(self, env)
+
+    build = build_algo
+
+    @property
+    def algo_class(self) -> type[Algorithm]:
+        """The algorithm that these settings are for."""
+        return algorithm_class(self.algorithm_name)
+
+    @classmethod
+    def from_dict(cls, config_dict: Mapping[str, object]) -> Self:
+        """Returns the defaults with these changes."""
+        return cls().update_from_dict(config_dict)
+
+    @classmethod
+    def overrides(cls, **settings: object) -> Settings:
+        """Returns settings as a dict, for ``evaluation_config`` or for one policy."""
+        return settings
+
+    def to_dict(self) -> Settings:
+        """Returns all settings."""
+        return {_DICT_NAMES.get(name, name): _copy_dicts(value) for name, value in vars(self).items()}
+
+    def copy(self, copy_frozen: bool | None = None) -> Self:
+        """Returns settings that can be changed without changing these. No configuration is ever frozen."""
+        other = copy.copy(self)
+        vars(other).update(_copy_dicts(vars(self)))
+        return other
+
+    def validate(self) -> None:
+        """Raises ValueError for a value that cannot be used, and makes ints of counts that were written as floats."""
+        self._check_counts(0, "num_env_runners", "evaluation_num_env_runners", "min_sample_timesteps_per_iteration", "max_num_env_runner_restarts")
+        self._check_counts(1, "num_envs_per_env_runner", "train_batch_size", "evaluation_duration", "metrics_num_episodes_for_smoothing")
+        self._check_counts(0, *(name for name in ("horizon", "evaluation_interval", "seed") if self[name] is not None))
+        if self.rollout_fragment_length != "auto":
+            self._check_counts(1, "rollout_fragment_length")
+        for name in ("grad_clip", "clip_rewards", "min_time_s_per_iteration", "sample_timeout_s", "num_cpus_per_env_runner"):
+            number(name, self[name] or 0)
+        number("gamma", self.gamma, most=1)
+        number("num_gpus", self.num_gpus, most=1)
+        check_schedule("lr", self.lr_schedule or self.lr)
+        check_choice("batch_mode", self.batch_mode, "truncate_episodes", "complete_episodes")
+        check_choice("observation_filter", self.observation_filter, "NoFilter", "MeanStdFilter")
+        check_choice("grad_clip_by", self.grad_clip_by, "global_norm", "value")
+        check_choice("evaluation_duration_unit", self.evaluation_duration_unit, "episodes", "timesteps")
+        check_choice("framework", self.framework_str, "torch", "tf", "tf2", "tfe")
+        self._check_exploration()
+        if len(self.policies) != 1 and self.policy_mapping_fn is None:
+            raise ValueError(f"with {len(self.policies)} policies a policy_mapping_fn must say which one an agent uses")
+        if callable(self.policies_to_train) or not set(self.policies_to_train or ()) <= set(self.policies):
+            raise ValueError(f"policies_to_train must list some of {sorted(self.policies)}, not be {self.policies_to_train!r}")
+
+    def _check_exploration(self) -> None:
+        check_choice("exploration_config", self.exploration_config, {}, {"type": "StochasticSampling"})
+
+    def _check_counts(self, least: int, *names: str) -> None:
+        for name in names:
+            self[name] = whole(name, self[name], least)
+
+    def _canonical(self, settings: Mapping[str, object]) -> Settings:
+        return canonical(type(self).__name__, settings, self.__dataclass_fields__, aliases=ALIASES, fixed=FIXED)
+
+    def get(self, name: str, default: object = None) -> Any:
+        """Returns a setting by any of its names."""
+        return vars(self).get(ALIASES.get(name, name), default)
+
+    def keys(self) -> KeysView[str]:
+        """Returns the names of all settings."""
+        return self.to_dict().keys()
+
+    def items(self) -> ItemsView[str, object]:
+        """Returns all settings with their names."""
+        return self.to_dict().items()
+
+    def __contains__(self, name: str) -> bool:
+        return ALIASES.get(name, name) in vars(self)
+
+    def __getitem__(self, name: str) -> Any:
+        return vars(self)[ALIASES.get(name, name)]
+
+    def __setitem__(self, name: str, value: object) -> None:
+        self.update_from_dict({name: value})
+
+    if not TYPE_CHECKING:  # to type checkers these would make every name an attribute
+
+        def __getattr__(self, name):
+            return object.__getattribute__(self, ALIASES.get(name, name))
+
+        def __setattr__(self, name, value):
+            vars(self).update(self._canonical({name: value}))
+
+
+def _copy_dicts(value: Any) -> Any:
+    """Copies nested dicts but not their other values, which may be large data for an environment."""
+    return {key: _copy_dicts(inner) for key, inner in value.items()} if type(value) is dict else value

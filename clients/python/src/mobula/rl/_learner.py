@@ -1,0 +1,81 @@
+"""Changing the weights of a policy by gradients."""
+
+from __future__ import annotations
+
+import contextlib
+import math
+from typing import Generic, TypeVar
+
+import numpy as np
+
+from mobula.rl._config import AlgorithmConfig
+from mobula.rl._models.policy import Policy
+from mobula.rl._types import Array, Schedule, State
+
+Config = TypeVar("Config", bound=AlgorithmConfig)
+
+_DECAY, _SQUARES_DECAY = 0.9, 0.999
+# The averages for a weight without gradient decay to subnormal floats, below 1e-38, with which processors are many times slower.
+# What is above _TINY at one sweep stays clear of them until the next: 0.9^256 is 2e-12.
+_TINY, _SWEEP_EVERY = 1e-24, 256
+
+
+def scheduled(schedule: Schedule, steps: int) -> float:
+    """Returns the value of a schedule after so many sampled steps."""
+    points = np.asarray(schedule, float)
+    return float(np.interp(steps, points[:, 0], points[:, 1]) if points.ndim else points)
+
+
+def limited_threads(count: int) -> contextlib.AbstractContextManager[object]:
+    """Limits NumPy's threads for a while. On small matrices they gain nothing, and they spin on the CPUs of the runners."""
+    try:
+        from threadpoolctl import threadpool_limits
+    except ModuleNotFoundError:
+        return contextlib.nullcontext()
+    limit: contextlib.AbstractContextManager[object] = threadpool_limits(count, user_api="blas")
+    return limit
+
+
+class Learner(Generic[Config]):
+    """A policy with its own settings and its optimiser, which is Adam (Kingma and Ba, 2015)."""
+
+    def __init__(self, policy: Policy, config: Config) -> None:
+        self.policy, self.config = policy, config
+        self.figures: list[dict[str, float]] = []
+        """Losses and the like, for each update of this iteration."""
+        self._updates = 0
+        self._mean, self._squares, self._scratch = (np.zeros_like(policy.network.weights) for _ in range(3))
+
+    def descend(self, gradient: Array, steps: int, figures: dict[str, float]) -> None:
+        """Takes a step against a gradient, with the learning rate for so many sampled steps. Raises FloatingPointError if it is not finite."""
+        config, scratch = self.config, self._scratch
+        norm = float(np.linalg.norm(gradient))
+        if not math.isfinite(norm):
+            raise FloatingPointError(f"the gradient is {norm}: observations are not finite, or they, the rewards or lr are too large")
+        if config.grad_clip and norm > config.grad_clip:
+            gradient = gradient.clip(-config.grad_clip, config.grad_clip) if config.grad_clip_by == "value" else gradient * (config.grad_clip / norm)
+        rate = scheduled(config.lr_schedule or config.lr, steps)
+        self.figures.append({**figures, "grad_gnorm": norm, "cur_lr": rate, "default_optimizer_learning_rate": rate})
+        self._updates += 1
+        # In place: temporary vectors of this size would cost more than the arithmetic.
+        self._mean *= _DECAY
+        self._mean += np.multiply(gradient, 1 - _DECAY, out=scratch)
+        self._squares *= _SQUARES_DECAY
+        self._squares += np.multiply(np.square(gradient, out=scratch), 1 - _SQUARES_DECAY, out=scratch)
+        correction = math.sqrt(1 - _SQUARES_DECAY**self._updates)
+        np.sqrt(self._squares, out=scratch)
+        scratch += config.adam_epsilon * correction
+        np.divide(self._mean, scratch, out=scratch)
+        scratch *= rate * correction / (1 - _DECAY**self._updates)
+        self.policy.network.weights -= scratch
+        if self._updates % _SWEEP_EVERY == 0:
+            for average in (self._mean, self._squares):
+                average[np.abs(average) < _TINY] = 0
+
+    def get_state(self) -> State:
+        """Returns what is needed, beside the policy, to go on learning."""
+        return {"updates": self._updates, "mean": self._mean.copy(), "squares": self._squares.copy()}
+
+    def set_state(self, state: State) -> None:
+        """Goes on from a state."""
+        self._updates, self._mean[:], self._squares[:] = state["updates"], state["mean"], state["squares"]

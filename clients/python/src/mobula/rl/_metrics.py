@@ -1,0 +1,164 @@
+"""What runners tell of their episodes, and the results that are made of it."""
+
+from __future__ import annotations
+
+import math
+from collections import defaultdict, deque
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, field
+from statistics import fmean
+from typing import Any, TypeAlias
+
+from mobula.rl._settings import check_choice
+from mobula.rl._types import AgentID, PolicyID, ResultDict
+
+Key: TypeAlias = str | tuple[str, ...]
+
+_SUMMARIES: dict[str, Callable[[Any], Any]] = {"mean": fmean, "min": min, "max": max}
+_REDUCTIONS = _SUMMARIES | {"sum": sum, "lifetime_sum": sum, "item": lambda values: values[-1], "item_series": list}
+
+
+class MetricsLogger:
+    """Takes values from callbacks. Those of runners appear in the result below "env_runners", those of the algorithm at its top."""
+
+    def __init__(self) -> None:
+        self._series: dict[tuple[str, ...], tuple[str, deque[object]]] = {}
+
+    def log_value(self, key: Key, value: object, *, reduce: str = "mean", window: int | None = None, clear_on_reduce: bool = False) -> None:
+        """Adds a value to a metric, which is reduced over the last ``window`` values, or else over those of the iteration."""
+        check_choice("reduce", reduce, *_REDUCTIONS)
+        self._series.setdefault(_path(key), (reduce, deque(maxlen=None if clear_on_reduce else window)))[1].append(value)
+
+    def log_dict(self, values: Mapping[str, object], *, key: Key = (), reduce: str = "mean", window: int | None = None) -> None:
+        """Adds a value to each of several metrics below a key."""
+        for name, value in values.items():
+            self.log_value((*_path(key), name), value, reduce=reduce, window=window)
+
+    def merge(self, other: MetricsLogger) -> None:
+        """Adds the values of another logger."""
+        for path, (reduce, values) in other._series.items():
+            self._series.setdefault(path, (reduce, deque(maxlen=values.maxlen)))[1].extend(values)
+
+    def reduce(self, result: ResultDict) -> None:
+        """Writes the metrics into a result, and ends the iteration."""
+        for path, (reduce, values) in list(self._series.items()):
+            place = result
+            for name in path[:-1]:
+                place = place.setdefault(name, {})
+            reduced = place[path[-1]] = _REDUCTIONS[reduce](values)
+            if reduce == "lifetime_sum":
+                self._series[path] = reduce, deque([reduced])
+            elif values.maxlen is None:
+                del self._series[path]
+
+
+def _path(key: Key) -> tuple[str, ...]:
+    return (key,) if isinstance(key, str) else tuple(key)
+
+
+@dataclass(frozen=True, slots=True)
+class Outcome:
+    """An episode that has ended."""
+
+    length: int
+    returns: dict[AgentID, float]
+    policies: dict[AgentID, PolicyID]
+    custom_metrics: dict[str, float]
+    hist_data: dict[str, list[float]]
+
+    @property
+    def total(self) -> float:
+        """The sum of the returns of all agents."""
+        return sum(self.returns.values())
+
+
+@dataclass(slots=True)
+class Report:
+    """What has happened in runners since they were last asked."""
+
+    steps: int = 0
+    agent_steps: int = 0
+    episodes: int = 0
+    outcomes: list[Outcome] = field(default_factory=list)
+    logged: MetricsLogger = field(default_factory=MetricsLogger)
+
+    def merge(self, other: Report) -> None:
+        """Adds another report to this one."""
+        self.steps += other.steps
+        self.agent_steps += other.agent_steps
+        self.episodes += other.episodes
+        self.outcomes += other.outcomes
+        self.logged.merge(other.logged)
+
+
+class Tally:
+    """Sums up reports. Returns are those of an iteration's episodes, and of earlier ones where that makes fewer than ``window``."""
+
+    def __init__(self, window: int, steps: int = 0, agent_steps: int = 0, episodes: int = 0) -> None:
+        self.steps, self.agent_steps, self.episodes = steps, agent_steps, episodes
+        self._recent: deque[Outcome] = deque(maxlen=window)
+        self._iteration = Report()
+
+    def add(self, report: Report) -> None:
+        """Counts a report."""
+        self._iteration.merge(report)
+        self._recent.extend(report.outcomes)
+        self.steps += report.steps
+        self.agent_steps += report.agent_steps
+        self.episodes += report.episodes
+
+    def result(self) -> ResultDict:
+        """Ends an iteration, and returns its metrics under the names of both generations of RLlib."""
+        now, self._iteration = self._iteration, Report(logged=self._iteration.logged)
+        outcomes = max(now.outcomes, list(self._recent), key=len)
+        returns, lengths = [o.total for o in outcomes], [o.length for o in outcomes]
+        by_agent = _grouped((str(agent), value) for o in outcomes for agent, value in o.returns.items())
+        by_policy = _grouped((o.policies[agent], value) for o in outcomes for agent, value in o.returns.items() if agent in o.policies)
+        custom = _grouped(item for o in outcomes for item in o.custom_metrics.items())
+        histograms = _grouped((name, value) for o in outcomes for name, values in o.hist_data.items() for value in values)
+        both: ResultDict = {
+            **_summary("episode_reward", returns),
+            **_summary("episode_len", lengths),
+            **{f"policy_reward_{name}": {key: f(values) for key, values in by_policy.items()} for name, f in _SUMMARIES.items()},
+            "custom_metrics": {key: value for name, values in custom.items() for key, value in _summary(name, values).items()},
+            "hist_stats": {"episode_reward": returns, "episode_lengths": lengths, **histograms},
+            "episodes_this_iter": now.episodes,
+            "num_env_steps_sampled_lifetime": self.steps,
+        }
+        agent_means = {agent: fmean(values) for agent, values in by_agent.items()}
+        runners = {
+            **_summary("episode_return", returns),
+            **both,
+            **dict.fromkeys(("agent_episode_returns_mean", "agent_episode_return_mean"), agent_means),
+            **dict.fromkeys(("module_episode_returns_mean", "module_episode_return_mean"), both["policy_reward_mean"]),
+            "num_env_steps_sampled": now.steps,
+            "num_episodes": now.episodes,
+            "num_episodes_lifetime": self.episodes,
+        }
+        now.logged.reduce(runners)
+        return {
+            "env_runners": runners,
+            "sampler_results": _summary("episode_reward", returns) | _summary("episode_len", lengths),
+            **both,
+            "timesteps_this_iter": now.steps,
+            "timesteps_total": self.steps,
+            "num_env_steps_sampled": self.steps,
+            "agent_timesteps_total": self.agent_steps,
+            "episodes_total": self.episodes,
+        }
+
+
+def means(records: Iterable[Mapping[str, float]]) -> dict[str, float]:
+    """Returns the mean of each figure."""
+    return {name: fmean(values) for name, values in _grouped(item for record in records for item in record.items()).items()}
+
+
+def _summary(name: str, values: list[float] | list[int]) -> dict[str, float]:
+    return {f"{name}_{suffix}": f(values) if values else math.nan for suffix, f in _SUMMARIES.items()}
+
+
+def _grouped(pairs: Iterable[tuple[str, float]]) -> dict[str, list[float]]:
+    groups = defaultdict(list)
+    for key, value in pairs:
+        groups[key].append(value)
+    return groups

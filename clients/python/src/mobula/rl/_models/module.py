@@ -1,0 +1,80 @@
+"""A policy as programs for today's RLlib call it: batches of tensors in and out."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Mapping
+from typing import Any
+
+import numpy as np
+from gymnasium import spaces
+
+from mobula.air._storage import StrPath
+from mobula.rl._models.observations import Encoder
+from mobula.rl._models.policy import Policy
+from mobula.rl._types import Array, Observation, PolicyID, Space, State
+
+
+class RLModule:
+    """A view of a policy. It takes observations as the environment gives them, and applies the policy's filter itself."""
+
+    def __init__(self, policy: Policy) -> None:
+        self.policy = policy
+        self.observation_space, self.action_space = policy.observation_space, policy.action_space
+
+    def forward_inference(self, batch: Mapping[str, Observation]) -> dict[str, Any]:
+        """Returns "action_dist_inputs" and the best "actions" for ``batch["obs"]``: tensors if the program has imported torch, else arrays."""
+        return self._forward(batch["obs"], explore=False)
+
+    def forward_exploration(self, batch: Mapping[str, Observation]) -> dict[str, Any]:
+        """Does the same, with actions as they are chosen in training."""
+        return self._forward(batch["obs"], explore=True)
+
+    def _forward(self, observations: Observation, explore: bool) -> dict[str, Any]:
+        chosen, outputs = self.policy.act(_rows(self.observation_space, observations), explore)
+        actions = [self.policy.distribution.decode(row) for row in chosen]
+        convert = sys.modules["torch"].from_numpy if "torch" in sys.modules else np.asarray
+        return {"action_dist_inputs": convert(outputs), "actions": actions if self.action_space.shape is None else convert(np.array(actions))}
+
+    def get_inference_action_dist_cls(self) -> type:
+        """Returns the class whose ``from_logits`` makes a distribution of torch from "action_dist_inputs"."""
+        from mobula.rl._models.torch_distributions import TorchCategorical, TorchDiagGaussian
+
+        if not isinstance(self.action_space, spaces.Discrete | spaces.Box):
+            raise ValueError(f'there is no such class for {self.action_space}: take the "actions" that forward_inference returns')
+        return TorchDiagGaussian if isinstance(self.action_space, spaces.Box) else TorchCategorical
+
+    get_exploration_action_dist_cls = get_inference_action_dist_cls
+
+    def eval(self) -> RLModule:
+        """Returns the module, which is always ready for inference."""
+        return self
+
+    def get_state(self) -> State:
+        """Returns a copy of the weights, by name."""
+        return self.policy.get_weights()
+
+    def set_state(self, state: State) -> None:
+        """Replaces the weights."""
+        self.policy.set_weights(state)
+
+    def save_to_path(self, path: StrPath) -> None:
+        """Writes the policy into a directory."""
+        self.policy.export_checkpoint(path)
+
+    @classmethod
+    def from_checkpoint(cls, path: StrPath) -> RLModule | dict[PolicyID, RLModule]:
+        """Returns the module in a directory; for a directory of several, all by name."""
+        found = Policy.from_checkpoint(path)
+        return cls(found) if isinstance(found, Policy) else {name: cls(policy) for name, policy in found.items()}
+
+
+def _rows(space: Space, batch: Observation) -> Array:
+    """Encodes a batch that has the structure of the space, or is encoded already."""
+    if isinstance(batch, Mapping):
+        return np.hstack([_rows(part, batch[key]) for key, part in space.items()])
+    if isinstance(batch, tuple) and isinstance(space, spaces.Tuple):
+        return np.hstack([_rows(*pair) for pair in zip(space, batch, strict=True)])
+    tensor: Any = batch
+    array = np.asarray(tensor.detach().cpu() if hasattr(tensor, "detach") else tensor)
+    return array if array.shape[1:] == (spaces.flatdim(space),) else Encoder(space).encode_batch(array)

@@ -1,0 +1,122 @@
+"""What a policy needs of a network, and the layers of the built-in one."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Protocol
+
+import numpy as np
+from gymnasium import spaces
+
+from mobula.rl._settings import check_choice, whole
+from mobula.rl._types import Array, Settings, Space
+
+_IMAGE_SIDE_MIN = 32
+_FILTERS = ((16, 8, 4), (32, 4, 2), (64, 3, 2))
+_IMAGE_FEATURES = 256
+
+
+class Network(Protocol):
+    """A function from rows of float32 to outputs and values, which can be differentiated."""
+
+    weights: Array
+    """All weights, as one vector of float32. Whoever changes it in place changes the network."""
+    shapes: dict[str, tuple[int, ...]]
+    """The parts of that vector, in order."""
+
+    def infer(self, rows: Array) -> Array:
+        """Returns the outputs alone."""
+        ...
+
+    def forward(self, rows: Array) -> tuple[Array, Array]:
+        """Returns the outputs and a value for each row, and remembers what ``backward`` needs."""
+        ...
+
+    def backward(self, by_outputs: Array, by_values: Array) -> Array:
+        """Turns the gradient of a loss by the last results of ``forward`` into that by the weights. It is valid until the next call."""
+        ...
+
+
+def views(vector: Array, shapes: Mapping[str, tuple[int, ...]]) -> dict[str, Array]:
+    """Returns the parts of a vector, which share its memory."""
+    parts = np.split(vector, np.cumsum([math.prod(shape) for shape in shapes.values()])[:-1])
+    return {name: part.reshape(shape) for (name, shape), part in zip(shapes.items(), parts, strict=True)}
+
+
+@dataclass(frozen=True, slots=True)
+class Layer:
+    """A dense layer, or with a kernel a convolution."""
+
+    inputs: int
+    outputs: int
+    activation: str = "linear"
+    gain: float = 1.0
+    """The length of each unit's vector of weights at the start."""
+    kernel: tuple[int, ...] = ()
+    stride: tuple[int, ...] = ()
+
+
+class Layout:
+    """The built-in network: "trunk" reads the observation, "pi" makes outputs of its result, and "vf" the value. A stack may be empty."""
+
+    def __init__(self, model: Settings, space: Space, outputs: int, *, has_value: bool) -> None:
+        self.image: tuple[int, ...] | None = None
+        """Height, width and channels, if the first layers are convolutions."""
+        self.free_outputs = outputs // 2 if model["free_log_std"] else 0
+        """The number of last outputs that are weights themselves."""
+        has_channels = isinstance(space, spaces.Box) and len(space.shape) == 3
+        if has_channels and (model["conv_filters"] or min(space.shape[:2]) >= _IMAGE_SIDE_MIN):
+            self.image = space.shape
+            body = _convolutions(space.shape, model["conv_filters"] or _FILTERS, model["conv_activation"])
+        elif model["conv_filters"]:
+            raise ValueError(f"conv_filters need observations of the shape (height, width, channels), not {space}")
+        else:
+            body = _dense(spaces.flatdim(space), model["fcnet_hiddens"], model["fcnet_activation"])
+        features = body[-1].outputs if body else spaces.flatdim(space)
+        head = _dense(features, model["head_fcnet_hiddens"], model["head_fcnet_activation"])
+        width = head[-1].outputs if head else features
+        trunk, own = (body, head) if model["vf_share_layers"] else ([], body + head)
+        self.stacks = {
+            "trunk": trunk,
+            "pi": [*own, Layer(width, outputs - self.free_outputs, gain=0.01)],  # all actions are about equally likely at first
+            "vf": [*own, Layer(width, 1, gain=0.01)] if has_value else [],
+        }
+
+    def initial_weights(self, rng: np.random.Generator) -> dict[str, Array]:
+        """Draws weights, with the names, shapes and order that torch gives them."""
+        weights: dict[str, Array] = {"log_std": np.zeros(self.free_outputs, np.float32)} if self.free_outputs else {}
+        for stack, layers in self.stacks.items():
+            for i, layer in enumerate(layers):
+                matrix = rng.standard_normal((layer.outputs, layer.inputs * math.prod(layer.kernel)), np.float32)
+                matrix *= layer.gain / np.linalg.norm(matrix, axis=1, keepdims=True)
+                weights[f"{stack}.{i}.weight"] = matrix.reshape(layer.outputs, layer.inputs, *layer.kernel)
+                weights[f"{stack}.{i}.bias"] = np.zeros(layer.outputs, np.float32)
+        return weights
+
+
+def _activation(name: str | None) -> str:
+    name = str(name or "linear").lower().replace("swish", "silu")
+    check_choice("an activation", name, "tanh", "relu", "elu", "silu", "linear")
+    return name
+
+
+def _dense(inputs: int, sizes: Sequence[int], activation: str | None) -> list[Layer]:
+    if np.ndim(sizes) != 1:
+        raise ValueError(f"the sizes of layers are a list, such as [64, 64], not {sizes!r}")
+    widths = [inputs, *(whole("the size of a layer", size, 1) for size in sizes)]
+    return [Layer(widths[i], widths[i + 1], _activation(activation)) for i in range(len(sizes))]
+
+
+def _convolutions(image: Sequence[int], filters: Sequence[Sequence[int]], activation: str | None) -> list[Layer]:
+    """Returns convolutions, each padded by half its kernel, and a dense layer that reads the last."""
+    *sides, channels = image
+    layers = []
+    for described in filters:
+        if len(described) != 3:
+            raise ValueError(f"each of conv_filters is [channels, kernel, stride], not {described!r}")
+        kernel, stride = (tuple(np.broadcast_to(size, 2).tolist()) for size in described[1:])
+        layers.append(Layer(channels, described[0], _activation(activation), kernel=kernel, stride=stride))
+        channels, sides = described[0], [(side - k % 2) // s + 1 for side, k, s in zip(sides, kernel, stride, strict=True)]
+    return layers + _dense(channels * math.prod(sides), [_IMAGE_FEATURES], activation)

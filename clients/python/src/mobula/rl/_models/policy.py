@@ -1,0 +1,162 @@
+"""A policy turns observations into actions."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import asdict, dataclass
+from pathlib import Path
+
+import numpy as np
+from gymnasium import spaces
+
+from mobula.air._storage import StrPath, local_path
+from mobula.rl import _files
+from mobula.rl._models import distributions
+from mobula.rl._models.blueprint import Blueprint
+from mobula.rl._models.network import views
+from mobula.rl._models.observations import Encoder, Moments, columns
+from mobula.rl._types import Action, Array, Observation, PolicyID, State
+
+_FORBIDDEN = np.float32(-1e9)
+"""The output for an action that a mask forbids."""
+
+
+@dataclass(frozen=True, slots=True)
+class Snapshot:
+    """What changes in a policy as it learns."""
+
+    weights: Array
+    moments: Moments
+    noise: float
+
+
+class Policy:
+    """A network with the encoding, filter and action mask that it was trained with. It needs no cluster and no environment, and can be pickled."""
+
+    def __init__(self, blueprint: Blueprint, rng: np.random.Generator | None = None, *, on_gpu: bool = False) -> None:
+        self.blueprint, self.rng = blueprint, np.random.default_rng(rng)
+        self.observation_space, self.action_space = blueprint.observation_space, blueprint.action_space
+        self.encoder = Encoder(self.observation_space)
+        self.distribution = distributions.for_space(self.action_space, normalize=blueprint.normalize_actions, clip=blueprint.clip_actions)
+        self.network = blueprint.network(self.distribution.input_size, self.rng, on_gpu)
+        self.moments = Moments()
+        """Of the observations so far, if they are filtered."""
+        self.noise = 0.0
+        """How much it explores: for DQN the share of random actions, for ES the deviation of continuous ones."""
+        maskable = isinstance(self.observation_space, spaces.Dict) and isinstance(self.action_space, spaces.Discrete | spaces.MultiDiscrete)
+        self._mask = columns(self.observation_space).get(blueprint.action_mask_key) if maskable else None
+        if self._mask and self._mask.stop - self._mask.start != self.distribution.input_size:
+            raise ValueError(f"the {blueprint.action_mask_key} of an observation must have a number for each choice of {self.action_space}")
+
+    def compute_single_action(self, obs: Observation, *, explore: bool | None = None) -> tuple[Action, list[Array], dict[str, Array]]:
+        """Returns an action, an empty recurrent state, and details such as "action_dist_inputs". Without exploring it is the best action."""
+        actions, state, details = self.compute_actions([obs], explore=explore)
+        return actions[0], state, {name: rows[0] for name, rows in details.items()}
+
+    def compute_actions(
+        self, obs_batch: Sequence[Observation] | Array, *, explore: bool | None = None
+    ) -> tuple[Action, list[Array], dict[str, Array]]:
+        """Does the same for many observations. The actions are an array, or a list if they are tuples or dicts."""
+        chosen, outputs = self.act(self.encoder.encode_batch(obs_batch), self.blueprint.explore if explore is None else explore)
+        details = {"action_dist_inputs": outputs}
+        if self.blueprint.kind == "actor_critic":
+            details["action_logp"] = self.distribution.log_prob(outputs, chosen).value
+            details["action_prob"] = np.exp(details["action_logp"])
+        elif self.blueprint.kind != "direct":
+            details["q_values"] = outputs
+        actions = [self.distribution.decode(row) for row in chosen]
+        return actions if self.action_space.shape is None else np.array(actions), [], details
+
+    def act(self, rows: Array, explore: bool) -> tuple[Array, Array]:
+        """Returns encoded actions for encoded observations, and the outputs that they were chosen by."""
+        kind = self.blueprint.kind
+        outputs = self.forward(rows)[0] if kind == "dueling_q" else self._masked(self.network.infer(self._filtered(rows)), rows)
+        if explore and kind == "actor_critic":
+            return self.distribution.sample(outputs, self.rng), outputs
+        actions = self.distribution.mode(outputs)
+        if explore and kind != "direct":
+            random = self.distribution.mode(self._masked(self.rng.random(outputs.shape), rows))
+            actions = np.where(self.rng.random(actions.shape) < self.noise, random, actions)
+        elif explore and self.noise and isinstance(self.action_space, spaces.Box):
+            actions = actions + self.rng.normal(0, self.noise, actions.shape)
+        return actions, outputs
+
+    def forward(self, rows: Array) -> tuple[Array, Array]:
+        """Returns outputs and values for encoded observations."""
+        outputs, values = self.network.forward(self._filtered(rows))
+        if self.blueprint.kind == "dueling_q":
+            outputs = outputs + (values - outputs.mean(1))[:, None]
+        return self._masked(outputs, rows), values
+
+    def backward(self, by_outputs: Array, by_values: Array) -> Array:
+        """Turns the gradient of a loss by the last results of ``forward`` into that by the weights. It is valid until the next call."""
+        if self.blueprint.kind == "dueling_q":
+            by_outputs, by_values = by_outputs - by_outputs.mean(1, keepdims=True), by_values + by_outputs.sum(1)
+        return self.network.backward(np.asarray(by_outputs, np.float32), np.asarray(by_values, np.float32))
+
+    def _filtered(self, rows: Array) -> Array:
+        return np.asarray(self.moments.normalize(rows) if self.moments.count else rows, np.float32)
+
+    def _masked(self, outputs: Array, rows: Array) -> Array:
+        return np.where(rows[:, self._mask] > 0, outputs, _FORBIDDEN) if self._mask else outputs
+
+    def measure(self, batches: Sequence[Array]) -> Moments:
+        """Returns what encoded observations add to ``moments``: nothing unless this policy filters."""
+        return Moments.of(np.concatenate(batches)) if self.blueprint.filters and batches else Moments()
+
+    def snapshot(self) -> Snapshot:
+        """Returns what ``adopt`` takes. The weights are not copied."""
+        return Snapshot(self.network.weights, self.moments, self.noise)
+
+    def adopt(self, snapshot: Snapshot) -> None:
+        """Becomes equal to another policy of the same blueprint."""
+        self.network.weights[:], self.moments, self.noise = snapshot.weights, snapshot.moments, snapshot.noise
+
+    @property
+    def model(self) -> object:
+        """The network: its torch module if it has one."""
+        return getattr(self.network, "module", self.network)
+
+    def get_weights(self) -> dict[str, Array]:
+        """Returns a copy of the weights, by name."""
+        return views(self.network.weights.copy(), self.network.shapes)
+
+    def set_weights(self, weights: Mapping[str, Array]) -> None:
+        """Replaces the weights. Raises ValueError if they are of another network."""
+        shapes = {name: np.shape(part) for name, part in weights.items()}
+        if shapes != self.network.shapes:
+            raise ValueError(f"the weights are of another network: they have the shapes {shapes}, and this one has {self.network.shapes}")
+        for name, part in views(self.network.weights, self.network.shapes).items():
+            part[...] = weights[name]
+
+    def get_state(self) -> State:
+        """Returns all that the policy is made of."""
+        return {"blueprint": dict(vars(self.blueprint)), "weights": self.get_weights(), "moments": asdict(self.moments), "noise": self.noise}
+
+    def set_state(self, state: State) -> None:
+        """Takes the weights and the filter of a state."""
+        self.set_weights(state["weights"])
+        self.moments, self.noise = Moments(**state["moments"]), state["noise"]
+
+    @classmethod
+    def from_state(cls, state: State) -> Policy:
+        """Returns the policy of a state."""
+        policy = cls(Blueprint(**state["blueprint"]))
+        policy.set_state(state)
+        return policy
+
+    def export_checkpoint(self, export_dir: StrPath) -> None:
+        """Writes the policy into a directory."""
+        _files.write(export_dir, _files.POLICY, self.get_state())
+
+    @classmethod
+    def from_checkpoint(cls, checkpoint: StrPath) -> Policy | dict[PolicyID, Policy]:
+        """Returns the policy in a directory; for the checkpoint of an algorithm, all its policies by name."""
+        directory = Path(local_path(checkpoint))
+        if (directory / _files.ALGORITHM).exists():
+            directory /= _files.POLICY_FOLDERS[0]
+        several = {file.parent.name: cls.from_state(_files.read(file.parent, file.name)) for file in sorted(directory.glob(f"*/{_files.POLICY}"))}
+        return several or cls.from_state(_files.read(directory, _files.POLICY))
+
+    def __reduce__(self) -> tuple[object, tuple[State]]:
+        return Policy.from_state, (self.get_state(),)

@@ -1,0 +1,103 @@
+"""Algorithms, environments and models by name.
+
+What the driver registers is also given to an actor of the job, where trials and tasks look for what they do not have themselves.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, Literal, TypeAlias
+
+import cloudpickle
+
+import mobula
+from mobula._session.process import process
+from mobula.rl._types import EnvCreator
+
+if TYPE_CHECKING:
+    from mobula.rl._algorithm import Algorithm
+
+ALGORITHMS = ("A3C", "DQN", "ES", "PPO")
+
+_Kind: TypeAlias = Literal["environment", "model"]
+_Key: TypeAlias = tuple[_Kind, str]
+
+
+def algorithm_class(name: str) -> type[Algorithm]:
+    """Returns the algorithm called "PPO", "DQN", "A3C" or "ES". Raises ValueError for any other name."""
+    from mobula import rl
+
+    if name not in ALGORITHMS:
+        raise ValueError(f"there is no algorithm {name!r}: mobula.rl has {', '.join(ALGORITHMS)}")
+    found: type[Algorithm] = getattr(rl, name)
+    return found
+
+
+def register_env(name: str, env_creator: EnvCreator) -> None:
+    """Names a function that makes an environment from its ``env_config``.
+
+    What the driver registers, before or after ``init``, is known to all tasks and trials of its job.
+    """
+    registry.add("environment", name, env_creator)
+
+
+def register_model(model_name: str, model_class: type) -> None:
+    """Names a class for the setting ``model={"custom_model": name}``, as ``register_env`` does for environments."""
+    registry.add("model", model_name, model_class)
+
+
+class _Shelf:
+    """The actor. Entries stay pickled, so that it imports nothing."""
+
+    def __init__(self) -> None:
+        self._entries: dict[_Key, bytes] = {}
+
+    def put(self, entries: dict[_Key, bytes]) -> None:
+        self._entries.update(entries)
+
+    def get(self, key: _Key) -> bytes | None:
+        return self._entries.get(key)
+
+
+class _Registry:
+    """What this process has registered."""
+
+    def __init__(self) -> None:
+        self._makers: dict[_Key, Callable[..., Any]] = {}
+        self._pickled: dict[_Key, bytes] = {}
+        self._shelf: Any = None  # the handle keeps the actor alive
+        process.on_open.append(lambda: self._share(self._pickled))
+
+    def add(self, kind: _Kind, name: str, maker: Callable[..., Any]) -> None:
+        if not callable(maker):
+            raise TypeError(f"the {kind} {name!r} must be registered as a function or a class that makes it, not as {maker!r}")
+        pickled = self._pickled[kind, name] = cloudpickle.dumps(maker)
+        self._makers[kind, name] = maker
+        if mobula.is_initialized() and process.worker is None:  # an actor that a trial made would end with that trial
+            self._share({(kind, name): pickled})
+
+    def find(self, kind: _Kind, name: str) -> Callable[..., Any] | None:
+        if (kind, name) in self._makers or not mobula.is_initialized():
+            return self._makers.get((kind, name))
+        try:
+            shelf = mobula.get_actor(mobula.get_runtime_context().get_job_id(), namespace=__name__)
+        except ValueError:  # the job has registered nothing
+            return None
+        pickled = mobula.get(shelf.get.remote((kind, name)))
+        return None if pickled is None else cloudpickle.loads(pickled)
+
+    def _share(self, entries: dict[_Key, bytes]) -> None:
+        if not entries:
+            return
+        from mobula.util.scheduling_strategies import NodeAffinitySchedulingStrategy
+
+        context = mobula.get_runtime_context()
+        here = NodeAffinitySchedulingStrategy(context.get_node_id(), soft=False)
+        shelves = mobula.remote(_Shelf).options(
+            name=context.get_job_id(), namespace=__name__, get_if_exists=True, num_cpus=0, scheduling_strategy=here
+        )
+        self._shelf = shelves.remote()
+        mobula.get(self._shelf.put.remote(entries))
+
+
+registry = _Registry()

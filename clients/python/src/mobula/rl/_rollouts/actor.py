@@ -1,0 +1,88 @@
+"""A runner in an actor.
+
+Every call brings the function to run and the weights to run it with. An actor therefore holds nothing that a training would miss, and when
+its process or its node is lost the runtime makes it anew and repeats the call.
+"""
+
+from __future__ import annotations
+
+import functools
+import logging
+import random
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Generic, TypeAlias, TypeVar
+
+import numpy as np
+
+import mobula
+from mobula.rl._config import AlgorithmConfig
+from mobula.rl._models.blueprint import Blueprint
+from mobula.rl._models.policy import Policy, Snapshot
+from mobula.rl._rollouts.runner import EnvRunner, make_envs
+from mobula.rl._types import EnvCreator, PolicyID
+
+S = TypeVar("S")
+T = TypeVar("T")
+Snapshots: TypeAlias = Mapping[PolicyID, Snapshot]
+Handle: TypeAlias = "mobula.ActorHandle[RunnerActor]"
+
+
+@dataclass(frozen=True, slots=True)
+class TreeCall(Generic[S, T]):
+    """A call of many runners, of which each passes it on to a few others and combines their results with its own."""
+
+    work: Callable[[EnvRunner, S], T]
+    combine: Callable[[list[T]], T]
+    fan_out: int
+    snapshots: mobula.ObjectRef[Snapshots]
+
+    def send(self, shares: Sequence[tuple[Handle, S]]) -> list[mobula.ObjectRef[T]]:
+        """Divides runners into branches, and calls the first of each with the rest of it. Results keep the order of the shares."""
+        size = max(1, -(-len(shares) // self.fan_out))
+        branches = [shares[start : start + size] for start in range(0, len(shares), size)]
+        return [head.branch.remote(self, share, below) for (head, share), *below in branches]
+
+
+def seed_globals(rng: np.random.Generator) -> None:
+    """Seeds the generators that environments use when they have none of their own."""
+    seed = int(rng.integers(1 << 31))
+    random.seed(seed)
+    np.random.seed(seed)
+
+
+class RunnerActor:
+    """The class of the actors."""
+
+    def __init__(self, config: AlgorithmConfig, creator: EnvCreator, blueprints: Mapping[PolicyID, Blueprint], index: int, seed: int) -> None:
+        self._config, self._creator, self._blueprints, self._index, self._seed = config, creator, blueprints, index, seed
+        logging.getLogger("mobula.rl").setLevel(config.log_level)
+
+    @functools.cached_property
+    def _runner(self) -> EnvRunner:
+        # Not made by the constructor, so that an environment's exception reaches the caller as itself and not as the death of an actor.
+        again = mobula.get_runtime_context().was_current_actor_reconstructed
+        rng = np.random.default_rng(None if again else self._seed)  # the same seed could lead to the same crash
+        seed_globals(rng)
+        policies = {name: Policy(blueprint, rng) for name, blueprint in self._blueprints.items()}
+        envs = make_envs(self._config, self._creator, self._index, self._config.num_envs_per_env_runner)
+        return EnvRunner(self._config, envs, policies, self._index, rng)
+
+    def ready(self) -> None:
+        """Returns when the actor has its resources and its process."""
+
+    def call(self, snapshots: Snapshots, work: Callable[..., T], *args: Any) -> T:
+        """Returns ``work(runner, *args)``."""
+        for name, snapshot in snapshots.items():
+            self._runner.policies[name].adopt(snapshot)
+        return work(self._runner, *args)
+
+    def branch(self, tree: TreeCall[S, T], share: S, below: Sequence[tuple[Handle, S]]) -> T:
+        """Returns the combined results of this runner and those below it."""
+        others = tree.send(below)
+        return tree.combine([self.call(mobula.get(tree.snapshots), tree.work, share), *mobula.get(others)])
+
+    def close(self) -> None:
+        """Closes the environments."""
+        if "_runner" in vars(self):
+            self._runner.env.close()

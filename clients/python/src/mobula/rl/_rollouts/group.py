@@ -1,0 +1,196 @@
+"""The runners of an algorithm."""
+
+from __future__ import annotations
+
+import contextlib
+import copy
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, TypeVar
+
+import numpy as np
+
+import mobula
+from mobula.air import PlacementGroupFactory
+from mobula.exceptions import RayError
+from mobula.rl._config import AlgorithmConfig
+from mobula.rl._models.policy import Policy
+from mobula.rl._rollouts.actor import Handle, RunnerActor, Snapshots, TreeCall
+from mobula.rl._rollouts.runner import EnvRunner, make_envs
+from mobula.rl._rollouts.vector import VectorEnv
+from mobula.rl._types import Env, EnvCreator, PolicyID
+
+S = TypeVar("S")
+T = TypeVar("T")
+
+_RETRIES = 3
+"""How often one call is repeated when the process of its runner dies."""
+_CLOSE_S = 5.0
+"""How long runners have to close their environments."""
+
+
+def runner_resources(config: AlgorithmConfig) -> dict[str, float]:
+    """Returns what one runner holds."""
+    return {"CPU": config.num_cpus_per_env_runner, "GPU": config.num_gpus_per_env_runner, **config.custom_resources_per_env_runner}
+
+
+class EnvRunnerGroup:
+    """Runners in actors, or one in this process. They always play with the algorithm's present weights.
+
+    Actors start when they are first needed, so an algorithm that was restored only to compute actions holds no resources.
+    """
+
+    def __init__(
+        self,
+        config: AlgorithmConfig,
+        creator: EnvCreator,
+        policies: Mapping[PolicyID, Policy],
+        rng: np.random.Generator,
+        envs: VectorEnv | None = None,
+    ) -> None:
+        self.config, self._creator, self._policies, self._rng = config, creator, policies, rng
+        self.size = max(1, config.num_env_runners)
+        self._local = None if envs is None else EnvRunner(config, envs, policies, 0, rng)
+        self._actors: list[Handle] = []
+        self._running: dict[mobula.ObjectRef[Any], Handle] = {}  # the calls of first()
+
+    def each(self, work: Callable[[EnvRunner, S], T], shares: Sequence[S]) -> list[T]:
+        """Returns ``work(runner, share)`` of all runners, with one share for each."""
+        if not self.config.num_env_runners:
+            return [work(self.local_env_runner, shares[0])]
+        actors, snapshots = self._started(), mobula.put(self._snapshots())
+        return self._results([actor.call.remote(snapshots, work, share) for actor, share in zip(actors, shares, strict=True)])
+
+    def first(self, work: Callable[[EnvRunner, S], T], argument: S) -> T:
+        """Sets every idle runner to work, and returns the result that comes first. The others work on, for later calls."""
+        if not self.config.num_env_runners:
+            return work(self.local_env_runner, argument)
+        for actor in set(self._started()).difference(self._running.values()):
+            self._running[actor.call.remote(self._snapshots(), work, argument)] = actor
+        (ready,), _ = self._wait(list(self._running))
+        del self._running[ready]
+        result: T = mobula.get(ready)
+        return result
+
+    def tree(self, work: Callable[[EnvRunner, S], T], shares: Sequence[S], combine: Callable[[list[T]], T], fan_out: int) -> T:
+        """Returns what ``combine`` makes of the results of ``each``, while no process talks to more than ``fan_out`` below it."""
+        if not self.config.num_env_runners:
+            return work(self.local_env_runner, shares[0])
+        assigned = list(zip(self._started(), shares, strict=True))
+        return combine(self._results(TreeCall(work, combine, fan_out, mobula.put(self._snapshots())).send(assigned)))
+
+    def abandon(self) -> None:
+        """Drops the results that ``first`` has not returned yet."""
+        self._running.clear()
+
+    @property
+    def local_env_runner(self) -> EnvRunner:
+        """The runner in this process. It plays only if there are no others."""
+        if self._local is None:
+            envs = make_envs(self.config, self._creator, 0, self.config.num_envs_per_env_runner)
+            self._local = EnvRunner(self.config, envs, self._policies, 0, self._rng)
+        return self._local
+
+    def local_worker(self) -> EnvRunner:
+        """Returns ``local_env_runner``."""
+        return self.local_env_runner
+
+    def foreach_env_runner(self, func: Callable[[EnvRunner], T], *, local_env_runner: bool = True) -> list[T]:
+        """Returns the result of a function for each runner, the local one first."""
+        local = [func(self.local_env_runner)] if local_env_runner else []
+        return local + (self.each(lambda runner, _: func(runner), range(self.size)) if self.config.num_env_runners else [])
+
+    foreach_worker = foreach_env_runner
+
+    def foreach_env(self, func: Callable[[Env], T]) -> list[list[T]]:
+        """Returns the result of a function for each environment of each runner."""
+        return self.foreach_env_runner(lambda runner: runner.foreach_env(func))
+
+    def num_remote_env_runners(self) -> int:
+        """Returns the number of runners in actors."""
+        return self.config.num_env_runners
+
+    num_remote_workers = num_remote_env_runners
+
+    def sync_weights(self, *which: object, **how: object) -> None:
+        """Has nothing to do: the weights go with every call."""
+
+    def stop(self) -> None:
+        """Closes the environments and ends the actors."""
+        self._end_actors(_CLOSE_S)
+        local, self._local = self._local, None
+        if local is not None:
+            local.env.close()
+
+    def _snapshots(self) -> Snapshots:
+        return {name: policy.snapshot() for name, policy in self._policies.items()}
+
+    def _started(self) -> list[Handle]:
+        if self._actors:
+            return self._actors
+        config = self.config
+        check_room([config])
+        restarts = config.max_num_env_runner_restarts if config.restart_failed_env_runners else 0
+        actors = mobula.remote(RunnerActor).options(
+            num_cpus=config.num_cpus_per_env_runner,
+            num_gpus=config.num_gpus_per_env_runner,
+            resources=dict(config.custom_resources_per_env_runner),
+            max_restarts=restarts,
+            max_task_retries=min(restarts, _RETRIES),
+        )
+        blueprints = {name: policy.blueprint for name, policy in self._policies.items()}
+        seeds = copy.deepcopy(self._rng).integers(1 << 63, size=self.size).tolist()  # what the algorithm draws does not depend on their number
+        self._actors = [actors.remote(config, self._creator, blueprints, index, seed) for index, seed in enumerate(seeds, start=1)]
+        patience = config.env_runner_health_probe_timeout_s
+        _, late = mobula.wait([actor.ready.remote() for actor in self._actors], num_returns=self.size, timeout=patience)
+        if late:
+            self._end_actors(0)
+            raise TimeoutError(
+                f"{len(late)} of {self.size} runners have not got {runner_resources(config)} in {patience:g} s (env_runner_health_probe_timeout_s): "
+                "stop() the algorithms that are no longer trained, or lower num_env_runners"
+            )
+        return self._actors
+
+    def _results(self, refs: list[mobula.ObjectRef[T]]) -> list[T]:
+        """Returns the values of refs, or raises the first error without waiting for the others."""
+        values, pending = {}, refs
+        while pending:
+            (ready,), pending = self._wait(pending)
+            values[ready] = mobula.get(ready)
+        return [values[ref] for ref in refs]
+
+    def _wait(self, refs: list[mobula.ObjectRef[T]]) -> tuple[list[mobula.ObjectRef[T]], list[mobula.ObjectRef[T]]]:
+        ready, pending = mobula.wait(refs, timeout=self.config.sample_timeout_s)
+        if not ready:
+            self._end_actors(0)
+            raise TimeoutError(
+                f"no runner has answered for {self.config.sample_timeout_s:g} s: the environment hangs, or sample_timeout_s is too low"
+            )
+        return ready, pending
+
+    def _end_actors(self, grace_s: float) -> None:
+        actors, self._actors = self._actors, []
+        self.abandon()
+        if actors and mobula.is_initialized():
+            with contextlib.suppress(RayError):  # they were of an earlier session, and have ended with it
+                mobula.wait([actor.close.remote() for actor in actors], num_returns=len(actors), timeout=grace_s)
+                for actor in actors:
+                    mobula.kill(actor)
+
+
+def check_room(configs: Sequence[AlgorithmConfig]) -> None:
+    """Raises ValueError if the runners of these configurations need more than the cluster has, or the placement group that they would be in."""
+    runners = [runner_resources(config) for config in configs for _ in range(config.num_env_runners)]
+    if not runners:
+        return
+    if not mobula.is_initialized():
+        mobula.init(ignore_reinit_error=True)
+    place, room = "the cluster", mobula.cluster_resources()
+    group = mobula.util.get_current_placement_group()
+    if group is not None and mobula.get_runtime_context().should_capture_child_tasks_in_placement_group:
+        place, room = "this trial", PlacementGroupFactory(group.bundle_specs).required_resources
+    for name, needed in PlacementGroupFactory(runners).required_resources.items():
+        if round(needed, 4) > room.get(name, 0):
+            raise ValueError(
+                f"{len(runners)} runners need {needed:g} {name}, and {place} has {room.get(name, 0):g}: lower num_env_runners or "
+                "evaluation_num_env_runners (0 plays in this process), or what each runner holds, such as num_cpus_per_env_runner"
+            )

@@ -1,0 +1,138 @@
+"""Reading settings: each is honoured or refused, whichever generation of RLlib its name is from."""
+
+from __future__ import annotations
+
+import difflib
+import math
+from collections.abc import Collection, Mapping
+from numbers import Integral, Real
+
+from mobula.rl._types import Settings
+
+ELSEWHERE = "with Ray installed, `python -m mobula.ray --libraries=ray` runs RLlib itself on Mobula"
+
+ALIASES = {
+    "lambda": "lambda_",
+    "framework": "framework_str",
+    "callbacks": "callbacks_class",
+    "model_config": "model",
+    "model_config_dict": "model",
+    "num_workers": "num_env_runners",
+    "num_rollout_workers": "num_env_runners",
+    "num_envs_per_worker": "num_envs_per_env_runner",
+    "num_cpus_per_worker": "num_cpus_per_env_runner",
+    "num_gpus_per_worker": "num_gpus_per_env_runner",
+    "custom_resources_per_worker": "custom_resources_per_env_runner",
+    "num_cpus_for_driver": "num_cpus_for_main_process",
+    "num_cpus_for_local_worker": "num_cpus_for_main_process",
+    "num_cpus_per_learner": "num_cpus_for_main_process",
+    "num_gpus_per_learner": "num_gpus",
+    "num_learner_workers": "num_learners",
+    "sample_batch_size": "rollout_fragment_length",
+    "train_batch_size_per_learner": "train_batch_size",
+    "timesteps_per_batch": "train_batch_size",
+    "num_sgd_iter": "num_epochs",
+    "sgd_minibatch_size": "minibatch_size",
+    "sgd_batchsize": "minibatch_size",
+    "sgd_stepsize": "lr",
+    "stepsize": "lr",
+    "shuffle_sequences": "shuffle_batch_per_epoch",
+    "learning_starts": "num_steps_sampled_before_learning_starts",
+    "evaluation_num_workers": "evaluation_num_env_runners",
+    "evaluation_num_episodes": "evaluation_duration",
+    "timesteps_per_iteration": "min_sample_timesteps_per_iteration",
+    "min_iter_time_s": "min_time_s_per_iteration",
+    "metrics_smoothing_episodes": "metrics_num_episodes_for_smoothing",
+    "report_length": "metrics_num_episodes_for_smoothing",
+    "recreate_failed_workers": "restart_failed_env_runners",
+    "recreate_failed_env_runners": "restart_failed_env_runners",
+    "max_num_worker_restarts": "max_num_env_runner_restarts",
+}
+"""Other names of settings."""
+
+_EITHER = (False, True)
+FIXED: dict[str, tuple[object, ...]] = {
+    # Choices among RLlib's implementations of the same thing.
+    "enable_rl_module_and_learner": _EITHER,
+    "enable_env_runner_and_connector_v2": _EITHER,
+    "_enable_new_api_stack": _EITHER,
+    "_enable_rl_module_api": _EITHER,
+    "_enable_learner_api": _EITHER,
+    "enable_connectors": _EITHER,
+    "simple_optimizer": _EITHER,
+    "use_pytorch": _EITHER,
+    "eager": _EITHER,
+    "eager_tracing": _EITHER,
+    "create_env_on_driver": _EITHER,
+    "create_env_on_local_worker": _EITHER,
+    "disable_env_checking": _EITHER,
+    "num_learners": (0, 1),
+    # Features that can only be off, or only on.
+    "compress_observations": (False,),
+    "count_steps_by": ("env_steps",),
+    "evaluation_parallel_to_training": (False,),
+    "ignore_env_runner_failures": (False,),
+    "ignore_worker_failures": (False,),
+    "input": ("sampler",),
+    "log_sys_usage": (False,),
+    "monitor": (False,),
+    "no_done_at_end": (False,),
+    "noisy": (False,),
+    "num_atoms": (1,),
+    "output": (None,),
+    "remote_worker_envs": (False,),
+    "sample_async": (False,),
+    "soft_horizon": (False,),
+    "use_critic": (True,),
+}
+"""Settings of RLlib that are not kept, with the values that describe what happens here anyway."""
+
+
+def canonical(
+    owner: str, given: Mapping[str, object], known: Collection[str], *, aliases: Mapping[str, str], fixed: Mapping[str, tuple[object, ...]]
+) -> Settings:
+    """Returns settings under their known names; of two names for one setting the later counts. Raises ValueError for what cannot be honoured."""
+    found = {}
+    for written, value in given.items():
+        name = aliases.get(written, written)
+        if name in fixed:
+            if value not in fixed[name]:
+                raise ValueError(f"mobula.rl does not support {written}={value!r}, only {' or '.join(map(repr, fixed[name]))}; {ELSEWHERE}")
+        elif name in known:
+            found[name] = value
+        else:
+            close = difflib.get_close_matches(written, [*known, *(old for old, new in aliases.items() if new in known)], n=1, cutoff=0.8)
+            advice = f"did you mean {close[0]!r}?" if close else ELSEWHERE
+            raise ValueError(f"{owner} has no setting {written!r}; {advice}")
+    return found
+
+
+def whole(name: str, value: object, least: int) -> int:
+    """Returns a count as an int: programs write 1e5, and searches draw 4000.0. Raises ValueError for anything else."""
+    if not (isinstance(value, Integral | float) and float(value).is_integer() and int(value) >= least):
+        raise ValueError(f"{name} must be a whole number of at least {least}, not {value!r}")
+    return int(value)
+
+
+def number(name: str, value: object, most: float = math.inf) -> float:
+    """Returns a number from 0 to most as a float. Raises ValueError for anything else."""
+    if not (isinstance(value, Real) and 0 <= float(value) <= most):
+        bounds = "that is not negative" if most == math.inf else f"from 0 to {most}"
+        raise ValueError(f"{name} must be a number {bounds}, not {value!r}")
+    return float(value)
+
+
+def check_choice(name: str, value: object, *choices: object) -> None:
+    """Raises ValueError unless the value is among the choices."""
+    if value not in choices:
+        raise ValueError(f"{name} must be {' or '.join(map(repr, choices))}, not {value!r}")
+
+
+def check_schedule(name: str, value: object) -> None:
+    """Raises ValueError unless the value is a Schedule."""
+    if not isinstance(value, list | tuple):
+        number(name, value)
+        return
+    pairs = [(number(name, pair[0]), number(name, pair[1])) for pair in value if isinstance(pair, list | tuple) and len(pair) == 2]
+    if not pairs or len(pairs) < len(value) or pairs != sorted(pairs, key=lambda pair: pair[0]):
+        raise ValueError(f"{name} must be a number, or pairs of (steps, number) with rising steps, not {value!r}")
