@@ -138,7 +138,7 @@ func TestTemplatesThatMakeNoSenseAreRefused(t *testing.T) {
 		"an unknown function":        func(m *mobulav1.Template) { m.Name = "g" },
 		"another signature":          func(m *mobulav1.Template) { m.Fingerprint = 8 },
 		"a language without workers": func(m *mobulav1.Template) { m.Language = mobulav1.Language_LANGUAGE_UNSPECIFIED },
-		"another program":            func(m *mobulav1.Template) { m.Executable = "/bin/sh" },
+		"a program that is none":     func(m *mobulav1.Template) { m.Executable = "/bin" },
 		"a long name of an actor":    func(m *mobulav1.Template) { m.Kind, m.Options.Name = anActor, long },
 		"a long namespace":           func(m *mobulav1.Template) { m.Kind, m.Options.Name, m.Options.Namespace = anActor, "n", long },
 		"a namespace without name":   func(m *mobulav1.Template) { m.Kind, m.Options.Namespace = anActor, "s" },
