@@ -78,3 +78,16 @@ def test_a_task_lends_its_cpu_while_one_of_its_threads_waits_for_another_task(tm
             return pid.result()
 
     assert mobula.get(parent.remote([mobula.put(large())]), timeout=60) != os.getpid()
+
+
+def test_a_task_that_waits_for_a_stream_lends_its_cpus_to_it() -> None:
+    @mobula.remote
+    def items() -> Iterator[int]:
+        yield 7
+
+    @mobula.remote(num_cpus=CPUS)
+    def reader() -> list[int]:
+        ready, _ = mobula.wait([items.remote()], timeout=60)
+        return [mobula.get(next(stream)) for stream in ready]
+
+    assert mobula.get(reader.remote()) == [7]

@@ -205,7 +205,7 @@ def wait(ray_waitables: list[Any], *, num_returns: int = 1, timeout: float | Non
     if num_returns > len(ray_waitables):
         raise ValueError("num_returns cannot be greater than the number of ray_waitables provided to ray.wait.")
     if streams:
-        ready = _wait_streams(s, ray_waitables, num_returns, timeout, fetch_local)
+        ready = _wait_streams(s, ray_waitables, num_returns, timeout)
     else:
         chosen = s.waits.first(ids, num_returns, timeout)
         if len(chosen) <= _FEW:
@@ -226,24 +226,21 @@ def wait(ray_waitables: list[Any], *, num_returns: int = 1, timeout: float | Non
     return done, rest
 
 
-def _wait_streams(s: Session, waitables: Sequence[Any], count: int, timeout: float | None, fetch_local: bool) -> list[bool]:
+def _wait_streams(s: Session, waitables: Sequence[Any], count: int, timeout: float | None) -> list[bool]:
     """Waits for refs and streams together: for the next change, over and over, until enough are ready."""
     import time
 
     deadline = None if timeout is None else time.monotonic() + timeout
-    changed = threading.Event()
-    for x in waitables:
-        if isinstance(x, ObjectRef):
-            s.on_ready(x._id, lambda _: changed.set())
-        else:
-            x._stream.on_next(changed.set)
+    awaited = [x._stream if isinstance(x, ObjectRefGenerator) else x._id for x in waitables]
+    s.ask([x for x in awaited if isinstance(x, bytes)], False)
+    in_time = True
     while True:
-        changed.clear()
-        ready = [x._ready() if isinstance(x, ObjectRefGenerator) else s.peek(x._id) is not None for x in waitables]
-        left = None if deadline is None else deadline - time.monotonic()
-        if sum(ready) >= count or (left is not None and left <= 0):
+        ready = [x._ready() if isinstance(x, ObjectRefGenerator) else s.waits.has_come(x._id) for x in waitables]
+        if sum(ready) >= count or not in_time:
             return ready
-        changed.wait(left)
+        # A stream whose end was handed out is never ready again.
+        missing = [a for a, x, is_ready in zip(awaited, waitables, ready, strict=True) if not is_ready and not getattr(x, "_ended", False)]
+        in_time = s.waits.any_of(missing, deadline)
 
 
 def cancel(ray_waitable: Waitable, *, force: bool = False, recursive: bool = True) -> None:

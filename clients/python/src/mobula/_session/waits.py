@@ -11,6 +11,7 @@ from mobula._wire.hot import first_ready
 
 if TYPE_CHECKING:
     from mobula._session.link import Link
+    from mobula._session.stream import Stream
 
 
 class Waits:
@@ -52,6 +53,31 @@ class Waits:
             finally:
                 link.unpark(waiter, pending)
         return [values.get(oid) is not PENDING for oid in ids]
+
+    def has_come(self, awaited: bytes | Stream) -> bool:
+        """Reports whether an object that was asked for is ready, or a stream has an item to take or has ended."""
+        if isinstance(awaited, bytes):
+            return self._values.get(awaited) is not PENDING
+        return awaited.arrived > awaited.taken or awaited.ended
+
+    def any_of(self, awaited: Sequence[bytes | Stream], deadline: float | None) -> bool:
+        """Waits until has_come may be true for one of them; False when the deadline was first."""
+        link, waiter = self._link, Waiter()
+        if deadline is not None and deadline <= time.monotonic():  # what has arrived counts all the same
+            link.flush()
+            link.read_ready()
+            return False
+        keys = [each if isinstance(each, bytes) else each.task_id for each in awaited]
+        try:
+            with link.lock:
+                if any(map(self.has_come, awaited)):
+                    return True
+                link.check()
+                for key in keys:
+                    link.park(waiter, key)
+            return link.wait_for(waiter, deadline)
+        finally:
+            link.unpark(waiter, keys)
 
     def first(self, ids: list[bytes], count: int, timeout: float | None = None) -> list[int]:
         """Waits as wait does, and returns where the first of the ready ones stand in ids: count of them, or fewer when the time is over."""
