@@ -1,0 +1,89 @@
+"""Datasets: tables of any size, streamed through tasks and actors within a budget of memory.
+
+`Dataset` builds plans, _engine runs them, _io reads and writes files, and _blocks is what happens to an Arrow table within one process.
+"""
+
+from mobula.data import aggregate, datasource, expressions, preprocessors
+from mobula.data._blocks.schema import Schema
+from mobula.data._dataset import Dataset, MaterializedDataset
+from mobula.data._engine.compute import ActorPoolStrategy, TaskPoolStrategy
+from mobula.data._grouped import GroupedData
+from mobula.data._io.sink import SaveMode
+from mobula.data._iteration import ArrowBatchCollateFn, NumpyBatchCollateFn, PandasBatchCollateFn
+from mobula.data._iterator import DataIterator
+from mobula.data._reading import (
+    range,
+    range_tensor,
+    read_binary_files,
+    read_csv,
+    read_datasource,
+    read_images,
+    read_json,
+    read_numpy,
+    read_parquet,
+    read_sql,
+    read_text,
+)
+from mobula.data._values import (
+    from_arrow,
+    from_arrow_refs,
+    from_blocks,
+    from_huggingface,
+    from_items,
+    from_numpy,
+    from_numpy_refs,
+    from_pandas,
+    from_pandas_refs,
+    from_torch,
+)
+from mobula.data.context import DataContext, ExecutionOptions, ExecutionResources
+from mobula.data.datasource import Datasink, Datasource, FileShuffleConfig, Partitioning, ReadTask
+from mobula.data.preprocessors import Preprocessor
+
+__all__ = [
+    "ActorPoolStrategy",
+    "ArrowBatchCollateFn",
+    "DataContext",
+    "DataIterator",
+    "Dataset",
+    "Datasink",
+    "Datasource",
+    "ExecutionOptions",
+    "ExecutionResources",
+    "FileShuffleConfig",
+    "GroupedData",
+    "MaterializedDataset",
+    "NumpyBatchCollateFn",
+    "PandasBatchCollateFn",
+    "Partitioning",
+    "Preprocessor",
+    "ReadTask",
+    "SaveMode",
+    "Schema",
+    "TaskPoolStrategy",
+    "aggregate",
+    "datasource",
+    "expressions",
+    "from_arrow",
+    "from_arrow_refs",
+    "from_blocks",
+    "from_huggingface",
+    "from_items",
+    "from_numpy",
+    "from_numpy_refs",
+    "from_pandas",
+    "from_pandas_refs",
+    "from_torch",
+    "preprocessors",
+    "range",
+    "range_tensor",
+    "read_binary_files",
+    "read_csv",
+    "read_datasource",
+    "read_images",
+    "read_json",
+    "read_numpy",
+    "read_parquet",
+    "read_sql",
+    "read_text",
+]

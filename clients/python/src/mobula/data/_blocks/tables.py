@@ -1,0 +1,138 @@
+"""Blocks as tables: choosing their columns, joining and cutting them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import pairwise
+from typing import Any, TypeAlias
+
+from mobula.data._blocks import columns
+from mobula.data._blocks.columns import Column
+from mobula.data._lazy import pa
+
+Block: TypeAlias = Any
+"""A Table of Arrow."""
+
+
+def table(named: dict[str, Column]) -> Block:
+    """Returns the block with these columns."""
+    return pa.Table.from_arrays(list(named.values()), names=list(named))
+
+
+def empty(schema: pa.Schema | None) -> Block:
+    """Returns a block without rows."""
+    return table({field.name: pa.nulls(0, field.type) for field in schema or ()})
+
+
+def check_columns(present: Sequence[str], wanted: Iterable[str]) -> None:
+    """Raises ValueError, which lists the columns that are present, if one that is wanted is not."""
+    for name in wanted:
+        if name not in present:
+            raise ValueError(f"there is no column {name!r}; the columns are {list(present)}")
+
+
+def column(block: Block, name: str) -> Column:
+    """Returns a column by its name."""
+    check_columns(block.column_names, [name])
+    return block.column(name)
+
+
+def select(block: Block, names: Sequence[str]) -> Block:
+    """Returns the named columns, in that order."""
+    check_columns(block.column_names, names)
+    return block.select(names)
+
+
+def with_column(block: Block, name: str, values: Column) -> Block:
+    """Returns the block with a column replaced, or added at its end."""
+    if len(values) != len(block):
+        raise ValueError(f"column {name!r} has {len(values)} values for {len(block)} rows")
+    if name in block.column_names:
+        return block.set_column(block.column_names.index(name), name, values)
+    return block.append_column(name, values)
+
+
+def concat(blocks: Sequence[Block]) -> Block:
+    """Returns the rows of all blocks. A column that some lack is null there, and one of several types gets the widest."""
+    blocks = [block for block in blocks if len(block)] or blocks[:1]
+    if len(blocks) <= 1:
+        return blocks[0] if blocks else table({})
+    if all(block.schema == blocks[0].schema for block in blocks):
+        return pa.concat_tables(blocks)
+    names = dict.fromkeys(name for block in blocks for name in block.column_names)
+    return table({name: _widen(name, [b.column(name) if name in b.column_names else pa.nulls(len(b)) for b in blocks]) for name in names})
+
+
+def _widen(name: str, pieces: list[Column]) -> Column:
+    kinds = {piece.type for piece in pieces}
+    if len(kinds) > 1:
+        if any(map(columns.special, kinds)):
+            return columns.to_arrow([value for piece in pieces for value in columns.to_list(piece)])
+        # What has no values has whatever type its maker guessed.
+        pieces = [pa.nulls(len(piece)) if piece.null_count == len(piece) else columns.decoded(piece) for piece in pieces]
+    try:
+        return pa.concat_tables([table({name: piece}) for piece in pieces], promote_options="permissive").column(0)
+    except pa.ArrowException as error:
+        raise ValueError(f"column {name!r} has types that do not go together: {' and '.join(sorted(map(str, kinds)))}") from error
+
+
+def detached(block: Block) -> Block:
+    """Returns a copy, which does not keep the block in the object store's memory."""
+    if not len(block) or not block.num_columns:
+        return block
+    return pa.Table.from_arrays([pa.concat_arrays(each.chunks) for each in block.columns], schema=block.schema)
+
+
+def even_bounds(total: int, count: int) -> list[int]:
+    """Returns the count + 1 bounds of ranges that cover total and differ by at most one in length."""
+    return [i * total // count for i in range(count + 1)]
+
+
+def split(block: Block, count: int) -> list[Block]:
+    """Cuts a block into so many of about one length."""
+    return [block.slice(start, stop - start) for start, stop in pairwise(even_bounds(len(block), count))]
+
+
+def split_bytes(block: Block, size: int) -> list[Block]:
+    """Cuts a block into ones of about so many bytes."""
+    return split(block, max(1, min(len(block), round(block.nbytes / size))))
+
+
+def by_rows(blocks: Iterable[Block], size: int | None) -> Iterator[Block]:
+    """Yields the rows in blocks of so many, and last the rest. With None, the blocks that are not empty."""
+    if size is None:
+        yield from filter(len, blocks)
+        return
+    held: list[Block] = []
+    missing = size
+    for block in blocks:
+        start = 0
+        while len(block) - start >= missing:
+            yield concat([*held, block.slice(start, missing)])
+            held, start, missing = [], start + missing, size
+        if start < len(block):
+            held.append(detached(block.slice(start, len(block) - start)))
+            missing -= len(block) - start
+    if held:
+        yield concat(held)
+
+
+def by_bytes(blocks: Iterable[Block], size: int) -> Iterator[Block]:
+    """Yields the rows in blocks of about so many bytes."""
+    held: list[Block] = []
+    held_bytes = 0
+    for block in blocks:
+        held.append(block)
+        held_bytes += block.nbytes
+        if held_bytes >= size // 2:
+            joined, held, held_bytes = _compact(held), [], 0
+            yield from split_bytes(joined, size)
+            del joined
+        del block  # or it would stay in memory while the next is made
+    if held:
+        yield _compact(held)
+
+
+def _compact(blocks: list[Block]) -> Block:
+    """Joins blocks; by a copy if they are many, since every chunk is pickled by itself."""
+    return concat(blocks).combine_chunks() if len(blocks) > 4 else concat(blocks)

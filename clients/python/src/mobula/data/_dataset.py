@@ -1,0 +1,335 @@
+"""The dataset, and its methods that give other datasets."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import partial, reduce
+from itertools import accumulate, pairwise
+from typing import Literal, NoReturn, Unpack, get_args
+
+from mobula.data._arguments import check_count, column_names
+from mobula.data._blocks import columns, operations, tables
+from mobula.data._blocks.formats import BatchFormat, check_format
+from mobula.data._blocks.keys import Order
+from mobula.data._blocks.tables import Block
+from mobula.data._engine import functions
+from mobula.data._engine.compute import Compute, ComputeOptions
+from mobula.data._engine.exchange import ByKey, Repartition, Shuffle, ShuffleBlocks
+from mobula.data._engine.functions import Function, FunctionOptions
+from mobula.data._engine.parts import Cutter
+from mobula.data._engine.plan import RESIZE, Limit, Map, Node, Recut, Stored, Union, Zip, then
+from mobula.data._engine.relational import Join, JoinType
+from mobula.data._engine.task import Step, TaskContext
+from mobula.data._grouped import GroupedData
+from mobula.data._iterator import DataIterator, shares
+from mobula.data._lazy import np
+from mobula.data._writing import Writing
+from mobula.data.expressions import Expr, col, parse
+
+_IN_TEST = "is in the test set"
+
+
+class Dataset(Writing):
+    """Rows with named columns, as a plan for making them.
+
+    A method that returns a dataset only extends the plan. It runs each time that rows are asked for, unless `materialize` has kept them.
+    Rows keep their order. Where a method takes a function it also takes a class, whose instances are called in a pool of actors.
+    """
+
+    def _derive(self, plan: Node) -> Dataset:
+        return Dataset(plan, self.context)
+
+    def _keep(self, plan: Stored) -> MaterializedDataset:
+        kept = MaterializedDataset(plan, self.context)
+        kept._stats = self._stats
+        return kept
+
+    def _call(self, function: Function, step: Step) -> Dataset:
+        return self._derive(then(self._plan, [step, RESIZE], function.compute))
+
+    def _apply(self, step: Step, options: Mapping[str, object]) -> Dataset:
+        return self._derive(then(self._plan, [step], Compute.of(step.name, options)))
+
+    def map(self, fn: Callable[..., object], **options: Unpack[FunctionOptions]) -> Dataset:
+        """Replaces each row, a dict, by the dict that a function returns for it."""
+        function = Function("map", fn, options)
+        return self._call(function, function.step(functions.map_rows, False, keeps_rows=True))
+
+    def flat_map(self, fn: Callable[..., object], **options: Unpack[FunctionOptions]) -> Dataset:
+        """Replaces each row by the rows that a function returns or yields for it."""
+        function = Function("flat_map", fn, options)
+        return self._call(function, function.step(functions.map_rows, True))
+
+    def map_batches(
+        self,
+        fn: Callable[..., object],
+        *,
+        batch_size: int | Literal["default", "auto"] | None = None,
+        batch_format: BatchFormat = "default",
+        zero_copy_batch: bool = False,
+        udf_modifying_row_count: bool = True,
+        **options: Unpack[FunctionOptions],
+    ) -> Dataset:
+        """Replaces each batch by the batch that a function returns for it, or by those that it yields, in any format.
+
+        Args:
+            fn: the function, or a class.
+            batch_size: rows of a batch; the last of a task may have fewer. Without a number, each block is one.
+            batch_format: what the function gets: a dict of arrays ("numpy"), a DataFrame ("pandas") or a table ("pyarrow").
+            zero_copy_batch: spares a copy; the arrays are then read-only.
+            udf_modifying_row_count: False lets a later `limit` apply before the function.
+            options: the function's further arguments, and where it runs.
+        """
+        size = None if batch_size == "default" or batch_size == "auto" else batch_size
+        check_count("batch_size", size)
+        check_format(batch_format)
+        function = Function("map_batches", fn, options)
+        arguments = size, batch_format, not zero_copy_batch
+        return self._call(function, function.step(functions.map_batches, *arguments, batch_rows=size or 0, keeps_rows=not udf_modifying_row_count))
+
+    def filter(self, fn: Callable[..., object] | Expr | None = None, expr: Expr | str | None = None, **options: Unpack[FunctionOptions]) -> Dataset:
+        """Keeps the rows for which a function is true or, much faster, an expression: ``col("age") > 30``, or the text ``"age > 30"``."""
+        condition = expr if fn is None else fn
+        if condition is None or (fn is not None and expr is not None):
+            raise ValueError("filter needs either a function or expr")
+        if isinstance(condition, Expr | str):
+            condition = parse(condition) if isinstance(condition, str) else condition
+            return self._apply(Step.each(f"Filter({condition})", partial(operations.where, condition), light=False), options)
+        function = Function("filter", condition, options)
+        return self._call(function, function.step(functions.filter_rows))
+
+    def add_column(self, col: str, fn: Callable[..., object], *, batch_format: BatchFormat = "pandas", **options: Unpack[ComputeOptions]) -> Dataset:
+        """Adds or replaces a column: the values that a function returns for each batch."""
+        check_format(batch_format)
+        function = Function("add_column", fn, options)
+        return self._call(function, function.step(functions.add_column, col, batch_format))
+
+    def with_column(self, column_name: str, expr: Expr, **options: Unpack[ComputeOptions]) -> Dataset:
+        """Adds or replaces a column: the values of an expression."""
+        return self.with_columns({column_name: expr}, **options)
+
+    def with_columns(self, exprs: Mapping[str, Expr] | Expr, *more_exprs: Expr, **options: Unpack[ComputeOptions]) -> Dataset:
+        """Adds or replaces columns, given as a dict or as expressions with an alias."""
+        named = {**(exprs if isinstance(exprs, Mapping) else {exprs.name: exprs}), **{expr.name: expr for expr in more_exprs}}
+        for name, expr in named.items():
+            if not isinstance(expr, Expr):
+                raise TypeError(f'column {name!r} needs an expression such as col("a") + 1 or lit(1), not {expr!r}; add_column takes a function')
+        return self._apply(Step.each(f"WithColumns({', '.join(named)})", partial(operations.assign, named), light=False), options)
+
+    def select_columns(self, cols: str | Sequence[str], **options: Unpack[ComputeOptions]) -> Dataset:
+        """Keeps these columns, in this order. Right after `read_parquet`, the others are not even read."""
+        names = column_names("cols", cols)
+        if not names:
+            raise ValueError("select_columns needs at least one column")
+        step = Step.each("SelectColumns", partial(tables.select, names=names), keeps_rows=True)
+        return self._derive(self._plan.narrowed(names))._apply(step, options)
+
+    def drop_columns(self, cols: str | Sequence[str], **options: Unpack[ComputeOptions]) -> Dataset:
+        """Leaves out these columns."""
+        return self._apply(Step.each("DropColumns", partial(operations.drop, column_names("cols", cols)), keeps_rows=True), options)
+
+    def rename_columns(self, names: Sequence[str] | Mapping[str, str], **options: Unpack[ComputeOptions]) -> Dataset:
+        """Renames some columns by a dict of old and new names, or all by a list."""
+        names = dict(names) if isinstance(names, Mapping) else column_names("names", names)
+        return self._apply(Step.each("RenameColumns", partial(operations.rename, names), keeps_rows=True), options)
+
+    def limit(self, limit: int) -> Dataset:
+        """Keeps the first rows. What comes before stops when they are there."""
+        check_count("limit", limit, 0)
+        return self._derive(Limit(self._plan, limit))
+
+    def random_sample(self, fraction: float, *, seed: int | None = None) -> Dataset:
+        """Keeps each row with a probability."""
+        if not 0 <= fraction <= 1:
+            raise ValueError(f"fraction must be between 0 and 1, not {fraction}")
+        # The blocks are stored first: which rows a seed chooses must not depend on what else the tasks do.
+        return self._derive(Map(Union([self._plan]), [Step("RandomSample", partial(_sample, fraction, seed), light=True)]))
+
+    def random_shuffle(self, *, seed: int | None = None) -> Dataset:
+        """Puts all rows in random order: without a seed, another in each run."""
+        return self._derive(Shuffle(self._plan, seed))
+
+    def randomize_block_order(self, *, seed: int | None = None) -> Dataset:
+        """Puts the blocks in random order."""
+        return self._derive(ShuffleBlocks(self._plan, seed))
+
+    def sort(self, key: str | Sequence[str], descending: bool | Sequence[bool] = False, boundaries: Sequence[float] | None = None) -> Dataset:
+        """Sorts by columns, stably, with nulls last. ``boundaries`` are the values of a single key at which blocks begin."""
+        names = column_names("key", key)
+        order = Order(names, list(descending) if isinstance(descending, Sequence) else [descending] * len(names))
+        if not names or len(order.descending) != len(names):
+            raise ValueError(f"sort needs at least one key, and one direction for all or for each; it has {names} and {descending}")
+        if not boundaries:
+            return self._derive(ByKey("Sort", [(self._plan, order)], order.sort))
+        if len(names) > 1:
+            raise ValueError("boundaries are for a sort by one key")
+        bounds = order.keys(order.sort(tables.table({names[0]: columns.to_arrow(boundaries)})))
+        return self._derive(ByKey("Sort", [(self._plan, order)], order.sort, len(bounds) + 1, exact=True, bounds=bounds))
+
+    def repartition(
+        self,
+        num_blocks: int | None = None,
+        target_num_rows_per_block: int | None = None,
+        *,
+        shuffle: bool = False,
+        keys: str | Sequence[str] | None = None,
+        sort: bool = False,
+        strict: bool = False,
+    ) -> Dataset:
+        """Cuts the rows into so many blocks, or into blocks of so many rows. Each must fit a worker's memory.
+
+        With ``keys``, rows that agree in them come to the same block. What ``sort`` and ``strict`` ask for always holds: such blocks are
+        sorted, and all blocks but the last have exactly the target's length.
+        """
+        check_count("num_blocks", num_blocks)
+        check_count("target_num_rows_per_block", target_num_rows_per_block)
+        plan = Shuffle(self._plan, None) if shuffle and not keys else self._plan
+        if num_blocks is None and target_num_rows_per_block and not keys:
+            return self._derive(Recut(plan, target_num_rows_per_block))
+        if num_blocks is None or target_num_rows_per_block:
+            raise ValueError("repartition needs either num_blocks or target_num_rows_per_block, and with keys the former")
+        if not keys:
+            return self._derive(Repartition(plan, num_blocks))
+        order = Order(column_names("keys", keys))
+        return self._derive(ByKey(f"Repartition({num_blocks})", [(plan, order)], order.sort, num_blocks, exact=True))
+
+    def groupby(self, key: str | Sequence[str] | None, num_partitions: int | None = None) -> GroupedData:
+        """Groups the rows by columns; None makes one group. The groups are spread over at least ``num_partitions`` tasks."""
+        check_count("num_partitions", num_partitions)
+        return GroupedData(self, [] if key is None else column_names("key", key), num_partitions)
+
+    def union(self, *other: Dataset) -> Dataset:
+        """Appends the rows of other datasets."""
+        return self._derive(Union(_plans("union", self, *other)))
+
+    def zip(self, *other: Dataset) -> Dataset:
+        """Appends the columns of other datasets of the same length. A name that is taken gets ``_1``, ``_2`` and so on."""
+        return self._derive(reduce(Zip, _plans("zip", self, *other)))
+
+    def join(
+        self,
+        ds: Dataset,
+        join_type: JoinType = "inner",
+        num_partitions: int | None = None,
+        on: str | Sequence[str] = ("id",),
+        right_on: str | Sequence[str] | None = None,
+        left_suffix: str | None = None,
+        right_suffix: str | None = None,
+    ) -> Dataset:
+        """Joins with another dataset where keys are equal; null equals nothing. The suffixes tell apart other columns that both have."""
+        if join_type not in get_args(JoinType):
+            raise ValueError(f"join_type must be one of {', '.join(get_args(JoinType))}, not {join_type!r}")
+        check_count("num_partitions", num_partitions)
+        left, right = Order(column_names("on", on)), Order(column_names("right_on", right_on or on))
+        if not left.names or len(left.names) != len(right.names):
+            raise ValueError(f"a join needs the same number of keys on both sides, not {left.names} and {right.names}")
+        sources = list(zip(_plans("join", self, ds), (left, right), strict=True))
+        return self._derive(ByKey("Join", sources, Join(join_type, left, right, left_suffix or "", right_suffix or ""), num_partitions))
+
+    def materialize(self) -> MaterializedDataset:
+        """Runs the plan and keeps its blocks in the object store, which moves to disk what it has no room for."""
+        return self._keep(Stored(list(self._parts())))
+
+    def iterator(self) -> DataIterator:
+        """Returns an iterator over all rows."""
+        return DataIterator(self)
+
+    def streaming_split(self, n: int, *, equal: bool = False, locality_hints: Sequence[object] | None = None) -> list[DataIterator]:
+        """Returns n iterators that share the rows of each run, for readers in any processes.
+
+        Their numbers of rows differ by at most one; with ``equal`` not at all, for which fewer than n are left out. Rows are dealt in their
+        order, wherever ``locality_hints`` says that the readers are.
+        """
+        check_count("n", n)
+        return shares(self, n, equal)
+
+    def split(self, n: int, *, equal: bool = False, locality_hints: Sequence[object] | None = None) -> list[MaterializedDataset]:
+        """Runs the plan and cuts its rows into n datasets. The options are those of `streaming_split`."""
+        check_count("n", n)
+        kept = self.materialize()
+        return kept._cut(tables.even_bounds(kept.count() // n * n if equal else kept.count(), n))
+
+    def split_at_indices(self, indices: Sequence[int]) -> list[MaterializedDataset]:
+        """Runs the plan and cuts its rows before each of the indices."""
+        if not len(indices) or any(start > stop for start, stop in pairwise([0, *indices])):
+            raise ValueError(f"indices must be at least one, sorted and not negative, not {indices}")
+        kept = self.materialize()
+        return kept._cut([0, *indices, max(indices[-1], kept.count())])
+
+    def split_proportionately(self, proportions: Sequence[float]) -> list[MaterializedDataset]:
+        """Runs the plan and cuts its rows into these fractions and the rest, none of them empty."""
+        if not proportions or min(proportions) <= 0 or sum(proportions) >= 1:
+            raise ValueError(f"proportions must be positive and together less than 1, not {proportions}")
+        kept = self.materialize()
+        rows, bounds = kept.count(), [0]
+        if rows <= len(proportions):
+            raise ValueError(f"{rows} rows are too few for {len(proportions) + 1} datasets")
+        for at, fraction in enumerate(accumulate(proportions)):
+            bounds.append(min(max(int(rows * fraction), bounds[-1] + 1), rows - len(proportions) + at))
+        return kept._cut([*bounds, rows])
+
+    def train_test_split(
+        self, test_size: float, *, shuffle: bool = False, seed: int | None = None, stratify: str | None = None
+    ) -> tuple[MaterializedDataset, MaterializedDataset]:
+        """Runs the plan and cuts off its last rows: a fraction, or a number. With ``stratify``, the same fraction of each value of that column."""
+        kept = (self.random_shuffle(seed=seed) if shuffle else self).materialize()
+        rows, is_fraction = kept.count(), isinstance(test_size, float)
+        if not 0 < test_size < (1 if is_fraction else rows):
+            raise ValueError(f"test_size must be a fraction between 0 and 1, or a number of rows between 0 and {rows}, not {test_size}")
+        if stratify is not None:
+            mark = partial(_mark_test_rows, test_size if is_fraction else test_size / rows)
+            marked = kept.groupby(stratify).map_groups(mark, batch_format="pyarrow")
+            marked = (marked.random_shuffle(seed=seed) if shuffle else marked).materialize()
+            train, test = (marked.filter(chosen).drop_columns(_IN_TEST).materialize() for chosen in (~col(_IN_TEST), col(_IN_TEST)))
+        else:
+            train, test = kept.split_proportionately([1 - test_size]) if is_fraction else kept.split_at_indices([rows - int(test_size)])
+        return train, test
+
+    def num_blocks(self) -> int:
+        """Returns the number of blocks of a materialized dataset."""
+        raise NotImplementedError("the number of blocks is known when the plan has run: call materialize().num_blocks()")
+
+    def __repr__(self) -> str:
+        rows, schema = self._plan.rows(), self.schema(fetch_if_missing=False)
+        fields = "?" if schema is None else "{" + ", ".join(f"{field.name}: {field.type}" for field in schema.base_schema) + "}"
+        return f"{type(self).__name__}(num_rows={'?' if rows is None else rows}, schema={fields})"
+
+    def __bool__(self) -> bool:
+        return True
+
+    def __len__(self) -> NoReturn:
+        raise TypeError("a dataset has no len(), since its plan may have to run for that: call count()")
+
+    def __iter__(self) -> NoReturn:
+        raise TypeError("a dataset is not iterable itself: call iter_rows() or iter_batches()")
+
+
+class MaterializedDataset(Dataset):
+    """A dataset whose blocks are there. They are freed when it and the datasets made of it are gone."""
+
+    _plan: Stored  # pyright: ignore[reportIncompatibleVariableOverride]
+
+    def num_blocks(self) -> int:
+        return len(self._plan.stored)
+
+    def _cut(self, bounds: Sequence[int]) -> list[MaterializedDataset]:
+        cutter = Cutter(self._plan.stored)
+        no_rows = [part.slice(0, 0) for part in self._plan.stored[:1]]  # which keeps the schema
+        return [self._keep(Stored(cutter.take(int(stop - start)) or no_rows)) for start, stop in pairwise(bounds)]
+
+
+def _plans(operator: str, *datasets: Dataset) -> list[Node]:
+    for dataset in datasets:
+        if not isinstance(dataset, Dataset):
+            raise TypeError(f"{operator} needs datasets, not {type(dataset).__name__}")
+    return [dataset._plan for dataset in datasets]
+
+
+def _sample(fraction: float, seed: int | None, blocks: Iterable[Block], context: TaskContext) -> Iterator[Block]:
+    random = np.random.default_rng([context.seed if seed is None else seed, context.task_idx])
+    for block in blocks:
+        yield block.take(columns.to_arrow(np.flatnonzero(random.random(len(block)) < fraction)))
+
+
+def _mark_test_rows(fraction: float, group: Block) -> Block:
+    return group.append_column(_IN_TEST, columns.to_arrow(np.arange(len(group)) >= len(group) - int(len(group) * fraction)))

@@ -1,0 +1,121 @@
+"""Where the steps of a stage run: in tasks or in a pool of actors, and with which resources."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, Literal, TypedDict
+
+from mobula._calls.options import check_actor, check_task
+from mobula.data._arguments import check_count, check_known
+
+if TYPE_CHECKING:
+    from mobula._calls.strategies import SchedulingStrategyT
+
+
+@dataclass(frozen=True, slots=True)
+class TaskPoolStrategy:
+    """Run in tasks, at most ``size`` at a time."""
+
+    size: int | None = None
+
+    def __post_init__(self) -> None:
+        check_count("the number of tasks", self.size)
+
+
+class ActorPoolStrategy:
+    """Run in ``size`` actors, or in a pool that grows from ``initial_size`` or ``min_size`` to ``max_size`` while all of its actors are busy."""
+
+    def __init__(
+        self,
+        min_size: int | None = None,
+        max_size: int | None = None,
+        *,
+        size: int | None = None,
+        initial_size: int | None = None,
+        max_tasks_in_flight_per_actor: int | None = None,
+    ) -> None:
+        if size is not None and (min_size, max_size, initial_size) != (None, None, None):
+            raise ValueError("a pool has either a size, or min_size, max_size and initial_size")
+        check_count("the number of actors", min_size if size is None else size)
+        self.min_size = size or min_size or 1
+        check_count("initial_size", initial_size, self.min_size)
+        self.initial_size = initial_size or self.min_size
+        check_count("max_size", max_size, self.initial_size)
+        self.max_size = size or max_size
+        check_count("max_tasks_in_flight_per_actor", max_tasks_in_flight_per_actor)
+        self.max_tasks_in_flight_per_actor = max_tasks_in_flight_per_actor or 2
+
+
+class ComputeOptions(TypedDict, total=False):
+    """How many tasks or actors run an operator, and their options, which are those of `mobula.remote`."""
+
+    compute: TaskPoolStrategy | ActorPoolStrategy | Literal["tasks", "actors"] | None
+    concurrency: int | tuple[int, int] | tuple[int, int, int] | None
+    num_cpus: float | None
+    num_gpus: float | None
+    memory: float | None
+    resources: dict[str, float] | None
+    accelerator_type: str | None
+    label_selector: dict[str, str] | None
+    runtime_env: dict[str, Any] | None
+    scheduling_strategy: SchedulingStrategyT
+    max_calls: int | None
+    max_retries: int | None
+    retry_exceptions: bool | list[type[BaseException]]
+    max_restarts: int | None
+    max_task_retries: int | None
+    max_concurrency: int | None
+    ray_remote_args: Mapping[str, object] | None
+
+
+@dataclass(frozen=True, slots=True)
+class Compute:
+    """ComputeOptions that were checked."""
+
+    strategy: TaskPoolStrategy | ActorPoolStrategy = field(default_factory=TaskPoolStrategy)
+    options: Mapping[str, Any] = field(default_factory=dict)
+
+    @classmethod
+    def of(cls, operator: str, given: Mapping[str, Any], *, is_class: bool = False) -> Compute:
+        """Reads the ComputeOptions of an operator. Raises TypeError or ValueError for what cannot be."""
+        options = {**(given.get("ray_remote_args") or {}), **{name: value for name, value in given.items() if value is not None}}
+        check_known(operator, options, ComputeOptions.__annotations__)
+        options.pop("ray_remote_args", None)
+        strategy = _strategy(options.pop("compute", None), options.pop("concurrency", None), is_class)
+        if isinstance(strategy, ActorPoolStrategy):
+            check_actor(options, in_options=False)
+        elif is_class:
+            raise ValueError(f"{operator} runs a class in actors: give concurrency=n or compute=ActorPoolStrategy(...)")
+        else:
+            check_task(options, in_options=False, is_generator=True)
+        return cls(strategy, options)
+
+    @property
+    def pool(self) -> ActorPoolStrategy | None:
+        """The pool of actors, unless tasks do the work."""
+        return self.strategy if isinstance(self.strategy, ActorPoolStrategy) else None
+
+    def needs(self) -> dict[str, float]:
+        """Returns the resources that the program asked for, for one task or actor."""
+        get = self.options.get
+        asked = {"CPU": get("num_cpus"), "GPU": get("num_gpus"), "memory": get("memory"), **get("resources", {})}
+        return {name: amount for name, amount in asked.items() if amount}
+
+
+DEFAULT = Compute()
+
+
+def _strategy(compute: object, concurrency: int | tuple[int, ...] | None, is_class: bool) -> TaskPoolStrategy | ActorPoolStrategy:
+    if isinstance(compute, TaskPoolStrategy | ActorPoolStrategy):
+        if concurrency is not None:
+            raise ValueError("give either compute or concurrency")
+        return compute
+    if compute not in (None, "tasks", "actors"):
+        raise ValueError(f"compute must be a TaskPoolStrategy or an ActorPoolStrategy, not {compute!r}")
+    actors = compute == "actors" or (is_class and compute is None)
+    if not isinstance(concurrency, tuple | list):
+        return ActorPoolStrategy(size=concurrency) if actors else TaskPoolStrategy(concurrency)
+    if not actors or len(concurrency) not in (2, 3):
+        raise ValueError(f"concurrency is a number, or for a class (least, most) or (least, most, first), not {concurrency!r}")
+    return ActorPoolStrategy(concurrency[0], concurrency[1], initial_size=concurrency[2] if len(concurrency) == 3 else None)

@@ -1,0 +1,249 @@
+"""The nodes of a plan that hand rows on as they come. Nodes never change: an operator makes a new one."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from functools import partial
+from itertools import count
+
+from mobula.data._blocks import tables
+from mobula.data._blocks.tables import Block
+from mobula.data._engine.compute import DEFAULT, Compute
+from mobula.data._engine.parts import Cutter, Part, Work, common_schema, count_rows, gather, gathered
+from mobula.data._engine.run import Run
+from mobula.data._engine.stage import run_stage
+from mobula.data._engine.task import Step, TaskContext
+from mobula.data._lazy import pa
+
+
+class Node:
+    """An operator with its inputs."""
+
+    name: str
+    inputs: Sequence[Node] = ()
+    compute: Compute = DEFAULT
+
+    def parts(self, run: Run) -> Iterator[Part]:
+        """Yields the node's blocks, stored."""
+        raise NotImplementedError
+
+    def offer(self, run: Run, steps: Sequence[Step]) -> Iterable[Work] | None:
+        """Returns the node's work for the tasks that will apply some steps to it, or None if its blocks are better stored first."""
+        return None
+
+    def rows(self) -> int | None:
+        """Returns the number of rows, if it is known without a run."""
+        return None
+
+    def schema(self) -> pa.Schema | None:
+        """Returns the schema, if it is known without a run."""
+        return None
+
+    def narrowed(self, names: Sequence[str]) -> Node:
+        """Returns a node for a reader of these columns only, which may leave out others."""
+        return self
+
+    def shortened(self, rows: int) -> Node:
+        """Returns a node for a reader of so many rows only, which may leave out later ones."""
+        return self
+
+    def walk(self) -> Iterator[Node]:
+        """Yields all nodes of the plan, inputs first."""
+        for node in self.inputs:
+            yield from node.walk()
+        yield self
+
+    def describe(self, indent: str = "") -> str:
+        """Returns the plan as a tree, last operator first."""
+        notes = ["actors"] if self.compute.pool else []
+        notes += [f"{amount:g} {resource}" for resource, amount in self.compute.needs().items()]
+        line = indent + self.name + (f" [{', '.join(notes)}]" if notes else "")
+        return "\n".join([line, *(node.describe(indent + "  ") for node in self.inputs)])
+
+
+class Producer(Node):
+    """A node whose blocks tasks make, which can be those of the next stage."""
+
+    def work(self, run: Run) -> Iterable[Work]:
+        """Returns what makes the node's blocks."""
+        raise NotImplementedError
+
+    def offer(self, run: Run, steps: Sequence[Step]) -> Iterable[Work] | None:
+        return self.work(run)
+
+    def parts(self, run: Run) -> Iterator[Part]:
+        return run_stage(run, self.name, bundled(self.work(run), 0), (), self.compute)
+
+
+def loading(parts: Sequence[Part]) -> Work:
+    """Returns the work that makes one block of parts."""
+    return Work(partial(gathered, parts), count_rows(parts), parts[0].ref if parts else None)
+
+
+def bundled(work: Iterable[Work], rows: int) -> Iterator[list[Work]]:
+    """Yields work in portions of at least so many rows, as far as their number is known."""
+    bundle, bundle_rows = [], 0
+    for each in work:
+        bundle.append(each)
+        bundle_rows += rows if each.rows is None else each.rows
+        if bundle_rows >= rows:
+            yield bundle
+            bundle, bundle_rows = [], 0
+    if bundle:
+        yield bundle
+
+
+class Stored(Node):
+    """Blocks that are there."""
+
+    name = "Blocks"
+
+    def __init__(self, stored: Sequence[Part]) -> None:
+        self.stored = stored
+
+    def parts(self, run: Run) -> Iterator[Part]:
+        return iter(self.stored)
+
+    def rows(self) -> int:
+        return count_rows(self.stored)
+
+    def schema(self) -> pa.Schema | None:
+        return common_schema(self.stored)
+
+
+class Map(Node):
+    """Steps that run in one task. With ``whole``, each task gets the work of the input as it is, whatever the resources."""
+
+    def __init__(self, source: Node, steps: Sequence[Step], compute: Compute = DEFAULT, *, whole: bool = False) -> None:
+        self.name = "->".join(step.name for step in steps if step.name)
+        self.inputs, self.steps, self.compute, self.whole = (source,), steps, compute, whole
+
+    def parts(self, run: Run) -> Iterator[Part]:
+        source, name = self.inputs[0], self.name
+        work = source.offer(run, self.steps) if self.whole or (self.compute == source.compute and not self.compute.pool) else None
+        if work is None:
+            work = (loading([part]) for part in source.parts(run))
+        else:
+            name = f"{source.name}->{name}".removesuffix("->")
+        return run_stage(run, name, bundled(work, max(step.batch_rows for step in self.steps)), self.steps, self.compute)
+
+    def shortened(self, rows: int) -> Node:
+        at = len(self.steps)
+        while at and self.steps[at - 1].keeps_rows:
+            at -= 1
+        if at == 0:
+            return Map(Limit(self.inputs[0], rows), self.steps, self.compute)
+        return Map(self.inputs[0], [*self.steps[:at], first_rows(rows), *self.steps[at:]], self.compute, whole=self.whole)
+
+
+def _resize(blocks: Iterable[Block], context: TaskContext) -> Iterator[Block]:
+    return tables.by_bytes(blocks, context.block_bytes)
+
+
+RESIZE = Step("", _resize, keeps_rows=True, light=True)
+"""Follows a step whose blocks may have any size."""
+
+
+def then(node: Node, steps: Sequence[Step], compute: Compute = DEFAULT) -> Map:
+    """Returns the node that applies steps after another: in the same tasks, unless they need other resources or more rows."""
+    if isinstance(node, Map):
+        rides_along = steps[0].light and compute == DEFAULT
+        alike = compute == node.compute and not compute.pool
+        has_rows = not steps[0].batch_rows or all(step.light and step.keeps_rows for step in node.steps)
+        if (rides_along or alike) and has_rows:
+            return Map(node.inputs[0], [*node.steps, *steps], node.compute, whole=node.whole)
+    return Map(node, steps, compute)
+
+
+def first_rows(rows: int) -> Step:
+    """Returns the step that ends a task when it has given so many rows."""
+    return Step("", partial(_first_rows, rows), light=True)
+
+
+def _first_rows(rows: int, blocks: Iterable[Block], context: TaskContext) -> Iterator[Block]:
+    for block in blocks:
+        yield block.slice(0, min(rows, len(block)))
+        rows -= len(block)
+        if rows <= 0:
+            return
+
+
+class Limit(Node):
+    """The first rows."""
+
+    def __init__(self, source: Node, limit: int) -> None:
+        self.name, self.inputs = f"Limit({limit})", (source.shortened(limit),)
+        self._source, self._limit = source, limit
+
+    def parts(self, run: Run) -> Iterator[Part]:
+        parts, missing = self.inputs[0].parts(run), self._limit
+        while (part := next(parts, None)) and part.rows < missing:
+            missing -= part.rows
+            yield part
+        del parts  # which ends the stages before this one
+        if part:
+            yield part.slice(0, missing)
+
+    def rows(self) -> int | None:
+        rows = self._source.rows()
+        return None if rows is None else min(rows, self._limit)
+
+    def schema(self) -> pa.Schema | None:
+        return self._source.schema()
+
+    def shortened(self, rows: int) -> Node:
+        return Limit(self._source, min(rows, self._limit))
+
+
+class Union(Node):
+    """The rows of several nodes, one after another."""
+
+    name = "Union"
+
+    def __init__(self, sources: Sequence[Node]) -> None:
+        self.inputs = [node for source in sources for node in (source.inputs if isinstance(source, Union) else [source])]
+
+    def parts(self, run: Run) -> Iterator[Part]:
+        for source in self.inputs:
+            yield from source.parts(run)
+
+
+class Zip(Producer):
+    """The columns of two nodes side by side."""
+
+    name = "Zip"
+
+    def __init__(self, left: Node, right: Node) -> None:
+        self.inputs = left, right
+
+    def work(self, run: Run) -> Iterator[Work]:
+        right, rows = Cutter(self.inputs[1].parts(run)), 0
+        for part in self.inputs[0].parts(run):
+            others = right.take(part.rows)
+            rows += count_rows(others)
+            if count_rows(others) < part.rows:
+                raise ValueError(f"zip needs datasets of one length, but the second ends after {rows} rows")
+            if part.rows:
+                yield Work(partial(_zip, part, others), part.rows, part.ref)
+        if right.take(1):
+            raise ValueError(f"zip needs datasets of one length, but the first ends after {rows} rows")
+
+
+def _zip(left: Part, right: Sequence[Part]) -> Iterator[Block]:
+    block, other = left.load(), gather(right)
+    for name, values in zip(other.column_names, other.columns, strict=True):
+        candidates = (f"{name}_{n}" if n else name for n in count())
+        block = block.append_column(next(each for each in candidates if each not in block.column_names), values)
+    yield block
+
+
+class Recut(Producer):
+    """The same rows in blocks of a given length."""
+
+    def __init__(self, source: Node, block_rows: int) -> None:
+        self.name, self.inputs, self._block_rows = f"Repartition({block_rows} rows)", (source,), block_rows
+
+    def work(self, run: Run) -> Iterator[Work]:
+        cutter = Cutter(self.inputs[0].parts(run))
+        while parts := cutter.take(self._block_rows):
+            yield loading(parts)

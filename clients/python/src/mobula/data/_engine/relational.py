@@ -1,0 +1,101 @@
+"""Aggregation and join, as exchanges by key."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import Literal, TypeAlias
+
+from mobula.data._blocks import columns, tables
+from mobula.data._blocks.keys import Groups, Order
+from mobula.data._blocks.tables import Block
+from mobula.data._engine.exchange import ByKey
+from mobula.data._engine.plan import RESIZE, Node, then
+from mobula.data._engine.task import Step, TaskContext
+from mobula.data._lazy import np, pa, pc
+from mobula.data.aggregate import Aggregation
+
+JoinType: TypeAlias = Literal["inner", "left_outer", "right_outer", "full_outer", "left_semi", "right_semi", "left_anti", "right_anti"]
+
+
+def aggregated(source: Node, keys: Sequence[str], aggregations: Sequence[Aggregation], partitions: int | None = None) -> Node:
+    """Returns the node with one row for each group, in the order of the keys."""
+    for each in aggregations:
+        if not isinstance(each, Aggregation):
+            raise TypeError(f'aggregate needs aggregations such as Sum("price"), not {each!r}')
+    inputs = [each.inputs() for each in aggregations]
+    if None not in inputs:
+        source = source.narrowed([*keys, *(name for names in inputs for name in names or ())])
+    states = then(source, [Step("Aggregate", partial(_states, keys, aggregations), light=None not in inputs), RESIZE])
+    return ByKey("Merge", [(states, Order(keys))], partial(_results, keys, aggregations), partitions or 1)
+
+
+def _states(keys: Sequence[str], aggregations: Sequence[Aggregation], blocks: Iterable[Block], context: TaskContext) -> Iterator[Block]:
+    def of(block: Block) -> Block:
+        groups = Groups(block, keys)
+        states = {f"{_prefix(at)}{n}": state for at, each in enumerate(aggregations) for n, state in enumerate(each.states(groups, block))}
+        return tables.table(groups.keys() | states)
+
+    return map(of, filter(len, blocks))
+
+
+def _prefix(at: int) -> str:
+    return f"state of aggregation {at + 1}."
+
+
+def _results(keys: Sequence[str], aggregations: Sequence[Aggregation], block: Block) -> Block:
+    groups = Groups(block, keys)
+    named, seen = groups.keys(), Counter(keys)
+    for at, each in enumerate(aggregations):
+        seen[each.name] += 1
+        name = each.name if seen[each.name] == 1 else f"{each.name}_{seen[each.name]}"
+        named[name] = each.results(groups, [block.column(state) for state in block.column_names if state.startswith(_prefix(at))])
+    return Order(keys).sort(tables.table(named))
+
+
+@dataclass(frozen=True, slots=True)
+class Join:
+    """Joins two blocks. Arrow sees only keys and the numbers of rows, since it cannot carry lists or tensors through a join."""
+
+    how: JoinType
+    left: Order
+    right: Order
+    left_suffix: str
+    right_suffix: str
+
+    def __call__(self, left: Block, right: Block) -> Block:
+        left, right = _with_keys(left, self.left), _with_keys(right, self.right)
+        pairs = self._pairs(left, right)
+        if self.how.endswith(("semi", "anti")):
+            return left.take(pairs["left"]) if self.how.startswith("left") else right.take(pairs["right"])
+        left, right = left.take(pairs["left"]), right.take(pairs["right"])
+        if self.how == "full_outer":
+            for own, other in zip(self.left.names, self.right.names, strict=True):
+                left = tables.with_column(left, own, pc.coalesce(left[own], right[other]))
+        if self.how == "right_outer":
+            left = left.drop_columns(self.left.names)
+        else:
+            right = right.drop_columns(self.right.names)
+        shared = set(left.column_names) & set(right.column_names)
+        if shared and self.left_suffix == self.right_suffix:
+            raise ValueError(f"both sides of a join have the columns {sorted(shared)}: give left_suffix or right_suffix")
+        sides = (left, self.left_suffix), (right, self.right_suffix)
+        names = [name + suffix if name in shared else name for side, suffix in sides for name in side.column_names]
+        if len(set(names)) < len(names):
+            raise ValueError(f"with these suffixes a join has two columns of one name: {names}")
+        return pa.Table.from_arrays([*left.columns, *right.columns], names=names)
+
+    def _pairs(self, left: Block, right: Block) -> Block:
+        keys = tables.concat([self.left.keys(left), self.right.keys(right)])  # which gives both sides the same types
+        keys = keys.cast(pa.schema(field.with_type(pa.int8()) if pa.types.is_null(field.type) else field for field in keys.schema))
+        lefts = keys.slice(0, len(left)).append_column("left", columns.to_arrow(np.arange(len(left))))
+        rights = keys.slice(len(left)).append_column("right", columns.to_arrow(np.arange(len(right))))
+        pairs = lefts.join(rights, keys.column_names, join_type=self.how.replace("_", " "), use_threads=False)
+        return pairs.sort_by([(side, "ascending") for side in ("left", "right") if side in pairs.column_names])
+
+
+def _with_keys(block: Block, order: Order) -> Block:
+    """Gives keys to a side that had no row to show its columns."""
+    return block if block.num_columns else tables.table({name: pa.nulls(0) for name in order.names})

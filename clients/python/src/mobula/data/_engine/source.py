@@ -1,0 +1,119 @@
+"""The node at which a plan begins."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Iterator, Sequence
+from functools import partial
+from itertools import chain, pairwise
+
+from mobula.data._blocks import tables
+from mobula.data._blocks.tables import Block
+from mobula.data._engine.compute import Compute
+from mobula.data._engine.exchange import Repartition
+from mobula.data._engine.parts import Part, Work
+from mobula.data._engine.plan import RESIZE, Node, bundled, first_rows
+from mobula.data._engine.run import Run
+from mobula.data._engine.stage import run_stage
+from mobula.data._engine.task import Step
+from mobula.data._lazy import pa
+
+
+class Source:
+    """Where rows come from."""
+
+    name: str
+
+    def pieces(self, tasks: int, block_bytes: int) -> list[tuple[Work, int]]:
+        """Returns the smallest pieces that can be read by themselves, each with an estimate of its bytes. ``tasks`` is how many are wanted."""
+        raise NotImplementedError
+
+    def rows(self) -> int | None:
+        """Returns the number of rows, if that takes no reading of them."""
+        return None
+
+    def schema(self) -> pa.Schema | None:
+        """Returns the schema, if that takes no reading of rows."""
+        return None
+
+    def narrowed(self, names: Sequence[str]) -> Source:
+        """Returns a source that has these columns, and may leave out others."""
+        return self
+
+    def paths(self) -> list[str]:
+        """Returns the files that are read."""
+        return []
+
+
+class Read(Node):
+    """Reads a source. ``blocks`` is how many the program wants; ``limit`` is how many rows anybody will take."""
+
+    def __init__(self, source: Source, compute: Compute, blocks: int | None = None, limit: int | None = None) -> None:
+        self.name, self.source, self.compute, self._blocks, self._limit = source.name, source, compute, blocks, limit
+
+    def _wanted(self, run: Run) -> int:
+        return self._blocks or 2 * run.widest
+
+    def _work(self, run: Run, pieces: Sequence[tuple[Work, int]]) -> list[Work]:
+        """Returns one Work for each task."""
+        if self._blocks or not pieces:
+            bounds = tables.even_bounds(len(pieces), self._wanted(run))
+        else:
+            bounds = _bounds_by_size([max(1, size) for _, size in pieces], self._wanted(run), 2 * run.block_bytes)
+        # A task that gives few rows is not to read a whole block first.
+        block_bytes = run.block_bytes if self._limit is None else None
+        return [_joined([work for work, _ in pieces[start:stop]], block_bytes) for start, stop in pairwise(bounds) if stop > start]
+
+    def offer(self, run: Run, steps: Sequence[Step]) -> list[Work] | None:
+        work = self._work(run, self.source.pieces(self._wanted(run), run.block_bytes))
+        # The program's functions are worth all CPUs, even if there is one file.
+        enough = self._blocks or (1 if all(step.light for step in steps) else run.width(self.compute))
+        fills_batches = not any(step.batch_rows for step in steps) or all(each.rows is not None for each in work)
+        return work if len(work) >= enough and fills_batches else None
+
+    def parts(self, run: Run) -> Iterator[Part]:
+        pieces = self.source.pieces(self._wanted(run), run.block_bytes)
+        work = self._work(run, pieces)
+        if self._blocks and len(work) < self._blocks and self._limit is None:
+            yield from Repartition(Read(self.source, self.compute), self._blocks).parts(run)
+            return
+        steps = [] if self._limit is None else [first_rows(self._limit), RESIZE]
+        blocks = max(1, len(work), sum(size for _, size in pieces) // run.block_bytes)
+        cuts = 1 if blocks >= run.widest else math.ceil(self._wanted(run) / blocks)
+        for part in run_stage(run, self.name, bundled(work, 0), steps, self.compute):
+            for start, stop in pairwise(tables.even_bounds(part.rows, max(1, min(cuts, part.rows)))):
+                yield part.slice(start, stop)
+
+    def rows(self) -> int | None:
+        return self.source.rows()
+
+    def schema(self) -> pa.Schema | None:
+        return self.source.schema()
+
+    def narrowed(self, names: Sequence[str]) -> Node:
+        return Read(self.source.narrowed(names), self.compute, self._blocks, self._limit)
+
+    def shortened(self, rows: int) -> Node:
+        return Read(self.source, self.compute, self._blocks, rows)
+
+
+def _bounds_by_size(sizes: Sequence[int], tasks: int, task_bytes: int) -> list[int]:
+    """Returns where to cut pieces into about so many tasks, or more if those would be large."""
+    target = min(task_bytes, sum(sizes) / tasks)
+    bounds, held = [0], 0
+    for at, size in enumerate(sizes):
+        if held and held + size / 2 > target:
+            bounds.append(at)
+            held = 0
+        held += size
+    return [*bounds, len(sizes)]
+
+
+def _joined(work: Sequence[Work], block_bytes: int | None) -> Work:
+    rows = [each.rows for each in work if each.rows is not None]
+    return Work(partial(_read, work, block_bytes), sum(rows) if len(rows) == len(work) else None)
+
+
+def _read(work: Sequence[Work], block_bytes: int | None) -> Iterable[Block]:
+    blocks = chain.from_iterable(each.make() for each in work)
+    return blocks if block_bytes is None else tables.by_bytes(blocks, block_bytes)

@@ -1,0 +1,132 @@
+"""A stage: the tasks that apply the same steps, and their blocks until they are wanted."""
+
+from __future__ import annotations
+
+import os
+from collections import deque
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+
+import mobula
+from mobula.data._blocks.tables import Block
+from mobula.data._engine.compute import DEFAULT, Compute
+from mobula.data._engine.parts import Part, Work
+from mobula.data._engine.run import Run
+from mobula.data._engine.stats import StageStats
+from mobula.data._engine.task import Label, Step, TaskContext
+from mobula.data._engine.workers import Stream
+from mobula.exceptions import RayTaskError
+
+_AHEAD_OF_READER, _AHEAD_OF_STRAGGLER = 1.5, 32
+"""How many tasks a stage has, in multiples of those that run at a time, while its first one has a block for the reader and while it has none."""
+
+
+@dataclass(slots=True)
+class _Task:
+    stream: Stream | None  # None when it has ended
+    unlabelled: mobula.ObjectRef[Block] | None = None
+    parts: deque[Part] = field(default_factory=deque)
+
+
+def run_stage(run: Run, name: str, work: Iterable[Sequence[Work]], steps: Sequence[Step], compute: Compute = DEFAULT) -> Iterator[Part]:
+    """Runs a task for each portion of work, and yields their blocks in the order of the work."""
+    stage = Stage(run, name, steps, compute)
+    try:
+        yield from stage.parts(iter(work))
+    except (Exception, KeyboardInterrupt):
+        stage.close(at_once=True)
+        raise
+    finally:
+        stage.close()
+
+
+class Stage:
+    """A stage that has begun."""
+
+    def __init__(self, run: Run, name: str, steps: Sequence[Step], compute: Compute) -> None:
+        self.stats = StageStats(name)
+        self.needs = compute.needs()
+        self._run = run
+        self._seed = int.from_bytes(os.urandom(8))
+        self._tasks: deque[_Task] = deque()  # in order, until all their parts are handed on
+        self._workers = run.workers(name, steps, compute)
+        run.stages.append(self)
+
+    def parts(self, work: Iterator[Sequence[Work]]) -> Iterator[Part]:
+        """Yields the stage's output."""
+        following = next(work, None)
+        exhausted = following is None
+        self._run.stats.stages.append(self.stats)
+        while True:
+            self.collect()
+            wants_task = not exhausted and self._wants_task()
+            if wants_task and following is None:
+                following = next(work, None)  # which may wait for the stages before this one
+                exhausted = following is None
+            elif wants_task and following is not None and self._workers.has_room():
+                context = TaskContext(self.stats.tasks, self._run.block_bytes, self._seed)
+                self._tasks.append(_Task(self._workers.start(following, context)))
+                self.stats.tasks += 1
+                following = None
+            elif self._tasks and self._tasks[0].parts:
+                self.stats.hold(-self._tasks[0].parts[0].nbytes)
+                yield self._tasks[0].parts.popleft()
+            elif self._tasks or not exhausted:
+                self._run.wait(self, self._workers.awaited() if wants_task else [])
+            else:
+                return
+
+    def _within_share(self) -> bool:
+        return self.stats.held_bytes < min(self._run.share_bytes(), 4 * self._workers.width * self._run.block_bytes)
+
+    def _wants_task(self) -> bool:
+        if not self._tasks:
+            return True
+        ahead = _AHEAD_OF_READER if self._tasks[0].parts else _AHEAD_OF_STRAGGLER
+        return len(self._tasks) < ahead * self._workers.width and self._within_share()
+
+    def _takes_from(self, task: _Task) -> bool:
+        return (task is self._tasks[0] and not task.parts) or self._within_share()
+
+    def awaited(self) -> list[Stream]:
+        """Returns the streams whose next item the stage would take."""
+        return [task.stream for task in self._tasks if task.stream is not None and self._takes_from(task)]
+
+    def collect(self) -> None:
+        """Takes what has come and what there is room for. Raises the error of a task that failed."""
+        for task in self._tasks:
+            while task.stream is not None and self._takes_from(task) and task.stream.next_ready():
+                try:
+                    self._take(task, task.stream)
+                except RayTaskError as error:
+                    if not self._run.tolerates(self.stats.name, error):
+                        raise
+        while self._tasks and self._tasks[0].stream is None and not self._tasks[0].parts:
+            self._tasks.popleft()
+
+    def _take(self, task: _Task, stream: Stream) -> None:
+        ref = next(stream, None)
+        block, task.unlabelled = task.unlabelled, None
+        if ref is None or ref is stream._generator_ref:
+            task.stream = None
+            self._workers.ended(stream)
+            if ref is not None:
+                mobula.get(ref)  # which raises the task's error
+        elif block is None:
+            task.unlabelled = ref
+        else:
+            label: Label = mobula.get(ref)
+            task.parts.append(Part(block, label.rows, label.nbytes, label.schema, partition=label.partition))
+            self.stats.blocks += 1
+            self.stats.rows += label.rows
+            self.stats.output_bytes += label.nbytes
+            self.stats.cpu_s += label.cpu_s
+            self.stats.hold(label.nbytes)
+
+    def close(self, *, at_once: bool = False) -> None:
+        """Ends the stage's tasks and actors, and drops its blocks."""
+        if self in self._run.stages:
+            self._run.stages.remove(self)
+            self._run.release(self._workers, at_once)
+            self._tasks.clear()
+            self.stats.held_bytes = 0

@@ -1,0 +1,47 @@
+"""What the stages of a run did, and what they hold."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+
+@dataclass(slots=True)
+class StageStats:
+    """The figures of one stage. ``held_bytes`` are those of blocks that it has and has not handed on."""
+
+    name: str
+    tasks: int = 0
+    blocks: int = 0
+    rows: int = 0
+    output_bytes: int = 0
+    cpu_s: float = 0.0
+    held_bytes: int = 0
+    held_bytes_max: int = 0
+
+    def hold(self, change: int) -> None:
+        """Takes note of bytes that came, or went."""
+        self.held_bytes += change
+        self.held_bytes_max = max(self.held_bytes_max, self.held_bytes)
+
+
+@dataclass(slots=True)
+class RunStats:
+    """The figures of one run, of its stages in the order in which they got their first input. ``wall_s`` is None while it goes on."""
+
+    budget_bytes: int
+    stages: list[StageStats] = field(default_factory=list)
+    wall_s: float | None = None
+
+    def __str__(self) -> str:
+        rows = [("operator", "tasks", "blocks", "rows", "output", "CPU", "holds", "held at most")]
+        for s in self.stages:
+            counts = f"{s.tasks:,}", f"{s.blocks:,}", f"{s.rows:,}"
+            rows.append((s.name, *counts, _size(s.output_bytes), f"{s.cpu_s:.2f} s", _size(s.held_bytes), _size(s.held_bytes_max)))
+        widths = [max(map(len, cells)) for cells in zip(*rows, strict=True)]
+        lines = ["  ".join([row[0].ljust(widths[0]), *map(str.rjust, row[1:], widths[1:])]) for row in rows]
+        state = "Running" if self.wall_s is None else f"Ran for {self.wall_s:.2f} s"
+        return "\n".join([f"{state} with a budget of {_size(self.budget_bytes)}:", *lines])
+
+
+def _size(count: int) -> str:
+    return f"{count / (1 << 20):,.1f} MiB"

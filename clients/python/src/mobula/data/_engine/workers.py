@@ -1,0 +1,161 @@
+"""Who runs the tasks of a stage: any workers, or a pool of actors."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import threading
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Protocol, TypeAlias
+
+import mobula
+from mobula.data._engine.compute import ActorPoolStrategy
+from mobula.data._engine.parts import Work
+from mobula.data._engine.task import MapWorker, Step, TaskContext, run_steps
+from mobula.exceptions import RaySystemError
+
+Stream: TypeAlias = mobula.ObjectRefGenerator[Any]
+
+_AHEAD = {"_generator_backpressure_num_objects": 4}  # two blocks with their labels
+_GRACE_S = 2.0
+_ACTOR_DEFAULTS = {"num_cpus": 0, "max_restarts": 3, "max_task_retries": 3, "scheduling_strategy": "SPREAD"}
+
+
+class Workers(Protocol):
+    """Starts tasks. ``width`` is the most that it ever has under way."""
+
+    width: int
+
+    def has_room(self) -> bool:
+        """Reports whether a task can be started now. It is asked only when there is work for one."""
+        ...
+
+    def start(self, work: Sequence[Work], context: TaskContext) -> Stream:
+        """Starts a task."""
+        ...
+
+    def ended(self, stream: Stream) -> None:
+        """Takes note that a task has ended."""
+        ...
+
+    def awaited(self) -> list[mobula.ObjectRef[None]]:
+        """Returns what, beside the end of a task, makes room when it is ready."""
+        ...
+
+    def close(self, at_once: bool) -> None:
+        """Ends what still runs: at once, or soon."""
+        ...
+
+
+def _remote_steps(options: Mapping[str, Any]) -> Any:
+    remote: Any = mobula.remote
+    return remote(**_AHEAD, **options)(run_steps)
+
+
+@functools.lru_cache(maxsize=256)
+def _shared_remote_steps(**options: Any) -> Any:
+    """Spares a program that runs a dataset in a loop the definition of a function for each run."""
+    return _remote_steps(options)
+
+
+class Tasks:
+    """Workers that are tasks."""
+
+    def __init__(self, steps: Sequence[Step], options: Mapping[str, Any], width: int) -> None:
+        self.width = width
+        self._steps = mobula.put(steps)
+        plain = all(isinstance(value, str | int | float) for value in options.values())
+        self._function = _shared_remote_steps(**options) if plain else _remote_steps(options)
+        self._running: set[Stream] = set()
+
+    def has_room(self) -> bool:
+        return len(self._running) < self.width
+
+    def start(self, work: Sequence[Work], context: TaskContext) -> Stream:
+        stream: Stream = self._function.remote(self._steps, [each.make for each in work], context, work[0].near)
+        self._running.add(stream)
+        return stream
+
+    def ended(self, stream: Stream) -> None:
+        self._running.remove(stream)
+
+    def awaited(self) -> list[mobula.ObjectRef[None]]:
+        return []
+
+    def close(self, at_once: bool) -> None:
+        ends = [stream._generator_ref for stream in self._running]
+        self._running.clear()  # a task whose stream is dropped is held back no more
+        if ends and at_once:
+            _end(ends, 0)
+        elif ends:
+            threading.Thread(target=_end, args=(ends, _GRACE_S), name="mobula-data-cancel", daemon=True).start()
+
+
+def _end(tasks: Sequence[mobula.ObjectRef[int]], grace_s: float) -> None:
+    """Kills the tasks that do not end in time. To interrupt them could leave half an import of pandas in a worker that others use next."""
+    session, ids = tasks[0]._session, [task._id for task in tasks]  # not mobula.wait, which would begin a session if this one has ended
+    with contextlib.suppress(RaySystemError):
+        for task, has_ended in zip(ids, session.waits.wait(ids, len(ids), grace_s), strict=True):
+            if not has_ended:
+                session.cancel(task, force=True, recursive=True)
+        session.waits.wait(ids, len(ids), _GRACE_S)
+
+
+@dataclass(slots=True)
+class _Member:
+    handle: Any
+    preparing: mobula.ObjectRef[None] | None
+    running: set[Stream] = field(default_factory=set)
+
+
+class Pool:
+    """Workers that are actors. Only those that are ready get work, so one for which the cluster has no room holds nothing up."""
+
+    def __init__(self, steps: Sequence[Step], options: Mapping[str, Any], strategy: ActorPoolStrategy, size_max: int) -> None:
+        remote: Any = mobula.remote
+        self._class = remote(**{**_ACTOR_DEFAULTS, **options})(MapWorker)
+        self._steps = mobula.put(steps)
+        self._size_max = size_max
+        self._depth = max(strategy.max_tasks_in_flight_per_actor, options.get("max_concurrency", 1))
+        self.width = size_max * self._depth
+        self._members: list[_Member] = []
+        for _ in range(min(strategy.initial_size, size_max)):
+            self._grow()
+
+    def _grow(self) -> None:
+        handle = self._class.remote(self._steps)
+        self._members.append(_Member(handle, handle.prepare.remote()))
+
+    def _ready(self) -> list[_Member]:
+        return [member for member in self._members if member.preparing is None]
+
+    def has_room(self) -> bool:
+        for member in self._members:
+            if member.preparing is not None and mobula.wait([member.preparing], timeout=0)[0]:
+                mobula.get(member.preparing)
+                member.preparing = None
+        if all(member.running for member in self._members):
+            for _ in range(min(len(self._members), self._size_max - len(self._members))):
+                self._grow()
+        depth = 1 if self.awaited() else self._depth  # work is not queued at one actor while another is on its way
+        return any(len(member.running) < depth for member in self._ready())
+
+    def start(self, work: Sequence[Work], context: TaskContext) -> Stream:
+        member = min(self._ready(), key=lambda member: len(member.running))
+        stream: Stream = member.handle.run.options(**_AHEAD).remote([each.make for each in work], context)
+        member.running.add(stream)
+        return stream
+
+    def ended(self, stream: Stream) -> None:
+        for member in self._members:
+            member.running.discard(stream)
+
+    def awaited(self) -> list[mobula.ObjectRef[None]]:
+        return [member.preparing for member in self._members if member.preparing is not None]
+
+    def close(self, at_once: bool) -> None:
+        while self._members:
+            member = self._members.pop()
+            if member.running or member.preparing is not None:
+                mobula.kill(member.handle)  # the others end in good order when their handles are dropped

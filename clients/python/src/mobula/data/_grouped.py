@@ -1,0 +1,70 @@
+"""Groups of rows."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Unpack
+
+from mobula.data._blocks.formats import BatchFormat, check_format
+from mobula.data._blocks.keys import Order
+from mobula.data._engine import functions
+from mobula.data._engine.exchange import ByKey
+from mobula.data._engine.functions import Function, FunctionOptions
+from mobula.data._engine.plan import RESIZE, Map
+from mobula.data._engine.relational import aggregated
+from mobula.data._results import Columns
+from mobula.data.aggregate import Aggregation, Count, Max, Mean, Min, Std, Sum
+
+if TYPE_CHECKING:
+    from mobula.data._dataset import Dataset
+
+
+class GroupedData:
+    """What `Dataset.groupby` returns. Results come in the order of the keys; without ``on``, all columns but the keys are aggregated."""
+
+    def __init__(self, dataset: Dataset, keys: Sequence[str], partitions: int | None) -> None:
+        self._dataset, self._keys, self._partitions = dataset, keys, partitions
+
+    def aggregate(self, *aggs: Aggregation) -> Dataset:
+        """Returns one row for each group: its keys, and a column for each aggregation."""
+        return self._dataset._derive(aggregated(self._dataset._plan, self._keys, aggs, self._partitions))
+
+    def map_groups(
+        self, fn: Callable[..., object], *, batch_format: BatchFormat = "default", zero_copy_batch: bool = False, **options: Unpack[FunctionOptions]
+    ) -> Dataset:
+        """Is `Dataset.map_batches` with each group as one batch, which must fit a worker's memory."""
+        check_format(batch_format)
+        function, order = Function("map_groups", fn, options), Order(self._keys)
+        grouped = ByKey("GroupBy", [(self._dataset._plan, order)], order.sort, self._partitions)
+        step = function.step(functions.map_groups, self._keys, batch_format, not zero_copy_batch)
+        return self._dataset._derive(Map(grouped, [step, RESIZE], function.compute, whole=True))
+
+    def _each(self, on: Columns, make: Callable[[str], Aggregation]) -> Dataset:
+        return self.aggregate(*map(make, self._dataset._chosen(on, self._keys)))
+
+    def count(self) -> Dataset:
+        """Returns the number of each group's rows, in the column ``count()``."""
+        return self.aggregate(Count())
+
+    def sum(self, on: Columns = None, ignore_nulls: bool = True) -> Dataset:
+        """Returns each group's sums, in columns such as ``sum(price)``."""
+        return self._each(on, lambda name: Sum(name, ignore_nulls))
+
+    def min(self, on: Columns = None, ignore_nulls: bool = True) -> Dataset:
+        """Returns each group's least values."""
+        return self._each(on, lambda name: Min(name, ignore_nulls))
+
+    def max(self, on: Columns = None, ignore_nulls: bool = True) -> Dataset:
+        """Returns each group's greatest values."""
+        return self._each(on, lambda name: Max(name, ignore_nulls))
+
+    def mean(self, on: Columns = None, ignore_nulls: bool = True) -> Dataset:
+        """Returns each group's means."""
+        return self._each(on, lambda name: Mean(name, ignore_nulls))
+
+    def std(self, on: Columns = None, ddof: int = 1, ignore_nulls: bool = True) -> Dataset:
+        """Returns each group's standard deviations."""
+        return self._each(on, lambda name: Std(name, ddof, ignore_nulls))
+
+    def __repr__(self) -> str:
+        return f"GroupedData({self._dataset!r}, keys={list(self._keys)})"

@@ -1,0 +1,1 @@
+"""Files: finding them, reading each format, and writing."""

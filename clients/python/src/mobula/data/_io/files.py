@@ -1,0 +1,145 @@
+"""What the readers of all formats share."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING, Any, Literal, TypeAlias
+
+from mobula.data._blocks import tables
+from mobula.data._blocks.tables import Block
+from mobula.data._engine.compute import ComputeOptions
+from mobula.data._engine.parts import Work
+from mobula.data._engine.source import Source
+from mobula.data._io.paths import COMPRESSIONS, File, Partitioning, Paths, find, has_extension
+from mobula.data._lazy import pa
+
+if TYPE_CHECKING:
+    from pyarrow.fs import FileSystem
+
+Opener: TypeAlias = Callable[[], "pa.NativeFile"]
+"""Opens a file at its beginning, and decompresses it."""
+Decoder: TypeAlias = Callable[[Opener], Iterable[Block]]
+
+
+@dataclass(frozen=True, slots=True)
+class FileShuffleConfig:
+    """Read the files in random order: with a seed, in the same sequence of orders each time the program runs, or always in the same order."""
+
+    seed: int | None = None
+    reseed_after_execution: bool = True
+
+
+class ReadOptions(ComputeOptions, total=False):
+    """Where a source is read. ``override_num_blocks``, formerly ``parallelism``, is the number of its blocks, unless they would be large."""
+
+    override_num_blocks: int | None
+    parallelism: int
+
+
+class FileOptions(ReadOptions, total=False):
+    """Options of all readers of files.
+
+    Attributes:
+        filesystem: one of Arrow or fsspec; by default the one that the path or URI names.
+        file_extensions: read only such files; None reads all.
+        ignore_missing_paths: skip what does not exist.
+        include_paths: add the column "path".
+        partitioning: which columns the folders give.
+        partition_filter: chooses among the paths.
+        shuffle: "files" reads them in random order.
+        arrow_open_stream_args: for Arrow's open_input_stream, such as a "compression" that the name does not tell.
+    """
+
+    filesystem: FileSystem | None
+    file_extensions: Sequence[str] | None
+    ignore_missing_paths: bool
+    include_paths: bool
+    partitioning: Partitioning | None
+    partition_filter: Callable[[list[str]], list[str]] | None
+    shuffle: Literal["files"] | FileShuffleConfig | None
+    arrow_open_stream_args: Mapping[str, object] | None
+
+
+@contextmanager
+def reading(path: str) -> Iterator[None]:
+    """Has what goes wrong name the file."""
+    try:
+        yield
+    except (FileNotFoundError, PermissionError, MemoryError):
+        raise
+    except (ValueError, OSError, EOFError, pa.ArrowException) as error:
+        raise (OSError if isinstance(error, OSError) else ValueError)(f"cannot read {path}: {error}") from None
+
+
+class Files:
+    """The files of a source, which are looked for once. ``extensions`` and ``hive`` are the format's defaults."""
+
+    def __init__(self, paths: Paths, options: FileOptions, extensions: Sequence[str] | None = None, *, hive: bool = False) -> None:
+        extensions = options.get("file_extensions", extensions)
+        extensions = [extensions] if isinstance(extensions, str) else extensions
+        self.found = find(paths, options.get("filesystem"), extensions, options.get("ignore_missing_paths", False))
+        if extensions and "file_extensions" in options:
+            self.found = [file for file in self.found if has_extension(file.path, extensions)]
+        if choose := options.get("partition_filter"):
+            chosen = set(choose([file.path for file in self.found]))
+            self.found = [file for file in self.found if file.path in chosen]
+        if not self.found:
+            wanted = f" that end in {', '.join(extensions)} (file_extensions=None reads all)" if extensions else ""
+            raise ValueError(f"there are no files to read in {paths}{wanted}")
+        self._partitioning = options.get("partitioning", Partitioning() if hive else None)
+        self._include_paths = options.get("include_paths", False)
+        self.stream_args = options.get("arrow_open_stream_args") or {}
+        shuffle = options.get("shuffle")
+        if shuffle not in (None, "files") and not isinstance(shuffle, FileShuffleConfig):
+            raise ValueError(f'shuffle must be "files", a FileShuffleConfig or None, not {shuffle!r}')
+        self._shuffle = FileShuffleConfig() if isinstance(shuffle, str) else shuffle
+        self._runs = 0
+
+    def in_order(self) -> list[File]:
+        """Returns the files in the order of a new run."""
+        if self._shuffle is None:
+            return self.found
+        self._runs += self._shuffle.reseed_after_execution
+        seed = None if self._shuffle.seed is None else f"{self._shuffle.seed} {self._runs}"
+        return random.Random(seed).sample(self.found, len(self.found))
+
+    def constants(self, file: File) -> dict[str, object]:
+        """Returns the columns that a file's path gives."""
+        values = self._partitioning.parse(file.path) if self._partitioning else {}
+        return {**values, "path": file.path} if self._include_paths else values
+
+
+def with_constants(block: Block, constants: Mapping[str, object]) -> Block:
+    """Adds the columns of a path. A column of the file itself goes before one of its folder."""
+    for name, value in constants.items():
+        if name == "path" or name not in block.column_names:
+            block = tables.with_column(block, name, pa.repeat(value, len(block)))
+    return block
+
+
+class FileSource(Source):
+    """Files that are each read from beginning to end. ``growth`` estimates how many bytes of blocks one byte of a file gives."""
+
+    def __init__(self, name: str, files: Files, decode: Decoder, *, rows_per_file: int | None = None, growth: int = 1) -> None:
+        self.name, self._files, self._decode, self._rows_per_file, self._growth = name, files, decode, rows_per_file, growth
+
+    def pieces(self, tasks: int, block_bytes: int) -> list[tuple[Work, int]]:
+        read = partial(_read, self._decode, self._files.stream_args)
+        return [(Work(partial(read, f, self._files.constants(f)), self._rows_per_file), f.size * self._growth) for f in self._files.in_order()]
+
+    def rows(self) -> int | None:
+        return None if self._rows_per_file is None else self._rows_per_file * len(self._files.found)
+
+    def paths(self) -> list[str]:
+        return [file.path for file in self._files.found]
+
+
+def _read(decode: Decoder, stream_args: Mapping[str, Any], file: File, constants: Mapping[str, object]) -> Iterator[Block]:
+    compression = next((name for name, ending in COMPRESSIONS.items() if file.path.lower().endswith(ending)), None)
+    with reading(file.path):
+        for block in decode(partial(file.filesystem.open_input_stream, file.path, **{"compression": compression, **stream_args})):
+            yield with_constants(block, constants)

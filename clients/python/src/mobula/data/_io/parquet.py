@@ -1,0 +1,142 @@
+"""Reading Parquet, a row group at a time."""
+
+from __future__ import annotations
+
+import copy
+import json
+import math
+from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Any, NamedTuple
+
+from mobula.data._blocks import columns, tables
+from mobula.data._blocks.tables import Block
+from mobula.data._engine.parts import Work
+from mobula.data._engine.source import Source
+from mobula.data._io.files import Files, reading, with_constants
+from mobula.data._io.paths import File
+from mobula.data._lazy import pa
+
+_FOOTERS_AT_ONCE = 16
+
+
+class _Footer(NamedTuple):
+    schema: pa.Schema
+    groups: list[tuple[int, int]]  # rows and bytes of each row group
+
+
+def _footer(file: File) -> _Footer:
+    import pyarrow.parquet as pq
+
+    with reading(file.path), file.filesystem.open_input_file(file.path) as stream:
+        reader = pq.ParquetFile(stream)
+        groups = [reader.metadata.row_group(at) for at in range(reader.num_row_groups)]
+        # The size in the footer is that of encoded values, which for repeated ones is next to nothing.
+        return _Footer(reader.schema_arrow, [(g.num_rows, max(g.total_byte_size, 8 * g.num_rows * g.num_columns)) for g in groups])
+
+
+@dataclass(frozen=True, slots=True)
+class _Reader:
+    """Gives the rows of any of the files with the columns of all."""
+
+    schema: pa.Schema
+    names: Sequence[str]
+    condition: Any  # an Expression of Arrow, or None
+
+    def read(self, file: File, constants: Mapping[str, object], groups: list[int], batch_rows: int) -> Iterator[Block]:
+        import pyarrow.parquet as pq
+
+        needed = self.names if self.condition is None else self.schema.names
+        with reading(file.path), file.filesystem.open_input_file(file.path) as stream:
+            reader = pq.ParquetFile(stream, buffer_size=1 << 20, pre_buffer=file.filesystem.type_name != "local")
+            present = reader.schema_arrow.names
+            for batch in reader.iter_batches(batch_rows, groups, [name for name in present if name in needed] or present[:1], use_threads=False):
+                block = with_constants(_with_tensors(pa.Table.from_batches([batch])), constants)
+                block = tables.table({name: self._column(block, self.schema.field(name)) for name in needed})
+                yield block if self.condition is None else block.filter(self.condition).select(self.names)
+
+    @staticmethod
+    def _column(block: Block, field: pa.Field) -> columns.Column:
+        if field.name not in block.schema.names:
+            return pa.nulls(len(block), field.type)
+        values = block.column(field.name)
+        return values if values.type == field.type or columns.special(values.type) else values.cast(field.type)
+
+
+def _with_tensors(block: Block) -> Block:
+    """Gives their shape back to tensors that Ray wrote, which Arrow reads as flat lists."""
+    for at, field in enumerate(block.schema):
+        metadata = field.metadata or {}
+        shape = metadata.get(b"ARROW:extension:metadata", b"")
+        if metadata.get(b"ARROW:extension:name", b"").startswith(b"ray.data.arrow_tensor") and shape.startswith(b"["):
+            kind = pa.fixed_shape_tensor(field.type.value_type, json.loads(shape))
+            block = block.set_column(at, field.name, kind.wrap_array(block.column(at).cast(kind.storage_type)))
+    return block
+
+
+class ParquetSource(Source):
+    """Parquet files. Their footers are read at once."""
+
+    name = "ReadParquet"
+
+    def __init__(self, files: Files, names: Sequence[str] | None, condition: object, schema: pa.Schema | None) -> None:
+        import mobula.data._blocks.extensions  # noqa: F401  # for Arrow to know ragged tensors
+
+        self._files = files
+        with ThreadPoolExecutor(_FOOTERS_AT_ONCE) as threads:
+            footers = dict(zip(self.paths(), threads.map(_footer, files.found), strict=True))
+        self._groups = {path: footer.groups for path, footer in footers.items()}
+        common = self._common_schema({path: schema or footer.schema for path, footer in footers.items()})
+        tables.check_columns(common.names, names or ())
+        if names and "path" in files.constants(files.found[0]) and "path" not in names:
+            names = [*names, "path"]
+        self._reader = _Reader(common, names or common.names, condition)
+
+    def _common_schema(self, schemas: Mapping[str, pa.Schema]) -> pa.Schema:
+        types: dict[str, pa.DataType] = {}
+        for file in self._files.found:
+            for field in with_constants(_with_tensors(pa.Table.from_batches([], schemas[file.path])), self._files.constants(file)).schema:
+                known = types.setdefault(field.name, field.type)
+                if known != field.type and not (columns.special(known) and columns.special(field.type)):
+                    types[field.name] = _wider(known, field, file.path)
+        return pa.schema(types)
+
+    def pieces(self, tasks: int, block_bytes: int) -> list[tuple[Work, int]]:
+        total = sum(size for groups in self._groups.values() for _, size in groups)
+        pieces = []
+        for file in self._files.in_order():
+            groups, constants = self._groups[file.path], self._files.constants(file)
+            # Small row groups are read together, since each piece reads the footer again.
+            step = math.ceil(len(groups) * min(block_bytes, total / tasks) / max(1, sum(size for _, size in groups))) or 1
+            for start in range(0, len(groups), step):
+                some = groups[start : start + step]
+                rows, size = (sum(each) for each in zip(*some, strict=True))
+                batch_rows = max(1, math.ceil(rows / max(1, round(size / block_bytes))))
+                read = partial(self._reader.read, file, constants, list(range(start, start + len(some))), batch_rows)
+                pieces.append((Work(read, rows if self._reader.condition is None else None), size))
+        return pieces
+
+    def rows(self) -> int | None:
+        return sum(rows for path in self.paths() for rows, _ in self._groups[path]) if self._reader.condition is None else None
+
+    def schema(self) -> pa.Schema:
+        return pa.schema(map(self._reader.schema.field, self._reader.names))
+
+    def narrowed(self, names: Sequence[str]) -> Source:
+        tables.check_columns(self._reader.names, names)
+        narrow = copy.copy(self)
+        narrow._reader = replace(self._reader, names=list(dict.fromkeys(names)) or self._reader.names[:1])
+        return narrow
+
+    def paths(self) -> list[str]:
+        return [file.path for file in self._files.found]
+
+
+def _wider(known: pa.DataType, field: pa.Field, path: str) -> pa.DataType:
+    kinds = [kind.value_type if pa.types.is_dictionary(kind) else kind for kind in (known, field.type)]
+    try:
+        return pa.unify_schemas([pa.schema({field.name: kind}) for kind in kinds], promote_options="permissive").types[0]
+    except pa.ArrowException:
+        raise ValueError(f"column {field.name!r} is {field.type} in {path}, but {known} in the files before it: give a schema") from None

@@ -1,0 +1,144 @@
+"""Which files a program means, and what their folders say of their rows."""
+
+from __future__ import annotations
+
+import glob
+import os
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Literal, NamedTuple, TypeAlias
+from urllib.parse import unquote
+
+if TYPE_CHECKING:
+    from pyarrow.fs import FileSystem
+
+Path: TypeAlias = str | os.PathLike[str]
+Paths: TypeAlias = Path | Sequence[Path]
+
+NULL_FOLDER = "__HIVE_DEFAULT_PARTITION__"
+COMPRESSIONS = {"gzip": ".gz", "bz2": ".bz2", "zstd": ".zst", "lz4": ".lz4", "brotli": ".br"}
+
+
+class File(NamedTuple):
+    """A file to read."""
+
+    filesystem: FileSystem
+    path: str
+    size: int
+
+
+def resolve(path: Path, filesystem: FileSystem | None) -> tuple[FileSystem, str]:
+    """Returns the file system of a path or a URI, and the path there, which does not depend on the working directory."""
+    from pyarrow import fs
+
+    if not isinstance(path, str | os.PathLike) or not os.fspath(path):
+        raise ValueError(f"{path!r} is no path")
+    text = os.fspath(path).removeprefix("local://")
+    if filesystem is None and "://" in text:
+        if text.startswith("s3://anonymous@"):
+            text = text.removeprefix("s3://anonymous@")
+            return fs.S3FileSystem(anonymous=True, region=fs.resolve_s3_region(text.partition("/")[0])), text
+        if text.startswith(("http://", "https://", "example://")):
+            raise ValueError(f"{text} is in no file system: download it, and give its path")
+        filesystem, text = fs.FileSystem.from_uri(text)
+    filesystem = fs.LocalFileSystem() if filesystem is None else filesystem
+    if not isinstance(filesystem, fs.FileSystem):
+        filesystem = fs.PyFileSystem(fs.FSSpecHandler(filesystem))
+    text = text.split("://", 1)[-1]
+    return filesystem, os.path.abspath(os.path.expanduser(text)) if filesystem.type_name == "local" else text.rstrip("/")
+
+
+def files_below(filesystem: FileSystem, folder: str) -> list[File]:
+    """Returns all files in a folder and its folders, sorted."""
+    from pyarrow import fs
+
+    found = filesystem.get_file_info(fs.FileSelector(folder, recursive=True, allow_not_found=True))
+    return [File(filesystem, info.path, info.size) for info in sorted(found, key=lambda info: info.path) if info.is_file]
+
+
+def has_extension(path: str, extensions: Sequence[str]) -> bool:
+    """Reports whether a name ends in one of the extensions, in any case, and perhaps that of a compression."""
+    return path.lower().endswith(tuple(f".{each.lower().lstrip('.')}{packed}" for each in extensions for packed in ("", *COMPRESSIONS.values())))
+
+
+def find(paths: Paths, filesystem: FileSystem | None, extensions: Sequence[str] | None, ignore_missing: bool) -> list[File]:
+    """Returns the files that are named, match a pattern or lie in a folder. Of the latter only those with the extensions, and no hidden ones."""
+    from pyarrow import fs
+
+    files = []
+    for given in [paths] if isinstance(paths, str | os.PathLike) else paths:
+        system, path = resolve(given, filesystem)
+        info = system.get_file_info(path)
+        if info.is_file:
+            files.append(File(system, path, info.size))
+        elif info.type == fs.FileType.Directory:
+            visible = [file for file in files_below(system, path) if not any(map(_is_hidden, file.path[len(path) :].split("/")))]
+            files += [file for file in visible if extensions is None or has_extension(file.path, extensions)]
+        elif system.type_name == "local" and (matches := sorted(filter(os.path.exists, glob.glob(path, recursive=True)))):
+            files += {file.path: file for file in find(matches, system, extensions, ignore_missing)}.values()
+        elif not ignore_missing:
+            raise FileNotFoundError(f"there is no file or folder {path}")
+    return files
+
+
+def _is_hidden(name: str) -> bool:
+    """Tells what tools leave beside data, such as .DS_Store, _SUCCESS and __MACOSX."""
+    return name.startswith(".") or (name.startswith("_") and "=" not in name)
+
+
+@dataclass(frozen=True, slots=True)
+class Partitioning:
+    """How the folders below ``base_dir`` give columns: as ``year=2024/`` ("hive"), or as ``2024/`` with ``field_names`` ("dir").
+
+    The values are text, unless ``field_types`` names int, float or bool.
+    """
+
+    style: Literal["hive", "dir"] = "hive"
+    base_dir: Path | None = None
+    field_names: Sequence[str | None] | None = None
+    field_types: Mapping[str, type] | None = None
+
+    def __post_init__(self) -> None:
+        if self.style not in ("hive", "dir") or (self.style == "dir" and not self.field_names):
+            raise ValueError('a partitioning has the style "hive", or the style "dir" and field_names')
+
+    def parse(self, path: str) -> dict[str, object]:
+        """Returns the values that the path of a file gives."""
+        if self.base_dir:
+            base = os.fspath(self.base_dir)
+            base = base.split("://", 1)[1].removeprefix("anonymous@") if "://" in base else os.path.abspath(os.path.expanduser(base))
+            path = path.removeprefix(base.rstrip("/") + "/")
+        folders, names = path.split("/")[:-1], self.field_names or ()
+        if self.style == "hive":
+            texts = {unquote(name): unquote(text) for name, text in (folder.split("=") for folder in folders if folder.count("=") == 1)}
+        elif len(folders) < len(names) or (self.base_dir and len(folders) > len(names)):
+            raise ValueError(f"{path} is not in one folder for each of {list(names)}")
+        else:
+            texts = {name: text for name, text in zip(names, folders[-len(names) :], strict=True) if name}
+        return {name: self._typed(name, text) for name, text in texts.items()}
+
+    def _typed(self, name: str, text: str) -> object:
+        kind = (self.field_types or {}).get(name, str)
+        return None if text == NULL_FOLDER else text.lower() == "true" if kind is bool else kind(text)
+
+
+@dataclass(frozen=True, slots=True)
+class PathPartitionFilter:
+    """Chooses files by the values that their folders give."""
+
+    partitioning: Partitioning
+    filter_fn: Callable[[dict[str, object]], bool]
+
+    @staticmethod
+    def of(
+        filter_fn: Callable[[dict[str, object]], bool],
+        style: Literal["hive", "dir"] = "hive",
+        base_dir: Path | None = None,
+        field_names: Sequence[str] | None = None,
+        field_types: Mapping[str, type] | None = None,
+    ) -> PathPartitionFilter:
+        """Returns the filter for a function and the fields of a `Partitioning`."""
+        return PathPartitionFilter(Partitioning(style, base_dir, field_names, field_types), filter_fn)
+
+    def __call__(self, paths: list[str]) -> list[str]:
+        return [path for path in paths if self.filter_fn(self.partitioning.parse(path))]

@@ -1,0 +1,179 @@
+"""Writing a folder of files.
+
+On a local disk, tasks write into a hidden folder, from which the files are moved when all tasks have succeeded: a write that fails adds nothing.
+Object stores have no cheap move, so there the files get their names at once, and are deleted if the write fails.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import enum
+import itertools
+import os
+import posixpath
+import time
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Literal
+from urllib.parse import quote
+
+from mobula.data._arguments import check_count
+from mobula.data._blocks import formats, tables
+from mobula.data._blocks.keys import Groups
+from mobula.data._blocks.tables import Block
+from mobula.data._engine.compute import ComputeOptions
+from mobula.data._engine.task import TaskContext
+from mobula.data._io.encoders import Append, Encoder
+from mobula.data._io.paths import COMPRESSIONS, NULL_FOLDER, Path, files_below, resolve
+from mobula.data._lazy import pa
+from mobula.data.datasource import Datasink, WriteResult
+
+if TYPE_CHECKING:
+    from pyarrow.fs import FileSystem
+
+_OPEN_FILES_MAX = 64
+
+
+class SaveMode(enum.StrEnum):
+    """What a write does when its folder has files: add to them, replace them once it has succeeded, do nothing, or raise ValueError."""
+
+    APPEND = "append"
+    OVERWRITE = "overwrite"
+    IGNORE = "ignore"
+    ERROR = "error"
+
+
+class WriteOptions(ComputeOptions, total=False):
+    """Options of all writers of files.
+
+    Attributes:
+        mode: a `SaveMode`, by default "append".
+        min_rows_per_file: each task but the last gets at least so many rows to write. It was called num_rows_per_file.
+        max_rows_per_file: no file has more.
+        filesystem: one of Arrow or fsspec; by default the one that the path or URI names.
+        try_create_dir: False needs the folder to exist.
+        arrow_open_stream_args: for Arrow's open_output_stream, such as a "compression".
+    """
+
+    mode: SaveMode | Literal["append", "overwrite", "ignore", "error"]
+    min_rows_per_file: int | None
+    num_rows_per_file: int | None
+    max_rows_per_file: int | None
+    filesystem: FileSystem | None
+    try_create_dir: bool
+    arrow_open_stream_args: Mapping[str, object] | None
+
+
+@dataclass(slots=True)
+class _OpenFile:
+    closer: contextlib.ExitStack
+    append: Append
+    schema: pa.Schema
+    rows: int = 0
+
+
+class FileSink(Datasink[list[str]]):
+    """One write. Each task returns the paths of its files within the folder; their order is that of the rows."""
+
+    def __init__(self, path: Path, extension: str, encoder: Encoder, options: WriteOptions, partition_by: Sequence[str] = ()) -> None:
+        self._filesystem, self._folder = resolve(path, options.get("filesystem"))
+        self._encoder, self._partition_by = encoder, partition_by
+        self._mode, self._create = SaveMode(options.get("mode", "append")), options.get("try_create_dir", True)
+        self._rows_min, self._rows_max = options.get("min_rows_per_file", options.get("num_rows_per_file")), options.get("max_rows_per_file")
+        check_count("min_rows_per_file", self._rows_min)
+        check_count("max_rows_per_file", self._rows_max, self._rows_min or 1)
+        self._stream_args = options.get("arrow_open_stream_args") or {}
+        self._extension = extension + COMPRESSIONS.get(str(self._stream_args.get("compression")), "")
+        self._id = f"{time.time_ns():x}{os.urandom(2).hex()}"  # so that the files of a later write come after these
+        self._is_local = self._filesystem.type_name == "local"
+        self._target = f"{self._folder}/.writing-{self._id}" if self._is_local else self._folder
+
+    def get_name(self) -> str:
+        return f"({self._extension})"
+
+    @property
+    def min_rows_per_write(self) -> int | None:
+        return self._rows_min
+
+    def is_wanted(self) -> bool:
+        """Reports whether the mode lets the write take place."""
+        if self._filesystem.get_file_info(self._folder).is_file:
+            raise ValueError(f"{self._folder} is a file, but a dataset is written as a folder of files")
+        if self._mode in (SaveMode.APPEND, SaveMode.OVERWRITE) or not files_below(self._filesystem, self._folder):
+            return True
+        if self._mode == SaveMode.ERROR:
+            raise ValueError(f'{self._folder} already has files, and the mode is "error"')
+        return False
+
+    def on_write_start(self) -> None:
+        if self._is_local or (self._create and self._filesystem.type_name != "s3"):
+            self._filesystem.create_dir(self._target, recursive=self._create)
+
+    def write(self, blocks: Iterable[Block], ctx: TaskContext) -> list[str]:
+        names: list[str] = []
+        files: dict[str, _OpenFile] = {}  # by their folders, the oldest first
+        with contextlib.ExitStack() as closer:
+            for folder, block in itertools.chain.from_iterable(map(self._partitions, filter(len, blocks))):
+                while len(block):
+                    if folder in files and (files[folder].schema != block.schema or files[folder].rows == self._rows_max):
+                        files.pop(folder).closer.close()
+                    if folder not in files:
+                        if len(files) == _OPEN_FILES_MAX:
+                            files.pop(next(iter(files))).closer.close()
+                        names.append(f"{folder}{self._id}_{ctx.task_idx:06}_{len(names):06}.{self._extension}")
+                        files[folder] = self._open(names[-1], block.schema, closer.enter_context(contextlib.ExitStack()))
+                    file = files[folder]
+                    rows = len(block) if self._rows_max is None else min(len(block), self._rows_max - file.rows)
+                    file.append(block.slice(0, rows))
+                    file.rows += rows
+                    block = block.slice(rows)
+        return names
+
+    def _partitions(self, block: Block) -> Iterator[tuple[str, Block]]:
+        if not self._partition_by:
+            yield "", block
+            return
+        groups, rest = Groups(block, self._partition_by), block.drop_columns(self._partition_by)
+        if not rest.num_columns:
+            raise ValueError("partition_cols must leave at least one column for the files")
+        for keys, rows in zip(formats.to_rows(tables.table(groups.keys())), groups.each(rest), strict=True):
+            yield "".join(f"{quote(name, '')}={NULL_FOLDER if key is None else quote(str(key), '')}/" for name, key in keys.items()), rows
+
+    def _open(self, name: str, schema: pa.Schema, closer: contextlib.ExitStack) -> _OpenFile:
+        if self._is_local and not os.path.isdir(self._target):
+            raise FileNotFoundError(f"{self._folder} is not the same folder on this node: in a cluster, write to storage that all nodes share")
+        path = f"{self._target}/{name}"
+        if self._partition_by and self._filesystem.type_name != "s3":
+            self._filesystem.create_dir(posixpath.dirname(path))
+        stream = closer.enter_context(self._filesystem.open_output_stream(path, **self._stream_args))
+        return _OpenFile(closer, closer.enter_context(self._encoder(stream, schema)), schema)
+
+    def on_write_complete(self, write_result: WriteResult[list[str]]) -> None:
+        if self._is_local:
+            for name in itertools.chain.from_iterable(write_result.write_returns):
+                self._filesystem.create_dir(posixpath.dirname(f"{self._folder}/{name}"))
+                self._filesystem.move(f"{self._target}/{name}", f"{self._folder}/{name}")
+            self._filesystem.delete_dir(self._target)
+        if self._mode == SaveMode.OVERWRITE:
+            self._delete(own=False)
+
+    def on_write_failed(self, error: BaseException) -> None:
+        with contextlib.suppress(OSError):  # the write's own error is the one to tell
+            if self._is_local:
+                self._filesystem.delete_dir(self._target)
+            else:
+                self._delete(own=True)
+
+    def _delete(self, *, own: bool) -> None:
+        """Deletes the files of this write, or all others."""
+        if self._is_local:
+            for folder, folders, names in os.walk(self._folder, topdown=False):  # which, unlike Arrow's listing, follows no link
+                for path in (os.path.join(folder, name) for name in names + folders if name.startswith(self._id) == own):
+                    if os.path.islink(path) or not os.path.isdir(path):
+                        os.unlink(path)
+                    elif not os.listdir(path):
+                        os.rmdir(path)
+            return
+        for file in files_below(self._filesystem, self._folder):
+            if posixpath.basename(file.path).startswith(self._id) == own:
+                self._filesystem.delete_file(file.path)

@@ -1,0 +1,62 @@
+"""Reading text: its encoding, and its lines."""
+
+from __future__ import annotations
+
+import codecs
+import io
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from mobula.data._blocks import tables
+from mobula.data._blocks.tables import Block
+from mobula.data._io.files import Opener
+from mobula.data._lazy import pa
+
+CHUNK = 1 << 20
+"""How much text is parsed at a time."""
+
+_MARKS = {
+    codecs.BOM_UTF32_LE: "utf-32", codecs.BOM_UTF32_BE: "utf-32", codecs.BOM_UTF16_LE: "utf-16", codecs.BOM_UTF16_BE: "utf-16",
+    codecs.BOM_UTF8: "utf-8-sig",
+}  # fmt: skip
+_NOT_TEXT = {
+    b"PK\x03\x04": "a zip archive or an Excel workbook: unpack it, or save it as text",
+    b"\xd0\xcf\x11\xe0": "an Excel workbook: save it as text",
+    b"PAR1\x15": "Parquet: use read_parquet",
+    b"\x1f\x8b": 'compressed: end its name in .gz, or give arrow_open_stream_args={"compression": "gzip"}',
+}
+
+
+def encoding_of(open_file: Opener, given: str | None) -> str:
+    """Returns the encoding of a file: the one that its first bytes show, else the one given, else UTF-8."""
+    with open_file() as stream:
+        head = stream.read(8)
+    for magic, what in _NOT_TEXT.items():
+        if head.startswith(magic):
+            raise ValueError(f"it is {what}")
+    given = codecs.lookup(given or "utf-8").name
+    if given == "utf-8" and b"\0\0" in (head[:4:2], head[1:4:2]):
+        given = "utf-16-le" if head[0] else "utf-16-be"
+    return next((encoding for mark, encoding in _MARKS.items() if head.startswith(mark)), given)
+
+
+def wrong_encoding(where: str, encoding: str) -> ValueError:
+    """Returns the error for bytes that are no text."""
+    return ValueError(f'{where} is not {encoding.upper()}: give the encoding, such as encoding="cp1252" for a file from Windows')
+
+
+@contextmanager
+def open_text(open_file: Opener, encoding: str | None) -> Iterator[io.TextIOWrapper]:
+    """Opens a file as text, in which all kinds of line ends are newlines."""
+    try:
+        with open_file() as stream:
+            yield io.TextIOWrapper(stream, encoding_of(open_file, encoding))
+    except UnicodeDecodeError as error:
+        raise wrong_encoding(repr(error.object[max(0, error.start - 12) : error.end + 12]), error.encoding) from None
+
+
+def read_lines(encoding: str | None, drop_empty: bool, open_file: Opener) -> Iterator[Block]:
+    """Yields the lines of a file in the column "text"."""
+    with open_text(open_file, encoding) as text:
+        while lines := text.readlines(CHUNK):
+            yield tables.table({"text": pa.array([line.removesuffix("\n") for line in lines if not (drop_empty and line.isspace())], pa.string())})

@@ -1,0 +1,195 @@
+"""The methods of a dataset that run its plan and return something to the program."""
+
+from __future__ import annotations
+
+import builtins
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
+from contextlib import closing
+from itertools import islice
+from typing import Any, TypeAlias
+
+import mobula
+from mobula.data._arguments import check_count, column_names
+from mobula.data._blocks import columns, formats, tables
+from mobula.data._blocks.formats import Batch, BatchFormat, Row
+from mobula.data._blocks.schema import Schema
+from mobula.data._blocks.tables import Block
+from mobula.data._engine.parts import Part, common_schema
+from mobula.data._engine.plan import Limit, Node, then
+from mobula.data._engine.relational import aggregated
+from mobula.data._engine.run import Run
+from mobula.data._engine.source import Read
+from mobula.data._engine.stats import RunStats
+from mobula.data._engine.task import Step, TaskContext
+from mobula.data._iteration import Iteration
+from mobula.data._lazy import np, pd
+from mobula.data.aggregate import Aggregation, Max, Mean, Min, Std, Sum
+from mobula.data.context import DataContext
+
+Columns: TypeAlias = str | Sequence[str] | None
+"""One column, several, or with None all."""
+Value: TypeAlias = Any
+"""A value of a column, whose type only the data knows."""
+
+
+class Results(Iteration):
+    """A plan, and what running it gives.
+
+    Attributes:
+        context: the settings of its runs.
+    """
+
+    def __init__(self, plan: Node, context: DataContext | None = None) -> None:
+        self.context = (context or DataContext.get_current()).copy()
+        self._plan = plan
+        self._stats: RunStats | None = None
+        self._schema: Schema | None = None
+
+    def _run(self, plan: Node) -> Generator[Part, None, None]:
+        run = Run(self.context, [(node.name, node.compute) for node in plan.walk()])
+        if plan.inputs or isinstance(plan, Read):  # to read stored blocks leaves the figures of the run that made them
+            self._stats = run.stats
+        with closing(run):
+            yield from plan.parts(run)
+
+    def _parts(self) -> Generator[Part, None, None]:
+        return self._run(self._plan)
+
+    def _collect(self, plan: Node) -> Block:
+        with closing(self._run(plan)) as parts:
+            return tables.concat([tables.detached(part.load()) for part in parts])
+
+    def take(self, limit: int = 20) -> list[Row]:
+        """Returns the first rows."""
+        check_count("limit", limit, 0)
+        with closing(self._run(Limit(self._plan, limit))) as parts:
+            return [row for part in parts for row in formats.to_rows(part.load())]
+
+    def take_all(self, limit: int | None = None) -> list[Row]:
+        """Returns all rows. Raises ValueError if they are more than ``limit``."""
+        rows = list(islice(self.iter_rows(), None if limit is None else limit + 1))
+        _check_limit(len(rows), limit)
+        return rows
+
+    def take_batch(self, batch_size: int = 20, *, batch_format: BatchFormat = "default") -> Batch:
+        """Returns the first rows as one batch. Raises ValueError if there are none."""
+        check_count("batch_size", batch_size)
+        formats.check_format(batch_format)
+        block = self._collect(Limit(self._plan, batch_size))
+        if not len(block):
+            raise ValueError("the dataset is empty")
+        return formats.to_batch(block, batch_format)
+
+    def show(self, limit: int = 20) -> None:
+        """Prints the first rows."""
+        for row in self.take(limit):
+            print(row)
+
+    def to_pandas(self, limit: int | None = None) -> pd.DataFrame:
+        """Returns all rows as a DataFrame. Raises ValueError if they are more than ``limit``."""
+        block = self._collect(self._plan if limit is None else Limit(self._plan, limit + 1))
+        _check_limit(len(block), limit)
+        return formats.to_frame(block)
+
+    def to_arrow_refs(self) -> list[mobula.ObjectRef[Batch]]:
+        """Returns the ref of an Arrow table for each block."""
+        return [part.ref if part.start is None else _converted.remote(part, "pyarrow", None) for part in self._parts()]
+
+    def to_pandas_refs(self) -> list[mobula.ObjectRef[Batch]]:
+        """Returns the ref of a DataFrame for each block."""
+        return [_converted.remote(part, "pandas", None) for part in self._parts()]
+
+    def to_numpy_refs(self, *, column: str | None = None) -> list[mobula.ObjectRef[Batch]]:
+        """Returns for each block the ref of a dict of arrays, or of the array of one column."""
+        return [_converted.remote(part, "numpy", column) for part in self._parts()]
+
+    def count(self) -> int:
+        """Returns the number of rows. Where the plan does not tell it, the plan runs."""
+        rows = self._plan.rows()
+        if rows is not None:
+            return rows
+        counts = self._collect(then(self._plan, [Step("Count", _count, light=True)]))
+        return builtins.sum(row["rows"] for row in formats.to_rows(counts))
+
+    def size_bytes(self) -> int:
+        """Runs the plan, and returns the size of its blocks."""
+        return builtins.sum(part.nbytes for part in self._parts())
+
+    def schema(self, fetch_if_missing: bool = True) -> Schema | None:
+        """Returns the columns with their types, for which the plan may run up to its first row. None if they are not known."""
+        if self._schema is None:
+            schema = self._plan.schema()
+            if schema is None and fetch_if_missing:
+                schema = common_schema(list(self._run(Limit(self._plan, 1))))
+            self._schema = None if schema is None else Schema(schema)
+        return self._schema
+
+    def columns(self, fetch_if_missing: bool = True) -> list[str] | None:
+        """Returns the names in `schema`."""
+        schema = self.schema(fetch_if_missing)
+        return None if schema is None else schema.names
+
+    def input_files(self) -> list[str]:
+        """Returns the files that the plan reads."""
+        return list(dict.fromkeys(path for node in self._plan.walk() if isinstance(node, Read) for path in node.source.paths()))
+
+    def stats(self) -> str:
+        """Returns a table of what each operator did and holds in the latest run, which may still go on; nothing before the first."""
+        return "" if self._stats is None else str(self._stats)
+
+    def explain(self) -> None:
+        """Prints the plan and `stats`."""
+        print(f"{self._plan.describe()}\n\n{self.stats()}".rstrip())
+
+    def aggregate(self, *aggs: Aggregation) -> dict[str, Value] | None:
+        """Returns the results of aggregations over all rows, by their names; None if there are no rows."""
+        return next(formats.to_rows(self._collect(aggregated(self._plan, (), aggs))), None) if aggs else {}
+
+    def unique(self, column: str, ignore_nulls: bool = False) -> list[Value]:
+        """Returns the different values of a column, sorted."""
+        rows = formats.to_rows(self._collect(aggregated(self._plan, [column], ())))
+        return [row[column] for row in rows if not ignore_nulls or row[column] is not None]
+
+    def _chosen(self, on: Columns, keys: Sequence[str] = ()) -> list[str]:
+        return [name for name in self.columns() or () if name not in keys] if on is None else column_names("on", on)
+
+    def _total(self, on: Columns, make: Callable[[str], Aggregation]) -> Value:
+        results = self.aggregate(*map(make, self._chosen(on))) or None
+        return results.popitem()[1] if results and len(results) == 1 else results
+
+    def sum(self, on: Columns = None, ignore_nulls: bool = True) -> Value:
+        """Returns the sum of a column; for several, a dict with keys such as ``sum(price)``; None if there are no values."""
+        return self._total(on, lambda name: Sum(name, ignore_nulls))
+
+    def min(self, on: Columns = None, ignore_nulls: bool = True) -> Value:
+        """Returns the least value, as `sum` does the sum."""
+        return self._total(on, lambda name: Min(name, ignore_nulls))
+
+    def max(self, on: Columns = None, ignore_nulls: bool = True) -> Value:
+        """Returns the greatest value, as `sum` does the sum."""
+        return self._total(on, lambda name: Max(name, ignore_nulls))
+
+    def mean(self, on: Columns = None, ignore_nulls: bool = True) -> Value:
+        """Returns the mean, as `sum` does the sum."""
+        return self._total(on, lambda name: Mean(name, ignore_nulls))
+
+    def std(self, on: Columns = None, ddof: int = 1, ignore_nulls: bool = True) -> Value:
+        """Returns the standard deviation, as `sum` does the sum."""
+        return self._total(on, lambda name: Std(name, ddof, ignore_nulls))
+
+
+def _check_limit(rows: int, limit: int | None) -> None:
+    if limit is not None and rows > limit:
+        raise ValueError(f"the dataset has more rows than the limit of {limit}")
+
+
+def _count(blocks: Iterable[Block], context: TaskContext) -> Iterator[Block]:
+    yield tables.table({"rows": columns.to_arrow(np.array([sum(map(len, blocks))]))})
+
+
+def _convert(part: Part, batch_format: BatchFormat, column: str | None) -> Batch:
+    block = part.load()
+    return formats.to_batch(block, batch_format, writable=False) if column is None else columns.to_numpy(tables.column(block, column))
+
+
+_converted: Any = mobula.remote(_convert)

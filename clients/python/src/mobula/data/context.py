@@ -1,0 +1,88 @@
+"""Settings of datasets."""
+
+from __future__ import annotations
+
+import copy
+import warnings
+from dataclasses import dataclass, field
+from typing import ClassVar
+
+__all__ = ["DataContext", "ExecutionOptions", "ExecutionResources"]
+
+
+@dataclass(slots=True)
+class ExecutionResources:
+    """Amounts of CPUs, GPUs and bytes of the object store; None says nothing."""
+
+    cpu: float | None = None
+    gpu: float | None = None
+    object_store_memory: float | None = None
+
+    @classmethod
+    def for_limits(cls, cpu: float | None = None, gpu: float | None = None, object_store_memory: float | None = None) -> ExecutionResources:
+        """Returns these amounts."""
+        return cls(cpu, gpu, object_store_memory)
+
+    def copy(self, cpu: float | None = None, gpu: float | None = None, object_store_memory: float | None = None) -> ExecutionResources:
+        """Returns a copy in which the given amounts are replaced."""
+        pairs = (cpu, self.cpu), (gpu, self.gpu), (object_store_memory, self.object_store_memory)
+        return ExecutionResources(*(old if new is None else new for new, old in pairs))
+
+
+@dataclass
+class ExecutionOptions:
+    """What a run of a dataset may use.
+
+    Attributes:
+        resource_limits: the most CPUs and GPUs that one stage uses, and the most bytes that wait between all stages.
+        exclude_resources: what of the cluster is not counted.
+        preserve_order: rows keep their order whatever this says.
+        verbose_progress: nothing is printed whatever this says.
+    """
+
+    resource_limits: ExecutionResources = field(default_factory=ExecutionResources)
+    exclude_resources: ExecutionResources = field(default_factory=ExecutionResources)
+    preserve_order: bool = True
+    verbose_progress: bool = False
+
+
+@dataclass
+class DataContext:
+    """Settings. A dataset takes a copy of the current ones when it is read or made from values.
+
+    Attributes:
+        target_max_block_size: bytes at which the output of a task is cut into blocks; less is taken where the object store is small.
+        max_errored_blocks: how many tasks of a run may raise, and have their rows left out; -1 is any number.
+        enable_auto_log_stats: whether each run ends by printing its `Dataset.stats` to standard error.
+    """
+
+    target_max_block_size: int | None = 16 << 20
+    max_errored_blocks: int = 0
+    enable_auto_log_stats: bool = False
+    execution_options: ExecutionOptions = field(default_factory=ExecutionOptions)
+
+    # What Ray prints, and programs turn off. Here it is always off.
+    enable_progress_bars: ClassVar[bool] = False
+    enable_operator_progress_bars: ClassVar[bool] = False
+    enable_rich_progress_bars: ClassVar[bool] = False
+    print_on_execution_start: ClassVar[bool] = False
+    use_ray_tqdm: ClassVar[bool] = False
+    verbose_stats_logs: ClassVar[bool] = False
+
+    _current: ClassVar[DataContext | None] = None
+
+    @staticmethod
+    def get_current() -> DataContext:
+        """Returns the settings of this process, to read or to change."""
+        if DataContext._current is None:
+            DataContext._current = DataContext()
+        return DataContext._current
+
+    def copy(self) -> DataContext:
+        """Returns settings that change independently of these."""
+        return copy.deepcopy(self)
+
+    def __setattr__(self, name: str, value: object) -> None:
+        if name not in self.__match_args__ and getattr(DataContext, name, None) != value:
+            warnings.warn(f"DataContext.{name} has no effect in Mobula", stacklevel=2)
+        super().__setattr__(name, value)

@@ -1,0 +1,126 @@
+"""Sources and sinks of a program's own, for `read_datasource` and `Dataset.write_datasink`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import Generic, TypeVar
+
+from mobula.data._blocks import formats
+from mobula.data._blocks.columns import Array
+from mobula.data._blocks.formats import Batch, Row
+from mobula.data._blocks.tables import Block
+from mobula.data._engine.task import TaskContext
+from mobula.data._io.files import FileShuffleConfig
+from mobula.data._io.paths import Partitioning, PathPartitionFilter
+from mobula.data._lazy import pa, pd
+
+__all__ = [
+    "Block", "BlockAccessor", "BlockMetadata", "Datasink", "Datasource", "FileShuffleConfig", "Partitioning", "PathPartitionFilter", "ReadTask",
+    "TaskContext", "WriteResult",
+]  # fmt: skip
+
+T = TypeVar("T")
+
+
+@dataclass(slots=True)
+class BlockMetadata:
+    """What is known of the rows of a `ReadTask` before it runs. The two numbers guide how tasks are bundled; the rest is the source's own."""
+
+    num_rows: int | None = None
+    size_bytes: int | None = None
+    exec_stats: object = None
+    input_files: Sequence[str] | None = None
+    schema: pa.Schema | None = None
+
+
+@dataclass(slots=True)
+class ReadTask:
+    """A piece of a source. ``read_fn`` is called in a worker, and gives batches of any format."""
+
+    read_fn: Callable[[], Iterable[Batch]]
+    metadata: BlockMetadata
+    schema: pa.Schema | None = None
+
+    def __call__(self) -> Iterator[Block]:
+        """Reads the piece."""
+        return map(formats.from_batch, self.read_fn())
+
+
+class Datasource:
+    """The base of a source: define `get_read_tasks`."""
+
+    def get_name(self) -> str:
+        """Returns what plans call it."""
+        return type(self).__name__.removesuffix("Datasource")
+
+    def get_read_tasks(self, parallelism: int) -> list[ReadTask]:
+        """Returns the pieces of the source, if possible about so many. It is called in each run."""
+        raise NotImplementedError
+
+
+@dataclass(frozen=True, slots=True)
+class WriteResult(Generic[T]):
+    """What was written, and what each call of `Datasink.write` returned."""
+
+    num_rows: int
+    size_bytes: int
+    write_returns: list[T]
+
+
+class Datasink(Generic[T]):
+    """The base of a sink: define `write`, which workers call on copies. The other methods are called in the program."""
+
+    def get_name(self) -> str:
+        """Returns what plans call it."""
+        return type(self).__name__.removesuffix("Datasink")
+
+    @property
+    def min_rows_per_write(self) -> int | None:
+        """How many rows each call of `write` but the last gets at least."""
+        return None
+
+    def on_write_start(self) -> None:
+        """Is called before the plan runs."""
+
+    def write(self, blocks: Iterable[Block], ctx: TaskContext) -> T:
+        """Writes Arrow tables. When its worker dies it is called again, with the same ``ctx.task_idx``."""
+        raise NotImplementedError
+
+    def on_write_complete(self, write_result: WriteResult[T]) -> None:
+        """Is called when all is written."""
+
+    def on_write_failed(self, error: BaseException) -> None:
+        """Is called when the run fails or is interrupted."""
+
+
+@dataclass(frozen=True, slots=True)
+class BlockAccessor:
+    """A block in other forms."""
+
+    _block: Block
+
+    @staticmethod
+    def for_block(block: Batch) -> BlockAccessor:
+        """Returns the accessor of a block, or of a batch of any format."""
+        return BlockAccessor(formats.from_batch(block))
+
+    def num_rows(self) -> int:
+        """Returns the number of rows."""
+        return len(self._block)
+
+    def iter_rows(self, public_row_format: bool = True) -> Iterator[Row]:
+        """Yields the rows, which have one format only: dicts."""
+        return formats.to_rows(self._block)
+
+    def to_arrow(self) -> pa.Table:
+        """Returns an Arrow table."""
+        return self._block
+
+    def to_pandas(self) -> pd.DataFrame:
+        """Returns a DataFrame."""
+        return formats.to_frame(self._block)
+
+    def to_numpy(self) -> dict[str, Array]:
+        """Returns a dict of arrays."""
+        return dict(formats.to_batch(self._block, "numpy"))

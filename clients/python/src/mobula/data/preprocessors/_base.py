@@ -1,0 +1,148 @@
+"""What all preprocessors have."""
+
+from __future__ import annotations
+
+import base64
+import pickle
+from collections.abc import Sequence
+from typing import Any, Self, Unpack
+
+import cloudpickle
+
+from mobula.data._arguments import column_names
+from mobula.data._blocks import columns as arrays
+from mobula.data._blocks import formats, tables
+from mobula.data._blocks.columns import Array, Column
+from mobula.data._blocks.formats import Batch
+from mobula.data._blocks.tables import Block
+from mobula.data._dataset import Dataset
+from mobula.data._engine.compute import ComputeOptions
+from mobula.data._lazy import is_frame, np, pa
+from mobula.data._results import Value
+
+
+class PreprocessorNotFittedException(RuntimeError):
+    """A preprocessor was used before `Preprocessor.fit`."""
+
+
+class Preprocessor:
+    """A transformation of batches that may first learn from a dataset.
+
+    A subclass defines ``_transform_pandas``, ``_transform_numpy`` or ``_transform_arrow``, and either ``_fit``, which sets ``stats_``, or
+    ``_is_fittable = False``.
+    """
+
+    stats_: dict[str, Value]
+    _is_fittable = True
+    _fitted = False
+
+    def fit(self, ds: Dataset) -> Self:
+        """Learns from a dataset, in place of what it has learnt before."""
+        if self._is_fittable:
+            self._fit(ds)
+            self._fitted = True
+        return self
+
+    def transform(self, ds: Dataset, *, batch_size: int | None = None, **options: Unpack[ComputeOptions]) -> Dataset:
+        """Returns the transformed dataset, which a later `fit` does not change."""
+        self._check_fitted()
+        frozen = Preprocessor.deserialize(self.serialize())
+
+        def transform(block: Block) -> Block:
+            return frozen._transform_arrow(block)
+
+        transform.__name__ = type(self).__name__
+        return ds.map_batches(transform, batch_size=batch_size, batch_format="pyarrow", **options)
+
+    def fit_transform(self, ds: Dataset) -> Dataset:
+        """Is `fit` and `transform`."""
+        return self.fit(ds).transform(ds)
+
+    def transform_batch(self, data: Batch) -> Batch:
+        """Transforms one batch in this process, and returns it in the same format."""
+        self._check_fitted()
+        block = self._transform_arrow(formats.from_batch(data))
+        if is_frame(data):
+            frame = formats.to_frame(block)
+            return frame.set_axis(data.index) if len(frame) == len(data) else frame
+        return block if isinstance(data, pa.Table) else formats.to_batch(block, "numpy")
+
+    def serialize(self) -> str:
+        """Returns the preprocessor, with what it has learnt, as a pickle in Base64."""
+        return base64.b64encode(cloudpickle.dumps(self)).decode()
+
+    @staticmethod
+    def deserialize(serialized: str) -> Preprocessor:
+        """Reads what `serialize` gave. Like every pickle, that can run code."""
+        preprocessor: Preprocessor = pickle.loads(base64.b64decode(serialized))
+        return preprocessor
+
+    def _check_fitted(self) -> None:
+        if self._is_fittable and not (self._fitted or getattr(self, "stats_", None)):
+            raise PreprocessorNotFittedException(f"{type(self).__name__} has not learnt anything yet: call fit or fit_transform")
+
+    def _fit(self, ds: Dataset) -> object:
+        raise NotImplementedError(f"{type(self).__name__} must define _fit, or set _is_fittable = False")
+
+    def _transform_arrow(self, block: Block) -> Block:
+        if transform := getattr(self, "_transform_pandas", None):
+            return formats.from_batch(transform(formats.to_frame(block)))
+        if transform := getattr(self, "_transform_numpy", None):
+            return formats.from_batch(transform(formats.to_batch(block, "numpy")))
+        raise NotImplementedError(f"{type(self).__name__} must define _transform_pandas, _transform_numpy or _transform_arrow")
+
+    def __repr__(self) -> str:
+        fields = (f"{name}={value!r}" for name, value in vars(self).items() if name == name.strip("_"))
+        return f"{type(self).__name__}({', '.join(fields)})"
+
+
+class Chain(Preprocessor):
+    """Preprocessors one after another. Each learns from what those before it give."""
+
+    def __init__(self, *preprocessors: Preprocessor) -> None:
+        self.preprocessors = preprocessors
+
+    def _check_fitted(self) -> None:
+        for each in self.preprocessors:
+            each._check_fitted()
+
+    def _fit(self, ds: Dataset) -> None:
+        for each in self.preprocessors:
+            ds = each.fit_transform(ds)
+
+    def _transform_arrow(self, block: Block) -> Block:
+        for each in self.preprocessors:
+            block = each._transform_arrow(block)
+        return block
+
+
+class ByColumn(Preprocessor):
+    """A preprocessor that replaces each of its ``columns``, or puts the results into ``output_columns``."""
+
+    def __init__(self, columns: Sequence[str], output_columns: Sequence[str] | None = None) -> None:
+        self.columns = column_names("columns", columns)
+        self.output_columns = column_names("output_columns", self.columns if output_columns is None else output_columns)
+        if len(self.output_columns) != len(self.columns):
+            raise ValueError(f"output_columns must have one name for each of {self.columns}")
+
+    def _values(self, block: Block, name: str) -> Any:
+        """Returns the new values of a column: a list or an array."""
+        raise NotImplementedError
+
+    def _transform_arrow(self, block: Block) -> Block:
+        results = [arrays.to_arrow(self._values(block, name)) for name in self.columns]
+        for name, values in zip(self.output_columns, results, strict=True):
+            block = tables.with_column(block, name, values)
+        return block
+
+
+def present(block: Block, name: str) -> Column:
+    """Returns a column in which NaN is null too: whatever has been through NumPy has it for a missing value."""
+    values = arrays.decoded(tables.column(block, name))
+    return pa.array(arrays.to_numpy(values), from_pandas=True) if pa.types.is_floating(values.type) else values
+
+
+def floats(block: Block, name: str) -> Array:
+    """Returns a column as floats, with NaN where it has no value."""
+    values = arrays.to_numpy(tables.column(block, name))
+    return values if values.dtype.kind == "f" else values.astype(np.float64)

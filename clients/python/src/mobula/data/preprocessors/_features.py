@@ -1,0 +1,129 @@
+"""Preprocessors that fill, cut and join columns."""
+
+from __future__ import annotations
+
+import math
+import warnings
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Literal
+
+from mobula.data._arguments import column_names
+from mobula.data._blocks import columns as arrays
+from mobula.data._blocks import tables
+from mobula.data._blocks.columns import Array, Column
+from mobula.data._blocks.tables import Block
+from mobula.data._dataset import Dataset
+from mobula.data._lazy import np, pa, pc
+from mobula.data.aggregate import Mean
+from mobula.data.preprocessors._base import ByColumn, Preprocessor, present
+from mobula.data.preprocessors._statistics import aggregates, frequencies
+
+if TYPE_CHECKING:
+    from numpy.typing import DTypeLike
+
+
+class SimpleImputer(ByColumn):
+    """Replaces null and NaN by the column's mean, its most frequent value, or the constant ``fill_value``."""
+
+    def __init__(
+        self,
+        columns: Sequence[str],
+        strategy: Literal["mean", "most_frequent", "constant"] = "mean",
+        fill_value: object = None,
+        *,
+        output_columns: Sequence[str] | None = None,
+    ) -> None:
+        if strategy not in ("mean", "most_frequent", "constant") or (strategy == "constant") != (fill_value is not None):
+            raise ValueError('strategy must be "mean", "most_frequent", or "constant" with a fill_value')
+        super().__init__(columns, output_columns)
+        self.strategy, self.fill_value, self._is_fittable = strategy, fill_value, strategy != "constant"
+
+    def _fit(self, ds: Dataset) -> None:
+        if self.strategy == "mean":
+            self.stats_ = aggregates(ds, self.columns, Mean)
+        else:
+            self.stats_ = {f"most_frequent({name})": next(iter(values), None) for name, values in frequencies(ds, self.columns).items()}
+
+    def _values(self, block: Block, name: str) -> Column:
+        fill = self.stats_[f"{self.strategy}({name})"] if self._is_fittable else self.fill_value
+        if fill is None:
+            raise ValueError(f"column {name!r} had no value to learn from")
+        values = present(block, name)
+        if pa.types.is_floating(values.type) and isinstance(fill, int | float):
+            return values.fill_null(fill)
+        return pa.repeat(fill, len(block)) if values.null_count == len(values) else pc.coalesce(values, fill)
+
+
+class Tokenizer(ByColumn):
+    """Replaces each text by the list that a function makes of it; by default, by what stands between its spaces."""
+
+    _is_fittable = False
+
+    def __init__(
+        self, columns: Sequence[str], tokenization_fn: Callable[[str], list[str]] | None = None, output_columns: Sequence[str] | None = None
+    ):
+        super().__init__(columns, output_columns)
+        self.tokenization_fn = tokenization_fn
+
+    def _values(self, block: Block, name: str) -> list[list[str] | None]:
+        cut = self.tokenization_fn or (lambda text: text.split(" "))
+        return [None if text is None else cut(text) for text in arrays.to_list(present(block, name))]
+
+
+class TorchVisionPreprocessor(ByColumn):
+    """Applies a transform to each image, or with ``batched`` to all of a batch: as a tensor or, if it takes none, as an array."""
+
+    _is_fittable = False
+
+    def __init__(self, columns: Sequence[str], transform: Callable[..., object], output_columns: Sequence[str] | None = None, batched: bool = False):
+        super().__init__(columns, output_columns)
+        self._function, self.batched = transform, batched
+
+    def _apply(self, images: Array) -> object:
+        import torch
+
+        try:
+            return self._function(torch.as_tensor(images))
+        except TypeError:
+            return self._function(images)
+
+    def _values(self, block: Block, name: str) -> object:
+        images = arrays.to_numpy(tables.column(block, name), writable=True)
+        return self._apply(images) if self.batched else [self._apply(image) for image in images]
+
+
+class Concatenator(Preprocessor):
+    """Replaces columns by one of vectors. Lists and tensors among them need ``flatten``, and then give all their elements."""
+
+    _is_fittable = False
+
+    def __init__(
+        self,
+        columns: Sequence[str],
+        output_column_name: str = "concat_out",
+        dtype: DTypeLike | None = None,
+        raise_if_missing: bool = False,
+        flatten: bool = False,
+    ) -> None:
+        self.columns, self.output_column_name = column_names("columns", columns), output_column_name
+        self.dtype, self.raise_if_missing, self.flatten = dtype, raise_if_missing, flatten
+
+    def _transform_arrow(self, block: Block) -> Block:
+        names = [name for name in self.columns if name in block.column_names]
+        if self.raise_if_missing or not names:
+            tables.check_columns(block.column_names, self.columns)
+        elif len(names) < len(self.columns):
+            warnings.warn(f"Concatenator finds only {names} of {self.columns}", stacklevel=1)
+        vectors = np.asarray(np.hstack([self._matrix(block, name) for name in names]), self.dtype)
+        block = tables.with_column(block, self.output_column_name, arrays.to_arrow(vectors))
+        return block.drop_columns([name for name in names if name != self.output_column_name])
+
+    def _matrix(self, block: Block, name: str) -> Array:
+        values = arrays.to_numpy(block.column(name))
+        if values.dtype == object:
+            values = np.array([math.nan if value is None else value for value in values])
+        if values.dtype.kind not in "biuf":
+            raise ValueError(f"Concatenator needs numbers, but column {name!r} is of type {block.column(name).type}")
+        if values.ndim > 1 and not self.flatten:
+            raise ValueError(f"column {name!r} has several numbers in each row: give flatten=True")
+        return values.reshape(len(values), math.prod(values.shape[1:]))
