@@ -25,7 +25,7 @@
 // # Slots
 //
 // Everything with an id hashes into one of 256 slots ([SlotOf]); a task, the objects that it returns and the actor that it creates share one. Cluster
-// tables are in slot 0. A command is refused as WRONG_SHARD if the shard does not own all slots that it touches. Commands about
-// actors touch slot 0 beside the actor's own, because they read jobs and nodes and move names; when shards are split, that becomes an exchange of
-// effects.
+// tables are in slot 0, which shard 0 keeps, and so are actors that have a name or are detached, because one command changes them and a cluster table.
+// A command is refused as WRONG_SHARD if the shard does not own all slots that it touches. How the other shards know of nodes and jobs is
+// told in mirror.go, and how they get their slots in split.go.
 package state

@@ -17,6 +17,9 @@ func (s *State) startJob(c *mobulav1.StartJob) *mobulav1.CommandResult {
 	if refused != nil {
 		return refused
 	}
+	if s.liveJobsByNode.len() >= MaxLiveJobs {
+		return refuse(mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED, "%d jobs run, which is the most", MaxLiveJobs)
+	}
 	s.putJob(&mobulav1.JobRecord{
 		JobId:         c.GetJobId(),
 		Status:        mobulav1.JobStatus_JOB_STATUS_RUNNING,
@@ -43,14 +46,22 @@ func (s *State) finishJob(c *mobulav1.FinishJob) *mobulav1.CommandResult {
 	return ok()
 }
 
-// endJob ends a running job: its actors die, but for detached ones, its lineage is swept, and every living node is told.
+// endJob ends a running job with its work, and tells every living node.
 func (s *State) endJob(job *mobulav1.JobRecord, status mobulav1.JobStatus, cause *mobulav1.Cause) {
 	next := proto.CloneOf(job)
 	next.Status, next.Cause = status, cause
 	next.EndedUnixNs, next.EndedRevision = s.now, s.advance()
 	s.putJob(next)
+	s.endWorkOf(string(job.GetJobId()))
+	for _, node := range s.nodes.from("") {
+		if !dead(node) {
+			s.addEffect(&mobulav1.Effect{Node: node.GetRef(), Kind: &mobulav1.Effect_EndJob{EndJob: &mobulav1.EndJobEffect{JobId: job.GetJobId()}}})
+		}
+	}
+}
 
-	id := string(job.GetJobId())
+// endWorkOf ends the actors of a job, but for detached ones, and has its lineage swept.
+func (s *State) endWorkOf(id string) {
 	ended := &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_JOB_ENDED, Message: fmt.Sprintf("job %x ended", id)}
 	for _, key := range s.liveActorsByJob.keys(id, s.actors.len()) {
 		if actor, _ := s.actors.get(key[idSize:]); !actor.GetDetached() {
@@ -60,11 +71,6 @@ func (s *State) endJob(job *mobulav1.JobRecord, status mobulav1.JobStatus, cause
 	}
 	if len(s.lineageByJob.keys(id, 1)) > 0 {
 		s.sweeping += id
-	}
-	for _, node := range s.nodes.from("") {
-		if !dead(node) {
-			s.addEffect(&mobulav1.Effect{Node: node.GetRef(), Kind: &mobulav1.Effect_EndJob{EndJob: &mobulav1.EndJobEffect{JobId: job.GetJobId()}}})
-		}
 	}
 }
 
@@ -94,6 +100,7 @@ func (s *State) forgetJob(key string) {
 
 func (s *State) putJob(j *mobulav1.JobRecord) {
 	s.put(&mobulav1.Record{Kind: &mobulav1.Record_Job{Job: j}})
+	s.clusterChanged()
 }
 
 // putFunctions records functions of a running job, all or none.

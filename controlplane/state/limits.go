@@ -25,6 +25,16 @@ const (
 	MaxEpoch = 1 << 62
 	// MaxLabels is the most labels or resources of a node.
 	MaxLabels = 64
+	// MaxLiveNodes is the most nodes that are not dead.
+	MaxLiveNodes = 1 << 14
+	// MaxLiveJobs is the most jobs that run.
+	MaxLiveJobs = 1 << 16
+	// MaxShards is the most shards: each is a Raft group with a log file and heartbeats of its own.
+	MaxShards = 16
+	// MaxServers is the most servers: seven voters, and room for two that take the place of others.
+	MaxServers = 9
+	// MaxRemoved is how many removed servers are remembered, to tell them so if they come back.
+	MaxRemoved = 256
 )
 
 // EntryVersion is the version of the rules in this package. Entries of a newer one halt the state machine.

@@ -36,12 +36,19 @@ func (s *State) registerNode(c *mobulav1.RegisterNode) *mobulav1.CommandResult {
 	case exists && ref.GetEpoch() == newest:
 		next.Status, next.DrainReason, next.RegisteredUnixNs = old.GetStatus(), old.GetDrainReason(), old.GetRegisteredUnixNs()
 	case exists && !dead(old):
-		s.endLife(old, mobulav1.CauseKind_CAUSE_KIND_SUPERSEDED, fmt.Sprintf("the node started again with epoch %d", ref.GetEpoch()))
+		s.supersede(old, ref)
+	case s.nodes.len()-s.deadNodes.len() >= MaxLiveNodes:
+		return refuse(mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED, "%d nodes live, which is the most", MaxLiveNodes)
 	}
 	s.putNode(next)
 	r := ok()
 	r.Epoch = ref.GetEpoch()
 	return r
+}
+
+// supersede ends a life of a node because a newer one begins.
+func (s *State) supersede(old *mobulav1.NodeRecord, by *mobulav1.NodeRef) {
+	s.endLife(old, mobulav1.CauseKind_CAUSE_KIND_SUPERSEDED, fmt.Sprintf("the node started again with epoch %d", by.GetEpoch()))
 }
 
 // drainNode stops new work on a node.
@@ -107,9 +114,11 @@ func (s *State) endLife(node *mobulav1.NodeRecord, kind mobulav1.CauseKind, why 
 			s.buryActor(actor, cause)
 		}
 	}
-	for _, key := range s.liveJobsByNode.keys(life(ref), s.jobs.len()) {
-		job, _ := s.jobs.get(key[len(key)-idSize:])
-		s.endJob(job, mobulav1.JobStatus_JOB_STATUS_FAILED, cause)
+	if s.slots.Has(clusterSlot) { // Other shards are told of each job that ends.
+		for _, key := range s.liveJobsByNode.keys(life(ref), s.jobs.len()) {
+			job, _ := s.jobs.get(key[len(key)-idSize:])
+			s.endJob(job, mobulav1.JobStatus_JOB_STATUS_FAILED, cause)
+		}
 	}
 	s.dropEffects(string(ref.GetNodeId()))
 }
@@ -139,6 +148,7 @@ func dead(n *mobulav1.NodeRecord) bool { return n.GetStatus() == mobulav1.NodeSt
 
 func (s *State) putNode(n *mobulav1.NodeRecord) {
 	s.put(&mobulav1.Record{Kind: &mobulav1.Record_Node{Node: n}})
+	s.clusterChanged()
 }
 
 // prune forgets the oldest of what has ended, as far as the limits want. It runs after each command, so that at most a few records are

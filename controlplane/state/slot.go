@@ -1,5 +1,7 @@
 package state
 
+import "math/bits"
+
 // SlotCount is the fixed number of slots into which everything with an id hashes.
 const SlotCount = 256
 
@@ -37,3 +39,27 @@ func (s *Slots) Has(slot uint8) bool { return s[slot/8]&(1<<(slot%8)) != 0 }
 
 // Remove takes a slot out of the set.
 func (s *Slots) Remove(slot uint8) { s[slot/8] &^= 1 << (slot % 8) }
+
+// ShardOf returns the shard that owns a slot when there are so many shards. Each new shard takes half the slots of one older shard and
+// leaves all others alone, so shards are equal in size when their number is a power of two.
+func ShardOf(slot uint8, shards int) int {
+	shard := int(slot) % (1 << bits.Len(uint(shards-1)))
+	if shard >= shards {
+		return ParentOf(shard)
+	}
+	return shard
+}
+
+// ParentOf returns the shard from which a shard other than 0 takes its slots.
+func ParentOf(shard int) int { return shard &^ (1 << (bits.Len(uint(shard)) - 1)) }
+
+// SlotsOf returns the slots that a shard owns when there are so many shards.
+func SlotsOf(shard, shards int) Slots {
+	slots := AllSlots()
+	for slot := range SlotCount {
+		if ShardOf(uint8(slot), shards) != shard {
+			slots.Remove(uint8(slot))
+		}
+	}
+	return slots
+}

@@ -68,6 +68,7 @@ func (f *frames) writeAll(v *View) {
 	f.write(&mobulav1.SnapshotRecord{Kind: &mobulav1.SnapshotRecord_Header{Header: &mobulav1.StateHeader{
 		Shard: v.shard, Slots: v.slots[:], Revision: v.revision, LastEffect: v.lastEffect, Batches: v.batches,
 		Limits: v.limits, SweepingJobs: []byte(v.sweeping),
+		Layout: v.layout, ClusterRevision: v.clusterRevision, AdoptAttempt: v.adoptAttempt, AdoptParts: v.adoptParts,
 	}}})
 	for table := mobulav1.Table_TABLE_NODES; table <= mobulav1.Table_TABLE_LINEAGE; table++ {
 		for _, r := range v.scan(table, "") {
@@ -184,12 +185,13 @@ func fromHeader(h *mobulav1.StateHeader) (*State, error) {
 	if len(h.GetSlots()) != len(Slots{}) || len(h.GetSweepingJobs())%idSize != 0 {
 		return nil, errors.New("malformed header")
 	}
-	if err := validateLimits(h.GetLimits()); err != nil {
+	if err := first(validateLimits(h.GetLimits()), validateLayout(h.GetLayout())); err != nil {
 		return nil, err
 	}
 	s := New(h.GetShard(), Slots(h.GetSlots()))
 	s.revision, s.lastEffect, s.batches = h.GetRevision(), h.GetLastEffect(), h.GetBatches()
 	s.limits, s.sweeping = h.GetLimits(), string(h.GetSweepingJobs())
+	s.sharding = sharding{h.GetLayout(), h.GetClusterRevision(), h.GetAdoptAttempt(), h.GetAdoptParts()}
 	return s, nil
 }
 
@@ -228,6 +230,14 @@ func (s *State) load(record *mobulav1.SnapshotRecord) error {
 }
 
 func (s *State) loadRecord(r *mobulav1.Record) error {
+	if err := checkRecord(r); err != nil {
+		return err
+	}
+	s.store(r)
+	return nil
+}
+
+func checkRecord(r *mobulav1.Record) error {
 	err := checkKey(KeyOf(r))
 	switch k := r.GetKind().(type) {
 	case *mobulav1.Record_Job:
@@ -237,9 +247,5 @@ func (s *State) loadRecord(r *mobulav1.Record) error {
 	case *mobulav1.Record_Lineage:
 		err = first(err, checkID("job_id", k.Lineage.GetJobId()))
 	}
-	if err != nil {
-		return err
-	}
-	s.store(r)
-	return nil
+	return err
 }

@@ -63,6 +63,7 @@ type tables struct {
 	batches    uint64
 	limits     *mobulav1.StateLimits
 	sweeping   string // Ids of ended jobs whose lineage is being dropped, oldest first.
+	sharding
 
 	nodes     tree[*mobulav1.NodeRecord]
 	jobs      tree[*mobulav1.JobRecord]
@@ -79,6 +80,14 @@ type tables struct {
 // New returns the empty state of a shard that owns the given slots.
 func New(shard uint32, slots Slots) *State {
 	return &State{tables: tables{shard: shard, slots: slots, limits: DefaultLimits()}}
+}
+
+// Empty returns the state with which the log of a shard begins: shard 0 owns all slots, and another one none until it adopts some.
+func Empty(shard uint32) *State {
+	if shard == 0 {
+		return New(0, AllSlots())
+	}
+	return New(shard, Slots{})
 }
 
 // Apply applies one entry of the log. The entry must not be changed afterwards: the state keeps parts of it. The error is a
@@ -128,9 +137,25 @@ func (s *State) applyBatch(b *mobulav1.Batch) *mobulav1.BatchResult {
 		}
 		return &mobulav1.BatchResult{Results: results}
 	}
+	if string(b.GetClientId()) == ownClient {
+		for _, c := range b.GetCommands() {
+			results = append(results, s.applyCommand(c))
+		}
+		return &mobulav1.BatchResult{Results: results}
+	}
 	client := s.openClient(b)
+	// A command for another shard takes those after it along, so that they stay in order. That is decided before, and never becomes, a
+	// remembered result: the results of a slot move with it.
+	var astray *mobulav1.CommandResult
 	for _, c := range b.GetCommands() {
-		results = append(results, s.applyOnce(client, c))
+		if astray == nil && !s.owns(c) {
+			astray = refuse(mobulav1.ResultCode_RESULT_CODE_WRONG_SHARD, "shard %d does not own a slot of command %d", s.shard, c.GetSequence())
+		}
+		if astray != nil {
+			results = append(results, astray)
+		} else {
+			results = append(results, s.applyOnce(client, c))
+		}
 	}
 	s.forgetClients(client)
 	return &mobulav1.BatchResult{Results: results}
@@ -142,11 +167,11 @@ func (s *State) applyCommand(c *mobulav1.Command) *mobulav1.CommandResult {
 	s.mutated = false
 	if err := validateCommand(c); err != nil {
 		result = refuse(mobulav1.ResultCode_RESULT_CODE_INVALID_ARGUMENT, "%v", err)
-	} else if slot, ok := s.ownsAll(c); !ok {
-		result = refuse(mobulav1.ResultCode_RESULT_CODE_WRONG_SHARD, "shard %d does not own slot %d", s.shard, slot)
 	} else {
 		result = s.dispatch(c)
-		s.prune()
+		if s.slots != (Slots{}) { // A shard that is adopting has not got its limits yet.
+			s.prune()
+		}
 	}
 	result.Revision = s.revision
 	return result
@@ -186,49 +211,17 @@ func (s *State) dispatch(c *mobulav1.Command) *mobulav1.CommandResult {
 		return s.ackEffects(k.AckEffects)
 	case *mobulav1.Command_SetLimits:
 		return s.setLimits(k.SetLimits)
+	case *mobulav1.Command_SetLayout:
+		return s.setLayout(k.SetLayout.GetLayout())
+	case *mobulav1.Command_Split:
+		return s.split(k.Split)
+	case *mobulav1.Command_Adopt:
+		return s.adopt(k.Adopt)
+	case *mobulav1.Command_Mirror:
+		return s.mirror(k.Mirror)
 	default:
 		// validateCommand and checkKnown let nothing else through.
 		return refuse(mobulav1.ResultCode_RESULT_CODE_INVALID_ARGUMENT, "unknown command")
-	}
-}
-
-// ownsAll reports whether the shard owns every slot that the command touches, and if not, one that it does not.
-func (s *State) ownsAll(c *mobulav1.Command) (uint8, bool) {
-	own := func(slots ...uint8) (uint8, bool) {
-		for _, slot := range slots {
-			if !s.slots.Has(slot) {
-				return slot, false
-			}
-		}
-		return 0, true
-	}
-	switch k := c.GetKind().(type) {
-	case *mobulav1.Command_CreateActor:
-		return own(clusterSlot, SlotOf(k.CreateActor.GetActorId()))
-	case *mobulav1.Command_MarkActorAlive:
-		return own(clusterSlot, SlotOf(k.MarkActorAlive.GetActorId()))
-	case *mobulav1.Command_MarkActorDead:
-		return own(clusterSlot, SlotOf(k.MarkActorDead.GetActorId()))
-	case *mobulav1.Command_EndActor:
-		return own(clusterSlot, SlotOf(k.EndActor.GetActorId()))
-	case *mobulav1.Command_PutLineage:
-		for _, r := range k.PutLineage.GetRecords() {
-			if slot, ok := own(SlotOf(r.GetTaskId())); !ok {
-				return slot, false
-			}
-		}
-		return own(clusterSlot)
-	case *mobulav1.Command_DeleteLineage:
-		for ids := k.DeleteLineage.GetTaskIds(); len(ids) > 0; ids = ids[idSize:] {
-			if slot, ok := own(SlotOf(ids)); !ok {
-				return slot, false
-			}
-		}
-		return 0, true
-	case *mobulav1.Command_SetLimits:
-		return 0, true
-	default:
-		return own(clusterSlot)
 	}
 }
 
@@ -236,6 +229,7 @@ func (s *State) ownsAll(c *mobulav1.Command) (uint8, bool) {
 func (s *State) setLimits(c *mobulav1.SetLimits) *mobulav1.CommandResult {
 	s.advance()
 	s.limits = c.GetLimits()
+	s.clusterChanged()
 	return ok()
 }
 

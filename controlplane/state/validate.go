@@ -83,6 +83,14 @@ func validateCommand(c *mobulav1.Command) error {
 		return checkLife(k.AckEffects.GetNode())
 	case *mobulav1.Command_SetLimits:
 		return validateLimits(k.SetLimits.GetLimits())
+	case *mobulav1.Command_SetLayout:
+		return validateLayout(k.SetLayout.GetLayout())
+	case *mobulav1.Command_Split:
+		return validateSplit(k.Split)
+	case *mobulav1.Command_Adopt:
+		return nil // Its records are checked as those of a snapshot are, when they are loaded.
+	case *mobulav1.Command_Mirror:
+		return validateMirror(k.Mirror)
 	default:
 		return invalid("unknown command")
 	}

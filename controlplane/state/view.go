@@ -25,7 +25,7 @@ type View struct{ tables }
 func (s *State) View() *View {
 	v := &View{tables{
 		shard: s.shard, slots: s.slots, revision: s.revision, lastEffect: s.lastEffect, batches: s.batches,
-		limits: s.limits, sweeping: s.sweeping,
+		limits: s.limits, sweeping: s.sweeping, sharding: s.sharding,
 		nodes: s.nodes.clone(), jobs: s.jobs.clone(), actors: s.actors.clone(), names: s.names.clone(),
 		functions: s.functions.clone(), keys: s.keys.clone(), lineage: s.lineage.clone(),
 		clients: s.clients.clone(), results: s.results.clone(), outbox: s.outbox.clone(),
@@ -82,10 +82,7 @@ func (v *View) List(req *mobulav1.ListRecordsRequest) (records []*mobulav1.Recor
 		}
 		from = token + "\x00" // The lowest key after the token's.
 	}
-	most := int(req.GetPageSize())
-	if most == 0 || most > MaxPage {
-		most = MaxPage
-	}
+	most := pageSize(req)
 	size, scanned, last := 0, 0, ""
 	for key, record := range v.scan(req.GetPrefix().GetTable(), from) {
 		if !strings.HasPrefix(key, prefix) {
@@ -106,6 +103,14 @@ func (v *View) List(req *mobulav1.ListRecordsRequest) (records []*mobulav1.Recor
 		size += record.SizeVT()
 	}
 	return records, nil, nil
+}
+
+// pageSize returns the most records on a page.
+func pageSize(req *mobulav1.ListRecordsRequest) int {
+	if n := req.GetPageSize(); n > 0 && n < MaxPage {
+		return int(n)
+	}
+	return MaxPage
 }
 
 // Records yields the records whose keys begin with a prefix, in the order of their keys. The error is an InvalidError.

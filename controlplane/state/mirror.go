@@ -1,0 +1,146 @@
+package state
+
+import (
+	"cmp"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+)
+
+// The mirror. What may be done to an actor depends on its job and its nodes, and it ends with them. So each shard beside 0 keeps a copy
+// of the tables of nodes and jobs, which Mirror commands bring up to date, and does to its own actors and lineage what shard 0 did to its.
+// Whoever uses such a shard first sees to it that its cluster revision has reached that of shard 0.
+//
+// A node or job only moves forward (alive, draining, dead, next epoch), and a record that is not ahead of the copy is passed over. So any
+// server may send a Mirror, twice or late. A copy that has skipped several changes meets the ends of lives in their order, but no life that
+// began and ended in between, and knows that a dead node was drained only by the reason given for that.
+
+// partBytes is about how much a Mirror or an Adopt holds.
+const partBytes = 1 << 20
+
+// ClusterRevision returns the revision of shard 0 at which nodes, jobs or limits changed last, as far as this shard knows.
+func (v *View) ClusterRevision() uint64 { return v.clusterRevision }
+
+// clusterChanged notes in shard 0 that other shards, if there are any, have something to learn.
+func (s *State) clusterChanged() {
+	if s.slots.Has(clusterSlot) && s.slots != AllSlots() {
+		s.clusterRevision = s.revision
+	}
+}
+
+// MirrorOf returns what a shard has to be told to know what shard 0 does.
+func MirrorOf(zero, shard *View) *mobulav1.Mirror {
+	records := append(changedNodes(zero, shard), changedJobs(zero, shard)...)
+	ended := func(r *mobulav1.Record) uint64 { return r.GetNode().GetEndedRevision() + r.GetJob().GetEndedRevision() }
+	slices.SortStableFunc(records, func(a, b *mobulav1.Record) int { return cmp.Compare(ended(a), ended(b)) })
+	n := 0
+	for size := 0; n < len(records) && size < partBytes; n++ {
+		size += records[n].SizeVT()
+	}
+	return &mobulav1.Mirror{Revision: zero.clusterRevision, Records: records[:n], Partial: n < len(records), Limits: zero.limits}
+}
+
+func changedNodes(zero, shard *View) (records []*mobulav1.Record) {
+	for id, r := range zero.scan(mobulav1.Table_TABLE_NODES, "") {
+		if old, _ := shard.nodes.get(id); nodeAhead(r.GetNode(), old) {
+			records = append(records, r)
+		}
+	}
+	for id, node := range shard.nodes.from("") {
+		if !dead(node) && !zero.nodes.has(id) { // It died so long ago that it is forgotten.
+			node = &mobulav1.NodeRecord{Ref: node.GetRef(), Status: mobulav1.NodeStatus_NODE_STATUS_DEAD}
+			records = append(records, &mobulav1.Record{Kind: &mobulav1.Record_Node{Node: node}})
+		}
+	}
+	return records
+}
+
+func changedJobs(zero, shard *View) (records []*mobulav1.Record) {
+	for id, job := range zero.jobs.from("") {
+		if old, _ := shard.jobs.get(id); jobAhead(job, old) {
+			records = append(records, &mobulav1.Record{Kind: &mobulav1.Record_Job{Job: job}})
+		}
+	}
+	for id, job := range shard.jobs.from("") {
+		if runs(job) && !zero.jobs.has(id) {
+			job = &mobulav1.JobRecord{JobId: job.GetJobId(), Node: job.GetNode(), Status: mobulav1.JobStatus_JOB_STATUS_STOPPED}
+			records = append(records, &mobulav1.Record{Kind: &mobulav1.Record_Job{Job: job}})
+		}
+	}
+	return records
+}
+
+func nodeAhead(node, old *mobulav1.NodeRecord) bool {
+	return cmp.Or(cmp.Compare(node.GetRef().GetEpoch(), old.GetRef().GetEpoch()), cmp.Compare(node.GetStatus(), old.GetStatus())) > 0
+}
+
+func jobAhead(job, old *mobulav1.JobRecord) bool { return old == nil || (runs(old) && !runs(job)) }
+
+func runs(j *mobulav1.JobRecord) bool { return j.GetStatus() == mobulav1.JobStatus_JOB_STATUS_RUNNING }
+
+// mirror takes changes of nodes and jobs, with their consequences here.
+func (s *State) mirror(c *mobulav1.Mirror) *mobulav1.CommandResult {
+	if s.slots.Has(clusterSlot) || s.slots == (Slots{}) {
+		return refuse(mobulav1.ResultCode_RESULT_CODE_WRONG_SHARD, "shard %d keeps no mirror", s.shard)
+	}
+	if c.GetRevision() <= s.clusterRevision {
+		return ok()
+	}
+	s.advance()
+	for _, r := range c.GetRecords() {
+		if node := r.GetNode(); node != nil {
+			s.mirrorNode(node)
+		} else {
+			s.mirrorJob(r.GetJob())
+		}
+	}
+	s.limits = c.GetLimits()
+	if !c.GetPartial() {
+		s.clusterRevision = c.GetRevision()
+	}
+	return ok()
+}
+
+func (s *State) mirrorNode(node *mobulav1.NodeRecord) {
+	old, known := s.nodes.get(string(node.GetRef().GetNodeId()))
+	if !nodeAhead(node, old) {
+		return
+	}
+	s.setNode(node)
+	switch {
+	case !known || dead(old):
+	case life(old.GetRef()) != life(node.GetRef()):
+		s.supersede(old, node.GetRef())
+	case dead(node):
+		if node.GetDrainReason() != "" {
+			old = proto.CloneOf(old)
+			old.Status = mobulav1.NodeStatus_NODE_STATUS_DRAINING
+		}
+		s.endLife(old, node.GetCause().GetKind(), node.GetCause().GetMessage())
+	}
+}
+
+func (s *State) mirrorJob(job *mobulav1.JobRecord) {
+	id := string(job.GetJobId())
+	if old, _ := s.jobs.get(id); !jobAhead(job, old) {
+		return
+	}
+	s.setJob(job)
+	if !runs(job) {
+		s.endWorkOf(id)
+	}
+}
+
+func validateMirror(c *mobulav1.Mirror) error {
+	for _, r := range c.GetRecords() {
+		if r.GetNode() == nil && r.GetJob() == nil {
+			return invalid("only nodes and jobs are mirrored")
+		}
+		if err := checkRecord(r); err != nil {
+			return err
+		}
+	}
+	return validateLimits(c.GetLimits())
+}
