@@ -2,7 +2,8 @@
 // lost tasks are run again. It is what survives when everything else restarts.
 //
 // The package wires its layers. Package state decides, as a pure state machine; package shard makes its decisions durable and agreed upon,
-// with Raft; package members watches the nodes and, with placement, finds room on them; package service speaks gRPC. Today one shard owns all 256 slots.
+// with Raft; package members watches the nodes and, with placement, finds room on them; package service speaks gRPC.
+// What this package opens is alone: one server with one shard, as a program embeds it. Package replica opens one that can have more of both.
 package controlplane
 
 import (
@@ -51,7 +52,8 @@ type Config struct {
 	Lease time.Duration
 }
 
-func (c Config) validate() error {
+// Validate says what is wrong with the configuration.
+func (c Config) Validate() error {
 	if !c.InMemory && c.Dir == "" {
 		return errors.New("control plane config: Dir is empty")
 	}
@@ -71,6 +73,22 @@ func (c Config) limits() *mobulav1.StateLimits {
 	return limits
 }
 
+// Shard returns how to run the shard of a number.
+func (c Config) Shard(number int) shard.Config {
+	return shard.Config{
+		Dir:           filepath.Join(c.Dir, fmt.Sprint("shard-", number)),
+		InMemory:      c.InMemory,
+		Number:        uint32(number),
+		Logger:        c.Logger,
+		Limits:        c.limits(),
+		QueueBytes:    c.QueueBytes,
+		HistoryBytes:  c.HistoryBytes,
+		SnapshotBytes: c.SnapshotBytes,
+		DiskReserve:   c.DiskReserve,
+		DiskTimeout:   c.DiskTimeout,
+	}
+}
+
 // Server is a running control plane.
 type Server struct {
 	shard   *shard.Shard
@@ -81,29 +99,18 @@ type Server struct {
 // Open starts the control plane and returns when it serves. A directory that another process uses is a shard.LockedError, one that
 // is damaged a shard.CorruptError, and a disk that takes nothing shard.ErrDiskFull or shard.ErrDiskStalled.
 func Open(ctx context.Context, cfg Config) (*Server, error) {
-	if err := cfg.validate(); err != nil {
+	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	maxStreams := cfg.MaxStreams
-	if maxStreams == 0 {
-		maxStreams = 4096
-	}
-	s, err := shard.Open(ctx, shard.Config{
-		Dir:           filepath.Join(cfg.Dir, "shard-0"),
-		InMemory:      cfg.InMemory,
-		Logger:        cfg.Logger,
-		Limits:        cfg.limits(),
-		QueueBytes:    cfg.QueueBytes,
-		HistoryBytes:  cfg.HistoryBytes,
-		SnapshotBytes: cfg.SnapshotBytes,
-		DiskReserve:   cfg.DiskReserve,
-		DiskTimeout:   cfg.DiskTimeout,
-	})
+	s, err := shard.Open(ctx, cfg.Shard(0))
 	if err != nil {
 		return nil, fmt.Errorf("open control plane: %w", err)
 	}
+	if l := s.Stale().Layout(); len(l.GetServers()) > 1 || len(l.GetShards()) > 0 {
+		return nil, errors.Join(fmt.Errorf("open control plane: %w", shard.ErrNotAlone), s.Close())
+	}
 	m := members.Open(s, cfg.Lease, cfg.Logger)
-	return &Server{shard: s, members: m, handler: service.New(s, m, maxStreams)}, nil
+	return &Server{shard: s, members: m, handler: service.New(service.Alone(s), m, cfg.MaxStreams)}, nil
 }
 
 // Register makes a gRPC server serve the control plane. Call it before the server starts.

@@ -44,6 +44,7 @@ type Members struct {
 	members map[id.Node]*member
 	cluster *placement.Cluster
 	leading time.Time // since when this server may judge; zero while it does not lead
+	term    uint64    // in which it leads: another may have led between two looks
 	looked  time.Time
 }
 
@@ -84,6 +85,9 @@ func (m *Members) Beat(_ context.Context, r *mobulav1.BeatRequest) (*mobulav1.Be
 	}
 	if len(r.GetFree()) > state.MaxLabels {
 		return nil, status.Errorf(codes.InvalidArgument, "%d resources, the most is %d", len(r.GetFree()), state.MaxLabels)
+	}
+	if slices.ContainsFunc(r.GetFree(), func(q *mobulav1.Quantity) bool { return len(q.GetName()) > state.MaxName }) {
+		return nil, status.Errorf(codes.InvalidArgument, "the name of a resource is longer than %d bytes", state.MaxName)
 	}
 	found, err := m.shard.Stale().Get(&mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NODES, Id: who[:]})
 	if err != nil {
@@ -161,18 +165,18 @@ func (m *Members) watch(ctx context.Context) {
 // look brings the members up to date and returns those that have been silent for a lease. A server that has begun to lead, or that was stopped
 // itself, waits a whole lease: the nodes had nobody to beat to.
 func (m *Members) look(now time.Time) (lost []*mobulav1.MarkNodeDead) {
-	leads := m.shard.Status().Leader
+	group := m.shard.Status()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if !leads {
+	m.meet()
+	if !group.Leader {
 		m.leading = time.Time{}
 		return nil
 	}
-	if m.leading.IsZero() || now.Sub(m.looked) > m.lease/2 {
-		m.leading = now
+	if m.leading.IsZero() || group.Term != m.term || now.Sub(m.looked) > m.lease/2 {
+		m.leading, m.term = now, group.Term
 	}
 	m.looked = now
-	m.meet()
 	for _, at := range m.members {
 		if at.heard.IsZero() && at.seen.IsZero() { // it has registered, and may be about to beat
 			at.seen = now

@@ -12,9 +12,9 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// toStatus turns an error of the shard into a status with an ErrorValue, which says whether the work may have happened. A status
+// Status turns an error of the shard into a status with an ErrorValue, which says whether the work may have happened. A status
 // passes as it is.
-func toStatus(err error) error {
+func Status(err error) error {
 	if _, ok := status.FromError(err); ok {
 		return err
 	}

@@ -1,9 +1,11 @@
-// Package service serves a shard over gRPC: it checks requests at the edge, turns errors into status codes with details, and bounds
+// Package service serves shards over gRPC: it checks requests at the edge, turns errors into status codes with details, and bounds
 // what one client can make the server hold.
 package service
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"sync/atomic"
 
 	"google.golang.org/grpc/codes"
@@ -27,18 +29,18 @@ const (
 	bookmarkEvery = 1000
 )
 
-// Handler implements ControlPlaneService on one shard.
+// Handler implements ControlPlaneService.
 type Handler struct {
 	mobulav1.UnimplementedControlPlaneServiceServer
-	shard      *shard.Shard
+	store      Store
 	members    *members.Members
 	maxStreams int64
 	streams    atomic.Int64 // Streams that are open.
 }
 
-// New returns a handler that serves a shard and what is known of its members, to at most maxStreams streams at a time.
-func New(s *shard.Shard, m *members.Members, maxStreams int) *Handler {
-	return &Handler{shard: s, members: m, maxStreams: int64(maxStreams)}
+// New returns a handler that serves a store and what is known of its members, to at most maxStreams streams at a time; 0 is 4,096.
+func New(s Store, m *members.Members, maxStreams int) *Handler {
+	return &Handler{store: s, members: m, maxStreams: int64(cmp.Or(maxStreams, 4096))}
 }
 
 // Beat takes the beat of a node.
@@ -63,28 +65,50 @@ func (h *Handler) GetLoads(context.Context, *mobulav1.GetLoadsRequest) (*mobulav
 
 // ApplyCommands applies a batch.
 func (h *Handler) ApplyCommands(ctx context.Context, req *mobulav1.ApplyCommandsRequest) (*mobulav1.ApplyCommandsResponse, error) {
-	for _, c := range req.GetBatch().GetCommands() {
-		if c.GetSetLimits() != nil {
-			return nil, status.Error(codes.PermissionDenied, "limits are set by the control plane's own configuration")
-		}
+	if state.IsOwn(req.GetBatch()) {
+		return nil, status.Error(codes.PermissionDenied, "limits, servers and shards are set by the control plane itself")
 	}
-	result, err := h.shard.Apply(ctx, req.GetBatch())
+	result, err := h.store.Apply(ctx, req.GetBatch())
 	if err != nil {
-		return nil, toStatus(err)
+		return nil, Status(err)
 	}
 	return &mobulav1.ApplyCommandsResponse{Result: result}, nil
 }
 
-// view returns the state as a read wants it.
-func (h *Handler) view(ctx context.Context, consistency mobulav1.Consistency) (*state.View, error) {
+// views returns the state as a read wants it: shard 0, or with spread all shards.
+func (h *Handler) views(ctx context.Context, consistency mobulav1.Consistency, spread bool) (state.Views, error) {
 	switch consistency {
 	case mobulav1.Consistency_CONSISTENCY_STALE:
-		return h.shard.Stale(), nil
+		return h.stale(spread)
 	case mobulav1.Consistency_CONSISTENCY_UNSPECIFIED, mobulav1.Consistency_CONSISTENCY_LINEARIZABLE:
-		return h.shard.Linearizable(ctx)
+		return h.store.Read(ctx, spread)
 	default:
 		return nil, status.Errorf(codes.InvalidArgument, "unknown consistency %d", consistency)
 	}
+}
+
+func (h *Handler) stale(spread bool) (state.Views, error) {
+	shards := h.store.Local()
+	views := state.Views{shards[0].Stale()}
+	if !spread {
+		return views, nil
+	}
+	for _, s := range shards[1:min(len(shards), views[0].Shards())] {
+		views = append(views, s.Stale())
+	}
+	if !views.Whole() {
+		return nil, shard.ErrMoving
+	}
+	return views, nil
+}
+
+// local returns this server's replica of a shard that a client names.
+func (h *Handler) local(number uint32) (*shard.Shard, error) {
+	shards := h.store.Local()
+	if number >= uint32(len(shards)) {
+		return nil, status.Errorf(codes.InvalidArgument, "there is no shard %d: the last is %d", number, len(shards)-1)
+	}
+	return shards[number], nil
 }
 
 // GetRecords reads records by key.
@@ -92,16 +116,17 @@ func (h *Handler) GetRecords(ctx context.Context, req *mobulav1.GetRecordsReques
 	if n := len(req.GetKeys()); n > maxKeys {
 		return nil, status.Errorf(codes.InvalidArgument, "%d keys, the most is %d", n, maxKeys)
 	}
-	v, err := h.view(ctx, req.GetConsistency())
+	spread := slices.ContainsFunc(req.GetKeys(), func(k *mobulav1.RecordKey) bool { return state.SpreadTable(k.GetTable()) })
+	v, err := h.views(ctx, req.GetConsistency(), spread)
 	if err != nil {
-		return nil, toStatus(err)
+		return nil, Status(err)
 	}
-	resp := &mobulav1.GetRecordsResponse{Revision: v.Revision()}
+	resp := &mobulav1.GetRecordsResponse{Revision: v[0].Revision()}
 	size := 0
 	for _, key := range req.GetKeys() {
 		record, err := v.Get(key)
 		if err != nil {
-			return nil, toStatus(err)
+			return nil, Status(err)
 		}
 		if size += record.SizeVT(); size > maxResponseBytes {
 			return nil, status.Errorf(codes.ResourceExhausted, "the records have more than %d bytes: ask for fewer keys at a time", maxResponseBytes)
@@ -113,20 +138,24 @@ func (h *Handler) GetRecords(ctx context.Context, req *mobulav1.GetRecordsReques
 
 // ListRecords reads one page of a table.
 func (h *Handler) ListRecords(ctx context.Context, req *mobulav1.ListRecordsRequest) (*mobulav1.ListRecordsResponse, error) {
-	v, err := h.view(ctx, req.GetConsistency())
+	v, err := h.views(ctx, req.GetConsistency(), state.SpreadTable(req.GetPrefix().GetTable()))
 	if err != nil {
-		return nil, toStatus(err)
+		return nil, Status(err)
 	}
 	records, next, err := v.List(req)
 	if err != nil {
-		return nil, toStatus(err)
+		return nil, Status(err)
 	}
-	return &mobulav1.ListRecordsResponse{Records: records, NextPageToken: next, Revision: v.Revision()}, nil
+	return &mobulav1.ListRecordsResponse{Records: records, NextPageToken: next, Revision: v[0].Revision()}, nil
 }
 
-// GetShard describes the shard as this server sees it; it works without a leader.
+// GetShard describes a shard as this server sees it; it works without a leader.
 func (h *Handler) GetShard(_ context.Context, req *mobulav1.GetShardRequest) (*mobulav1.GetShardResponse, error) {
-	v, at := h.shard.Stale(), h.shard.Status()
+	s, err := h.local(req.GetShard())
+	if err != nil {
+		return nil, err
+	}
+	v, at := s.Stale(), s.Status()
 	slots := v.Slots()
 	resp := &mobulav1.GetShardResponse{
 		Shard:        v.Shard(),

@@ -44,7 +44,7 @@ func newRig(t *testing.T, cfg shard.Config, maxStreams int) *rig {
 	}
 	m := members.Open(s, 0, nil)
 	server := grpc.NewServer()
-	mobulav1.RegisterControlPlaneServiceServer(server, New(s, m, maxStreams))
+	mobulav1.RegisterControlPlaneServiceServer(server, New(Alone(s), m, maxStreams))
 	listener := bufconn.Listen(64 << 10)
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(listener) }()
@@ -405,7 +405,7 @@ func TestDeadlineSaysWhetherTheWriteMayHaveHappened(t *testing.T) {
 		{shard.ErrClosed, codes.Unavailable, mobulav1.Execution_EXECUTION_NOT_EXECUTED},
 		{&shard.UnknownError{}, codes.Unavailable, mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED},
 	} {
-		st := status.Convert(toStatus(c.err))
+		st := status.Convert(Status(c.err))
 		detail, ok := st.Details()[0].(*mobulav1.ErrorValue)
 		if st.Code() != c.code || !ok || detail.GetExecution() != c.execution {
 			t.Errorf("%v: %v, %v", c.err, st.Code(), detail)

@@ -23,18 +23,23 @@ func (h *Handler) WatchRecords(req *mobulav1.WatchRecordsRequest, stream grpc.Se
 	prefix, err := state.Prefix(req.GetPrefix())
 	switch {
 	case err != nil:
-		return toStatus(err)
+		return Status(err)
 	case req.GetPrefix().GetTable() == mobulav1.Table_TABLE_LINEAGE:
 		return status.Error(codes.InvalidArgument, "lineage cannot be watched")
 	case req.GetIncludeExisting() && req.GetAfterRevision() != 0:
 		return status.Error(codes.InvalidArgument, "include_existing and after_revision exclude each other")
 	}
-	w := &watch{shard: h.shard, stream: stream, key: req.GetPrefix(), prefix: prefix}
+	// Also for a watch that is resumed: it may come from a server that is ahead of this one.
+	views, err := h.store.Read(stream.Context(), state.SpreadTable(req.GetPrefix().GetTable()))
+	if err != nil {
+		return Status(err)
+	}
+	if req.GetShard() >= uint32(len(views)) || (req.Shard == nil && len(views) > 1) {
+		return status.Errorf(codes.InvalidArgument, "the table is in shards 0 to %d: name one of them", len(views)-1)
+	}
+	w := &watch{store: h.store, shard: h.store.Local()[req.GetShard()], stream: stream, key: req.GetPrefix(), prefix: prefix}
 	if w.at, w.told = req.GetAfterRevision(), req.GetAfterRevision(); w.at == 0 {
-		v, err := h.shard.Linearizable(stream.Context())
-		if err != nil {
-			return toStatus(err)
-		}
+		v := views[req.GetShard()]
 		if req.GetIncludeExisting() {
 			if err := w.sendExisting(v); err != nil {
 				return err
@@ -44,14 +49,15 @@ func (h *Handler) WatchRecords(req *mobulav1.WatchRecordsRequest, stream grpc.Se
 		if err := w.send(&mobulav1.WatchRecordsResponse{Revision: w.at, Synced: true}); err != nil {
 			return err
 		}
-	} else if _, _, err := h.shard.Changes(w.at, req.GetPrefix().GetTable(), prefix, 1); err != nil {
-		return toStatus(err)
+	} else if _, _, err := w.shard.Changes(w.at, req.GetPrefix().GetTable(), prefix, 1); err != nil {
+		return Status(err)
 	}
 	return w.follow(stream.Context())
 }
 
 // watch is one open watch.
 type watch struct {
+	store  Store
 	shard  *shard.Shard
 	stream grpc.ServerStreamingServer[mobulav1.WatchRecordsResponse]
 	key    *mobulav1.RecordKey
@@ -69,7 +75,7 @@ func (w *watch) send(resp *mobulav1.WatchRecordsResponse) error {
 func (w *watch) sendExisting(v *state.View) error {
 	records, err := v.Records(w.key)
 	if err != nil {
-		return toStatus(err)
+		return Status(err)
 	}
 	piece, size := &mobulav1.WatchRecordsResponse{}, 0
 	for record := range records {
@@ -98,7 +104,7 @@ func (w *watch) follow(ctx context.Context) error {
 			return w.send(&mobulav1.WatchRecordsResponse{Revision: w.at, Cut: true})
 		}
 		if err != nil {
-			return toStatus(err)
+			return Status(err)
 		}
 		moved := next > w.at
 		if len(events) > 0 || next-w.told >= bookmarkEvery {
@@ -110,7 +116,7 @@ func (w *watch) follow(ctx context.Context) error {
 		if moved {
 			continue
 		}
-		if err := wait(ctx, w.shard, changed); err != nil {
+		if err := wait(ctx, w.store, changed); err != nil {
 			return err
 		}
 	}
@@ -134,14 +140,17 @@ func (w *watch) sendEvents(events []*mobulav1.RecordEvent, upTo uint64) error {
 }
 
 // wait waits for the next change, or returns the status with which the stream ends.
-func wait(ctx context.Context, s *shard.Shard, changed <-chan struct{}) error {
+func wait(ctx context.Context, s Store, changed <-chan struct{}) error {
+	if err := s.Err(); err != nil {
+		return Status(err)
+	}
 	select {
 	case <-changed:
 		return nil
 	case <-ctx.Done():
 		return status.FromContextError(ctx.Err()).Err()
-	case <-s.Closing():
-		return toStatus(shard.ErrClosed)
+	case <-s.Local()[0].Closing():
+		return Status(shard.ErrClosed)
 	}
 }
 
@@ -152,35 +161,41 @@ func (h *Handler) WatchEffects(req *mobulav1.WatchEffectsRequest, stream grpc.Se
 	}
 	defer h.streams.Add(-1)
 	// From here on this server's own view is recent enough to know the node's registration.
-	if _, err := h.shard.Linearizable(stream.Context()); err != nil {
-		return toStatus(err)
+	if _, err := h.store.Read(stream.Context(), false); err != nil {
+		return Status(err)
 	}
-	var sent uint64
+	var sent [state.MaxShards]uint64
 	for {
 		// In this order, or a change in between would go unnoticed until the next one.
-		changed := h.shard.Changed()
-		v := h.shard.Stale()
-		if !v.Alive(req.GetNode()) {
+		changed := h.store.Local()[0].Changed()
+		shards := h.store.Local()
+		if !shards[0].Stale().Alive(req.GetNode()) {
 			return status.Errorf(codes.FailedPrecondition, "node %x has no living epoch %d: register again",
 				req.GetNode().GetNodeId(), req.GetNode().GetEpoch())
 		}
-		piece := unsent(v, req.GetNode().GetNodeId(), sent)
-		if len(piece) > 0 {
-			if err := stream.Send(&mobulav1.WatchEffectsResponse{Effects: piece}); err != nil {
-				return err
+		for i, s := range shards {
+			v, node := s.Stale(), req.GetNode()
+			for piece := unsent(v, node, sent[i]); len(piece) > 0; piece = unsent(v, node, sent[i]) {
+				if err := stream.Send(&mobulav1.WatchEffectsResponse{Effects: piece}); err != nil {
+					return err
+				}
+				sent[i] = piece[len(piece)-1].GetId()
 			}
-			sent = piece[len(piece)-1].GetId()
-		} else if err := wait(stream.Context(), h.shard, changed); err != nil {
+		}
+		if err := wait(stream.Context(), h.store, changed); err != nil {
 			return err
 		}
 	}
 }
 
 // unsent returns the next effects for a node, about as many as a message holds.
-func unsent(v *state.View, node []byte, after uint64) []*mobulav1.Effect {
+func unsent(v *state.View, node *mobulav1.NodeRef, after uint64) []*mobulav1.Effect {
+	if !v.Alive(node) { // A shard whose mirror is behind has those of the life before.
+		return nil
+	}
 	var piece []*mobulav1.Effect
 	size := 0
-	for e := range v.Effects(node, after) {
+	for e := range v.Effects(node.GetNodeId(), after) {
 		piece = append(piece, e)
 		if size += e.SizeVT(); size >= pieceBytes {
 			break

@@ -24,21 +24,34 @@ const snapshotDir = "snapshots"
 type recovered struct {
 	state *state.State
 	index uint64
+	term  uint64
+}
+
+// checkDir reads the newest snapshot of a directory that has been in use, checks the log after it, and returns the log's last index.
+func checkDir(dir string, id identity, snaps raft.SnapshotStore) (from recovered, last uint64, err error) {
+	if from, err = readSnapshot(dir, snaps, id.Shard); err != nil {
+		return from, 0, err
+	}
+	last, err = checkLog(dir, from.index)
+	if err == nil && last == 0 && from.index > 0 && id.Format == formatAlone { // Only a leader's snapshot replaces a whole log.
+		err = corrupt(filepath.Join(dir, logFile), "it is empty, but there is a snapshot of entry %d", from.index)
+	}
+	return from, last, err
 }
 
 // readSnapshot reads the newest snapshot, or returns an empty state if there is none. The Raft library would pass over a snapshot
 // that it cannot read and go on with an older one; here that is an error.
-func readSnapshot(dir string, snaps raft.SnapshotStore, empty func() *state.State) (recovered, error) {
+func readSnapshot(dir string, snaps raft.SnapshotStore, shard uint32) (recovered, error) {
 	newest, err := newestSnapshot(filepath.Join(dir, snapshotDir))
 	if err != nil || newest == "" {
-		return recovered{state: empty()}, err
+		return recovered{state: state.Empty(shard)}, err
 	}
 	path := filepath.Join(dir, snapshotDir, newest)
 	metas, err := snaps.List()
 	if err != nil {
 		return recovered{}, fmt.Errorf("list snapshots: %w", err)
 	}
-	if len(metas) == 0 || metas[0].ID != newest {
+	if len(metas) == 0 || metas[0].ID != newest || !strings.HasPrefix(newest, fmt.Sprintf("%d-%d-", metas[0].Term, metas[0].Index)) {
 		return recovered{}, corrupt(path, "its meta.json cannot be read")
 	}
 	meta, source, err := snaps.Open(newest)
@@ -49,7 +62,7 @@ func readSnapshot(dir string, snaps raft.SnapshotStore, empty func() *state.Stat
 	if err := errors.Join(err, source.Close()); err != nil {
 		return recovered{}, &CorruptError{Path: path, Err: err}
 	}
-	return recovered{state: s, index: meta.Index}, nil
+	return recovered{state: s, index: meta.Index, term: meta.Term}, nil
 }
 
 // newestSnapshot returns the name of the newest complete snapshot, "term-index-milliseconds", or "" if there is none, and
@@ -115,10 +128,7 @@ func checkEntries(path string, s *raftboltdb.BoltStore, snapshotIndex uint64) (u
 	if err != nil {
 		return 0, &CorruptError{Path: path, Err: err}
 	}
-	switch {
-	case last == 0 && snapshotIndex > 0:
-		return 0, corrupt(path, "it is empty, but there is a snapshot of entry %d", snapshotIndex)
-	case last > 0 && first > snapshotIndex+1:
+	if last > 0 && first > snapshotIndex+1 {
 		return 0, corrupt(path, "it begins at entry %d, but the newest snapshot ends at %d", first, snapshotIndex)
 	}
 	var term uint64
@@ -130,10 +140,8 @@ func checkEntries(path string, s *raftboltdb.BoltStore, snapshotIndex uint64) (u
 		if l.Index != i || l.Term < term {
 			return 0, corrupt(path, "entry %d says that it is entry %d of term %d, after term %d", i, l.Index, l.Term, term)
 		}
-		if l.Type == raft.LogCommand {
-			if err := checkData(l.Data); err != nil {
-				return 0, corrupt(path, "entry %d: %w", i, err)
-			}
+		if err := unseal(&l); err != nil {
+			return 0, corrupt(path, "entry %d: %w", i, err)
 		}
 		term = l.Term
 	}

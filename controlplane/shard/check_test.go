@@ -142,11 +142,12 @@ func TestFirstStartThatWasCutOffIsRepeated(t *testing.T) {
 	}
 	// The log has its name, but shard.json is not there yet.
 	fresh := t.TempDir()
-	cut := &Shard{cfg: Config{Dir: fresh}, id: newIdentity(0)}
+	cut := &Shard{cfg: Config{Dir: fresh}}
+	cut.id = cut.newIdentity()
 	conf := raft.DefaultConfig()
 	cut.connect(conf)
 	conf.Logger = &raftLogger{log: slog.New(slog.DiscardHandler)}
-	d, err := createLog(fresh, conf, raft.NewDiscardSnapshotStore(), cut.trans)
+	d, err := cut.createLog(conf, raft.NewDiscardSnapshotStore())
 	if err != nil || d.Close() != nil {
 		t.Fatal(err)
 	}

@@ -5,6 +5,8 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
@@ -27,6 +29,8 @@ type Config struct {
 	HistoryBytes int
 	// SnapshotBytes is how much log is written before a snapshot is taken; 0 is 64 MiB. So much is replayed at a start.
 	SnapshotBytes int
+	// TrailingEntries is how many entries stay in the log behind a snapshot, for followers that lag a little; 0 is 256.
+	TrailingEntries uint64
 	// DiskReserve is how much room the disk must have for writes to be taken; 0 is 32 MiB. It keeps a disk that fills up from failing in the middle of
 	// something.
 	DiskReserve uint64
@@ -35,9 +39,26 @@ type Config struct {
 	DiskTimeout time.Duration
 	// Now is the clock that entries carry; nil is time.Now.
 	Now func() time.Time
+	// Changed is fired after each entry; shards may share one. Nil is one of the shard's own.
+	Changed *Signal
+	// Replica makes the shard one of several replicas; nil is a shard that is alone.
+	Replica *Replica
+	// Fault is called before a term or vote is written ("save"), and before and after entries are ("store logs", "stored logs"). It may block,
+	// or fail the write. It is for tests; nil does nothing.
+	Fault func(op string) error
+}
 
-	// fault fails disk operations by name, for tests.
-	fault func(op string) error
+// Replica says how a shard takes part in a Raft group. The address of a server in the group is its id.
+type Replica struct {
+	// Server is the id of this server.
+	Server string
+	// Founders are the first voters, the same list at each of them. It counts when the directory is new: a server that is not among them
+	// waits until a leader adds it.
+	Founders []string
+	// Transport reaches the other servers, and this one.
+	Transport raft.Transport
+	// ElectionTimeout is how long a server waits for its leader, and a leader for its majority.
+	ElectionTimeout time.Duration
 }
 
 func (c Config) withDefaults() (Config, error) {
@@ -49,6 +70,9 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
+	}
+	if c.Changed == nil {
+		c.Changed = new(Signal)
 	}
 	if c.Now == nil {
 		c.Now = time.Now

@@ -11,9 +11,12 @@
 //
 // # The way of a read
 //
-// [Shard.Linearizable] returns a view that holds everything that was acknowledged before the call. Readers share rounds: one
-// round confirms leadership for all readers that came before it began, and the next one gathers meanwhile. [Shard.Stale] returns what
-// this server has applied, whatever the state of the group.
+// [Shard.Stale] returns what this server has applied. For a shard that is alone that is everything that was acknowledged.
+//
+// # Replicas
+//
+// With Config.Replica the shard is one of several. It still does only what one server can: it refuses writes unless it leads, and its reads are stale.
+// Package group adds what takes the others.
 //
 // # When the disk hangs
 //
@@ -27,6 +30,6 @@
 //
 // # Goroutines and locks
 //
-// Open starts the committer and the reader of rounds, Close ends and awaits them. The state is guarded by fsm.mu, the history by its
-// own mutex; the first may be held when the second is taken, never the other way round. A watch's mutex comes before that of the queue and of the rounds.
+// Open starts the committer and the taker of snapshots, Close ends and awaits them. The state is guarded by fsm.mu, the history by its
+// own mutex; the first may be held when the second is taken, never the other way round. A watch's mutex comes before that of the queue.
 package shard

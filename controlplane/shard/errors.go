@@ -11,6 +11,8 @@ var (
 	ErrBusy = errors.New("control plane is busy: the queue of pending writes is full")
 	// ErrNoLeader says that the shard has no leader at the moment, or that it is not this server.
 	ErrNoLeader = errors.New("control plane has no leader")
+	// ErrMoving says that the slots in question are on their way to a new shard.
+	ErrMoving = errors.New("control plane is moving records to a new shard")
 	// ErrDiskFull says that the disk has no room for more. Reads go on, and writes as soon as there is room.
 	ErrDiskFull = errors.New("control plane refuses writes: its disk is full")
 	// ErrDiskStalled says that the disk has not answered for so long that nobody shall wait for it. Reads of an only voter go on, and writes
@@ -18,12 +20,22 @@ var (
 	ErrDiskStalled = errors.New("control plane refuses writes: its disk does not answer")
 	// ErrClosed says that the shard is closing or closed.
 	ErrClosed = errors.New("control plane is closed")
+	// ErrNotAlone says that a directory was opened without the other servers or shards to which it belongs.
+	ErrNotAlone = errors.New("the directory belongs to a control plane with several servers or shards")
 	// ErrForgotten says that changes after the wanted revision are no longer, or not, known.
 	ErrForgotten = errors.New("changes after that revision are not known")
 )
 
 // UnknownError says that a write may or may not have been executed, now or later. Repeating it with the same request ids tells.
 type UnknownError struct{ cause error }
+
+// Unknown returns the error of a write that may have been executed before it failed.
+func Unknown(cause error) error {
+	if _, ok := errors.AsType[*UnknownError](cause); ok {
+		return cause
+	}
+	return &UnknownError{cause}
+}
 
 // Error says so, and why it is not known.
 func (e *UnknownError) Error() string {
@@ -49,6 +61,9 @@ func (e *LockedError) Error() string {
 	return fmt.Sprintf("directory %s is in use by process %d", e.Dir, e.PID)
 }
 
+// ErrDamaged is matched by every CorruptError.
+var ErrDamaged = errors.New("the directory is damaged")
+
 // CorruptError says that something on the disk cannot be read as it was written.
 type CorruptError struct {
 	// Path is the file or directory.
@@ -59,11 +74,14 @@ type CorruptError struct {
 
 // Error says what is wrong and what to do.
 func (e *CorruptError) Error() string {
-	return fmt.Sprintf("%s is damaged: %v; restore the directory from a backup, or move it away to start empty", e.Path, e.Err)
+	return fmt.Sprintf("%s is damaged: %v; restore the directory from a backup, or move it away to start empty, or to catch up from other servers", e.Path, e.Err)
 }
 
 // Unwrap returns what is wrong.
 func (e *CorruptError) Unwrap() error { return e.Err }
+
+// Is reports that every CorruptError is ErrDamaged.
+func (e *CorruptError) Is(target error) bool { return target == ErrDamaged }
 
 func corrupt(path, format string, args ...any) error {
 	return &CorruptError{Path: path, Err: fmt.Errorf(format, args...)}

@@ -34,8 +34,8 @@ func encodeEntry(e *mobulav1.LogEntry) ([]byte, error) {
 	return data, nil
 }
 
-// checkData reports whether the data of a log entry is what was written.
-func checkData(data []byte) error {
+// CheckData reports whether the data of a log entry is what was written.
+func CheckData(data []byte) error {
 	switch {
 	case len(data) < dataHead || data[0] != dataFormat:
 		return errors.New("unknown format")
@@ -47,7 +47,7 @@ func checkData(data []byte) error {
 
 // decodeEntry reads the data of a log entry.
 func decodeEntry(data []byte) (*mobulav1.LogEntry, error) {
-	if err := checkData(data); err != nil {
+	if err := CheckData(data); err != nil {
 		return nil, err
 	}
 	e := new(mobulav1.LogEntry)
@@ -65,8 +65,11 @@ type applied struct {
 
 // fsm connects the state machine to Raft. Raft calls Apply, Snapshot and Restore from one goroutine; everybody else reads views.
 type fsm struct {
-	changed signal // Fires after each entry.
+	changed *Signal // Fires after each entry.
 	history *history
+	due     chan struct{} // Holds a token when snapshotBytes of log have been applied.
+
+	snapshotBytes, unsnapped int // Owned by Raft's goroutine.
 
 	mu     sync.Mutex
 	state  *state.State // guarded by mu, as are the fields below.
@@ -80,13 +83,13 @@ var _ raft.FSM = (*fsm)(nil)
 func newFSM(s *state.State, historyBytes int) *fsm {
 	h := &history{limit: historyBytes}
 	h.reset(s.Revision())
-	return &fsm{state: s, history: h}
+	return &fsm{changed: new(Signal), due: make(chan struct{}, 1), state: s, history: h}
 }
 
 // Apply applies one committed entry. An entry that cannot be understood stops the machine for good: whatever is committed after it
 // stays in the log, for a build that can.
 func (f *fsm) Apply(l *raft.Log) any {
-	defer f.changed.fire()
+	defer f.changed.Fire()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.halted != nil {
@@ -104,6 +107,10 @@ func (f *fsm) Apply(l *raft.Log) any {
 	}
 	f.index, f.view = l.Index, nil
 	f.history.append(out.Changes, f.state.Revision())
+	if f.unsnapped += len(l.Data); f.unsnapped >= f.snapshotBytes && len(f.due) == 0 {
+		f.unsnapped = 0
+		f.due <- struct{}{} // It has room, and no other sender.
+	}
 	return &applied{results: out.Results}
 }
 
@@ -119,14 +126,14 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 
 // Restore replaces the state by a snapshot that the leader sent.
 func (f *fsm) Restore(r io.ReadCloser) error {
-	defer f.changed.fire()
+	defer f.changed.Fire()
 	s, err := state.Restore(r)
 	if err != nil {
 		return err
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.state, f.view = s, nil
+	f.state, f.view, f.index = s, nil, indexOf(r)
 	f.history.reset(s.Revision())
 	return nil
 }
@@ -139,6 +146,13 @@ func (f *fsm) current() (*state.View, uint64) {
 		f.view = f.state.View()
 	}
 	return f.view, f.index
+}
+
+// applied returns the index of the last entry in the state. It takes no view, after which the next entry would have to copy what it changes.
+func (f *fsm) applied() uint64 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.index
 }
 
 func (f *fsm) haltedBy() error {

@@ -31,6 +31,10 @@ func (l *raftLogger) level(level hclog.Level) slog.Level {
 // Log logs at a level.
 func (l *raftLogger) Log(level hclog.Level, msg string, args ...any) {
 	to := l.level(level)
+	switch msg {
+	case "failed to heartbeat to", "failed to appendEntries to", "failed to make requestVote RPC":
+		to = slog.LevelDebug // They come several times a second while a server is away, which is said once elsewhere.
+	}
 	if !l.log.Enabled(context.Background(), to) {
 		return
 	}

@@ -9,14 +9,14 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// signal wakes all that wait for the next change of something. The zero signal is ready for use.
-type signal struct {
+// Signal wakes all that wait for the next change of something. The zero Signal is ready for use.
+type Signal struct {
 	mu sync.Mutex
 	ch chan struct{} // guarded by mu; nil while nobody waits.
 }
 
-// wait returns a channel that is closed by the next fire. Look at the thing after calling wait, not before.
-func (s *signal) wait() <-chan struct{} {
+// Wait returns a channel that is closed by the next Fire. Look at the thing after calling Wait, not before.
+func (s *Signal) Wait() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ch == nil {
@@ -25,7 +25,8 @@ func (s *signal) wait() <-chan struct{} {
 	return s.ch
 }
 
-func (s *signal) fire() {
+// Fire wakes those that wait.
+func (s *Signal) Fire() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ch != nil {

@@ -10,9 +10,9 @@ import (
 	"path/filepath"
 )
 
-// lockDir makes this process the only one that uses the directory until the returned file is closed. Without file locks, the file
+// Lock makes this process the only one that uses the directory until the returned file is closed. Without file locks, the file
 // that bbolt locks is the only guard.
-func lockDir(dir string) (*os.File, error) {
+func Lock(dir string) (*os.File, error) {
 	f, err := os.OpenFile(filepath.Join(dir, "LOCK"), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, errors.Join(&LockedError{Dir: dir}, fmt.Errorf("open lock: %w", err))

@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -25,12 +24,14 @@ const (
 	standTimeout = time.Second
 	// closeTimeout bounds Close when the disk hangs.
 	closeTimeout = 5 * time.Second
-	// loopsTimeout bounds the wait for the committer and the reader of rounds once Raft has stopped.
+	// loopsTimeout bounds the wait for the shard's goroutines once Raft has stopped.
 	loopsTimeout = time.Second
-	// trailingLogs are the entries that stay in the log behind a snapshot, for followers that lag a little.
+	// trailingLogs is the default of Config.TrailingEntries.
 	trailingLogs = 256
 	// keptSnapshots is how many snapshots stay on the disk.
 	keptSnapshots = 2
+	// MaxAppend is the most entries that a leader sends at once.
+	MaxAppend = 16
 )
 
 // Shard is a running shard. Its methods may be called from any goroutine.
@@ -43,20 +44,17 @@ type Shard struct {
 	trans raft.Transport
 	lock  *os.File // nil in memory.
 	queue *queue
-	reads *rounds
-	watch *watch // Of the committer; that of the reader of rounds is its own.
+	log   raft.LogStore // The store, as Raft reads it.
+	watch *watch        // Of the committer.
 
 	closing   context.Context // Ends when Close begins.
 	close     context.CancelFunc
 	wg        sync.WaitGroup
 	closeOnce sync.Once
 	closeErr  error
-
-	unsnapped    int // Bytes of log since the last snapshot; owned by the committer.
-	snapshotting atomic.Bool
 }
 
-// Open starts the shard and returns when it serves reads and writes. It creates the directory on the first start.
+// Open starts the shard and returns when it serves reads and writes; one of several voters waits for nobody. It creates the directory on the first start.
 func Open(ctx context.Context, cfg Config) (*Shard, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -70,9 +68,12 @@ func Open(ctx context.Context, cfg Config) (*Shard, error) {
 	if err := s.open(); err != nil {
 		return nil, errors.Join(fmt.Errorf("open shard %d: %w", cfg.Number, err), s.Close())
 	}
-	s.reads, s.watch = newRounds(s), newWatch(&s.cfg, "write", s.queue.resume)
+	s.watch = newWatch(&s.cfg, s.queue.resume)
 	s.wg.Go(s.commitLoop)
-	s.wg.Go(s.reads.run)
+	s.wg.Go(s.snapshotLoop)
+	if cfg.Replica != nil && !s.onlyVoter() {
+		return s, nil
+	}
 	if err := s.lead(ctx); err != nil {
 		return nil, errors.Join(fmt.Errorf("open shard %d: %w", cfg.Number, err), s.Close())
 	}
@@ -83,9 +84,14 @@ func Open(ctx context.Context, cfg Config) (*Shard, error) {
 func (s *Shard) open() error {
 	conf := raft.DefaultConfig()
 	conf.HeartbeatTimeout, conf.ElectionTimeout, conf.LeaderLeaseTimeout = raftTimeout, raftTimeout, raftTimeout
+	if r := s.cfg.Replica; r != nil {
+		conf.HeartbeatTimeout, conf.ElectionTimeout, conf.LeaderLeaseTimeout = r.ElectionTimeout, r.ElectionTimeout, r.ElectionTimeout
+		conf.CommitTimeout = r.ElectionTimeout / 5 // So long, up to twice, a follower at which nobody reads may not know of a commit.
+	}
+	conf.MaxAppendEntries = MaxAppend
 	conf.BatchApplyCh = false // Raft answers what it takes, but drops what is in its queue when it is shut down; the committer makes batches.
 	conf.ShutdownOnRemove = false
-	conf.TrailingLogs = trailingLogs
+	conf.TrailingLogs = or(s.cfg.TrailingEntries, trailingLogs)
 	conf.NoSnapshotRestoreOnStart = true // readSnapshot has done it.
 	conf.NoLegacyTelemetry = true
 	conf.Logger = &raftLogger{log: s.cfg.Logger}
@@ -101,8 +107,14 @@ func (s *Shard) open() error {
 	if err != nil {
 		return err
 	}
-	s.store = newStore(d, s.cfg.Logger, s.cfg.fault)
-	return s.startRaft(conf, snaps)
+	s.store = newStore(d, s.cfg.Logger, s.cfg.Fault)
+	s.log, s.fsm.changed, s.fsm.snapshotBytes = s.store, s.cfg.Changed, s.cfg.SnapshotBytes
+	if s.cfg.Replica != nil { // Each entry is read again for each follower.
+		if s.log, err = raft.NewLogCache(MaxAppend/2, s.store); err != nil {
+			return fmt.Errorf("cache log: %w", err)
+		}
+	}
+	return s.startRaft(conf, &snapshots{SnapshotStore: snaps, store: s.store})
 }
 
 // startRaft starts the library, which panics on a log that it cannot read.
@@ -112,29 +124,33 @@ func (s *Shard) startRaft(conf *raft.Config, snaps raft.SnapshotStore) (err erro
 			err = corrupt(filepath.Join(s.cfg.Dir, logFile), "%v", r)
 		}
 	}()
-	s.raft, err = raft.NewRaft(conf, s.fsm, s.store, s.store, snaps, s.trans)
+	s.raft, err = raft.NewRaft(conf, s.fsm, s.log, s.store, snaps, s.trans)
 	if err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}
 	return nil
 }
 
-// connect makes the transport of the only server, which talks to nobody but itself.
+// connect chooses the transport. That of a shard which is alone reaches nobody but itself.
 func (s *Shard) connect(conf *raft.Config) {
 	conf.LocalID = raft.ServerID(s.id.ServerID)
+	if r := s.cfg.Replica; r != nil {
+		s.trans = r.Transport
+		return
+	}
 	addr, trans := raft.NewInmemTransportWithTimeout(raft.ServerAddress(s.id.ServerID), standTimeout/10)
 	trans.Connect(addr, trans)
 	s.trans = trans
 }
 
-func (s *Shard) empty() *state.State { return state.New(s.cfg.Number, state.AllSlots()) }
+func (s *Shard) empty() *state.State { return state.Empty(s.cfg.Number) }
 
 func (s *Shard) openMemory(conf *raft.Config) (durable, raft.SnapshotStore, error) {
-	s.id = newIdentity(s.cfg.Number)
+	s.id = s.newIdentity()
 	s.connect(conf)
 	s.fsm = newFSM(s.empty(), s.cfg.HistoryBytes)
 	d, snaps := memory{raft.NewInmemStore()}, raft.NewInmemSnapshotStore()
-	return d, snaps, bootstrap(conf, d, snaps, s.trans)
+	return d, snaps, s.bootstrap(conf, d, snaps)
 }
 
 // openDir locks the directory, and reads it or fills it.
@@ -144,7 +160,7 @@ func (s *Shard) openDir(conf *raft.Config) (durable, raft.SnapshotStore, error) 
 		return nil, nil, fmt.Errorf("create directory: %w", err)
 	}
 	var err error
-	if s.lock, err = lockDir(dir); err != nil {
+	if s.lock, err = Lock(dir); err != nil {
 		return nil, nil, err
 	}
 	id, known, err := readIdentity(dir, s.cfg.Number)
@@ -159,7 +175,9 @@ func (s *Shard) openDir(conf *raft.Config) (durable, raft.SnapshotStore, error) 
 		return nil, nil, corrupt(filepath.Join(dir, logFile), "it is missing")
 	}
 	if !known {
-		id = newIdentity(s.cfg.Number)
+		id = s.newIdentity()
+	} else if r := s.cfg.Replica; r != nil && r.Server != id.ServerID {
+		return nil, nil, corrupt(filepath.Join(dir, identityFile), "it is of server %s, not of %s", id.ServerID, r.Server)
 	}
 	s.id = id
 	s.connect(conf)
@@ -171,20 +189,35 @@ func (s *Shard) openDir(conf *raft.Config) (durable, raft.SnapshotStore, error) 
 		d, err := s.fill(conf, snaps, logged)
 		return d, snaps, err
 	}
-	from, err := readSnapshot(dir, snaps, s.empty)
+	d, err := s.reopen(snaps)
+	return d, snaps, err
+}
+
+// reopen checks and opens a directory that has been in use.
+func (s *Shard) reopen(snaps raft.SnapshotStore) (durable, error) {
+	dir := s.cfg.Dir
+	from, last, err := checkDir(dir, s.id, snaps)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	if _, err := checkLog(dir, from.index); err != nil {
-		return nil, nil, err
+	if s.cfg.Replica != nil && s.id.Format == formatAlone {
+		s.id.Format = formatReplica
+		if err := writeIdentity(dir, s.id); err != nil {
+			return nil, err
+		}
 	}
 	s.fsm = newFSM(from.state, s.cfg.HistoryBytes)
 	s.fsm.index = from.index
 	d, err := openBolt(dir, logFile, false)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	return d, snaps, nil
+	if last > 0 && last < from.index { // The process ended between taking a leader's snapshot and dropping the log that it replaces.
+		if err := d.DeleteRange(0, last); err != nil {
+			return nil, errors.Join(fmt.Errorf("drop replaced log: %w", err), d.Close())
+		}
+	}
+	return d, nil
 }
 
 // fill makes a new log and writes shard.json, which says that the directory is in use. A log without shard.json is one of a first start
@@ -207,7 +240,7 @@ func (s *Shard) fill(conf *raft.Config, snaps raft.SnapshotStore, logged bool) (
 		return nil, err
 	}
 	s.fsm = newFSM(s.empty(), s.cfg.HistoryBytes)
-	d, err := createLog(dir, conf, snaps, s.trans)
+	d, err := s.createLog(conf, snaps)
 	if err != nil {
 		return nil, err
 	}
@@ -219,6 +252,9 @@ func (s *Shard) fill(conf *raft.Config, snaps raft.SnapshotStore, logged bool) (
 
 // lead makes the only voter the leader, waits until the log is replayed, and proposes limits that differ.
 func (s *Shard) lead(ctx context.Context) error {
+	if !s.onlyVoter() {
+		return ErrNotAlone
+	}
 	leading := s.raft.LeaderCh()
 	s.stand()
 	if err := s.elected(ctx, leading); err != nil {
@@ -231,7 +267,7 @@ func (s *Shard) lead(ctx context.Context) error {
 	if s.cfg.Limits == nil || proto.Equal(view.Limits(), s.cfg.Limits) {
 		return nil
 	}
-	client := []byte(randomID()[:16])
+	client := []byte(RandomID()[:16])
 	result, err := s.Apply(ctx, &mobulav1.Batch{ClientId: client, Acked: 0, Commands: []*mobulav1.Command{{
 		Sequence: 1, Kind: &mobulav1.Command_SetLimits{SetLimits: &mobulav1.SetLimits{Limits: s.cfg.Limits}},
 	}}})
@@ -246,9 +282,6 @@ func (s *Shard) lead(ctx context.Context) error {
 
 // stand tells the only voter to stand for election now, instead of after a timeout during which no other server can turn up.
 func (s *Shard) stand() {
-	if !s.onlyVoter() {
-		return
-	}
 	request := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{
 		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(s.id.ServerID), Addr: []byte(s.trans.LocalAddr()),
 	}}
@@ -258,22 +291,13 @@ func (s *Shard) stand() {
 
 // onlyVoter reports whether this server is the only voter of the group.
 func (s *Shard) onlyVoter() bool {
-	future := s.raft.GetConfiguration()
-	if future.Error() != nil { // It does not wait for anybody.
-		return false
-	}
-	voters := 0
-	for _, server := range future.Configuration().Servers {
-		if server.Suffrage == raft.Voter {
-			voters++
-		}
-	}
-	return voters == 1
+	voters, _ := s.Members()
+	return len(voters) == 1 && voters[0] == s.id.ServerID
 }
 
-// await waits for a future, which has no timeout of its own, as long as ctx. The goroutine ends when Raft answers, at the latest
+// Await waits for a future, which has no timeout of its own, as long as ctx. The goroutine ends when Raft answers, at the latest
 // when it is shut down.
-func await(ctx context.Context, f raft.Future) error {
+func Await(ctx context.Context, f raft.Future) error {
 	done := make(chan error, 1)
 	go func() { done <- f.Error() }()
 	select {
@@ -293,8 +317,7 @@ type Status struct {
 
 // Status returns where the group stands.
 func (s *Shard) Status() Status {
-	_, index := s.fsm.current()
-	return Status{Applied: index, Term: s.raft.CurrentTerm(), Leader: s.raft.State() == raft.Leader}
+	return Status{Applied: s.fsm.applied(), Term: s.raft.CurrentTerm(), Leader: s.raft.State() == raft.Leader}
 }
 
 // Close stops the shard. Writes that are under way end with an UnknownError or with ErrClosed. It may be called more than once, and
@@ -330,7 +353,7 @@ func (s *Shard) shutdown() error {
 	if s.raft != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 		defer cancel()
-		if err := await(ctx, s.raft.Shutdown()); err != nil {
+		if err := Await(ctx, s.raft.Shutdown()); err != nil {
 			// The store and the lock stay: somebody still uses them.
 			return fmt.Errorf("close shard %d: raft does not stop: %w", s.cfg.Number, err)
 		}

@@ -11,8 +11,8 @@ import (
 
 // The watchdog. The Raft library writes to the disk on its main goroutine, so that a write that hangs (a dead network disk, a controller
 // that resets itself) hangs everything that waits for the library: no future of its is answered, and none has a timeout. Nobody who calls a
-// Shard may hang with it, so the two goroutines that ask the library, the committer and the reader of rounds, are watched. When one of
-// them has waited for Config.DiskTimeout, everybody who waits for it is answered with [ErrDiskStalled], and so is everybody who comes until
+// Shard may hang with it, so the committer, which asks the library, is watched. When it
+// has waited for Config.DiskTimeout, everybody who waits for it is answered with [ErrDiskStalled], and so is everybody who comes until
 // it goes on: writes that were proposed with an [UnknownError] around it. Reads of an only voter are answered with what is applied.
 //
 // What is stuck stays stuck: no process can take a write back from the system. When the disk answers, the write ends, and all is as before.
@@ -24,7 +24,6 @@ const startWaits = 10
 // watch watches one goroutine, whose begin and end do not overlap. Its functions run with mu held, before which no other lock may be.
 type watch struct {
 	cfg    *Config
-	what   string // What the goroutine does, for the log.
 	resume func() // Ends what stall did.
 	timer  *time.Timer
 
@@ -34,8 +33,8 @@ type watch struct {
 	stalled bool
 }
 
-func newWatch(cfg *Config, what string, resume func()) *watch {
-	w := &watch{cfg: cfg, what: what, resume: resume}
+func newWatch(cfg *Config, resume func()) *watch {
+	w := &watch{cfg: cfg, resume: resume}
 	w.timer = time.AfterFunc(cfg.DiskTimeout, w.late)
 	w.timer.Stop()
 	return w
@@ -55,7 +54,7 @@ func (w *watch) end() {
 	defer w.mu.Unlock()
 	w.timer.Stop()
 	if w.stalled {
-		w.cfg.Logger.Warn("control plane's disk answers again", "waiting", w.what, "took", time.Since(w.began), "dir", w.cfg.Dir)
+		w.cfg.Logger.Warn("control plane's disk answers again", "took", time.Since(w.began), "dir", w.cfg.Dir)
 		w.resume()
 	}
 	w.began, w.stall, w.stalled = time.Time{}, nil, false
@@ -69,8 +68,7 @@ func (w *watch) late() {
 		return
 	}
 	w.stalled = true
-	w.cfg.Logger.Warn("control plane's disk does not answer; whoever waits gets an error",
-		"waiting", w.what, "for", w.cfg.DiskTimeout, "dir", w.cfg.Dir)
+	w.cfg.Logger.Warn("control plane's disk does not answer; whoever waits gets an error", "for", w.cfg.DiskTimeout, "dir", w.cfg.Dir)
 	w.stall()
 }
 

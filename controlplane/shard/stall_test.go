@@ -49,7 +49,7 @@ func TestHungDiskKeepsNobodyWaiting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const limit = 3 * time.Second
 		stall := newStall()
-		s, err := Open(t.Context(), Config{InMemory: true, fault: stall.fault})
+		s, err := Open(t.Context(), Config{InMemory: true, Fault: stall.fault})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -60,7 +60,7 @@ func TestHungDiskKeepsNobodyWaiting(t *testing.T) {
 		<-stall.entered
 		queued, reader := write(t, s, 3, "queued"), read(t, s, "before")
 		synctest.Wait()
-		second := read(t, s, "before") // Of the round after the one that hangs.
+		second := read(t, s, "before")
 
 		var unknown *UnknownError
 		if o := <-proposed; !errors.Is(o.err, ErrDiskStalled) || !errors.As(o.err, &unknown) || o.took != limit {
@@ -100,7 +100,7 @@ func TestHungDiskStopsNoReadAfterAnElection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		stall := newStall()
 		var full atomic.Bool
-		s, err := Open(t.Context(), Config{InMemory: true, fault: func(op string) error {
+		s, err := Open(t.Context(), Config{InMemory: true, Fault: func(op string) error {
 			if op == "store logs" && full.CompareAndSwap(true, false) {
 				stall.armed.Store(true)
 				return errors.New("input/output error") // Raft steps down, stands again, and its first write hangs.
@@ -132,7 +132,7 @@ func TestCloseGivesUpOnAHungDisk(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		stall := newStall()
-		s, err := Open(t.Context(), Config{InMemory: true, fault: stall.fault})
+		s, err := Open(t.Context(), Config{InMemory: true, Fault: stall.fault})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -158,7 +158,7 @@ func TestStartOnAHungDiskFails(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				release, begin := make(chan struct{}), time.Now()
-				_, err := Open(t.Context(), Config{InMemory: true, fault: func(got string) error {
+				_, err := Open(t.Context(), Config{InMemory: true, Fault: func(got string) error {
 					if got == op {
 						<-release
 					}
@@ -178,7 +178,7 @@ func TestStartOnAFullDiskSaysSo(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		begin := time.Now()
-		_, err := Open(t.Context(), Config{InMemory: true, fault: func(string) error { return syscall.ENOSPC }})
+		_, err := Open(t.Context(), Config{InMemory: true, Fault: func(string) error { return syscall.ENOSPC }})
 		if !errors.Is(err, ErrDiskFull) || time.Since(begin) > 4*time.Second {
 			t.Errorf("open after %v: %v", time.Since(begin), err)
 		}

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -46,6 +47,8 @@ type store struct {
 	log     *slog.Logger
 	fault   func(op string) error // For tests: fails an operation by name. Never nil.
 	closing chan struct{}
+	began   atomic.Pointer[time.Time] // Of the write for which Raft's main goroutine waits; nil if there is none.
+	damage  atomic.Pointer[error]     // The first thing that could not be read back as it was written.
 
 	mu    sync.Mutex
 	saved map[string][]byte // What the durable holds for terms and votes; guarded by mu.
@@ -93,13 +96,34 @@ func (s *store) StoreLogs(logs []*raft.Log) error {
 	if s.stopped() {
 		return ErrClosed
 	}
+	s.began.Store(new(time.Now()))
+	defer s.began.Store(nil)
 	err := s.fault("store logs")
 	if err == nil {
-		err = s.durable.StoreLogs(logs)
+		err = s.durable.StoreLogs(sealed(logs))
+	}
+	if err == nil {
+		err = s.fault("stored logs")
 	}
 	s.note(err)
 	return err
 }
+
+// GetLog reads an entry, unless it is damaged: a leader would pass that on to the others.
+func (s *store) GetLog(index uint64, l *raft.Log) error {
+	err := s.durable.GetLog(index, l)
+	if err == nil {
+		err = unseal(l)
+	}
+	if err != nil && !errors.Is(err, raft.ErrLogNotFound) && !s.stopped() {
+		s.damage.CompareAndSwap(nil, new(fmt.Errorf("entry %d of the log: %w", index, err)))
+	}
+	return err
+}
+
+// IsMonotonic has Raft drop the whole log when it takes a leader's snapshot. Otherwise it keeps the newest entries, which may never have been
+// committed, and could send them to others when it leads.
+func (s *store) IsMonotonic() bool { return true }
 
 // Set saves a value, however long it takes.
 func (s *store) Set(key, value []byte) error {
@@ -120,6 +144,8 @@ func (s *store) save(key, value []byte, write func() error) error {
 	if same {
 		return nil
 	}
+	s.began.Store(new(time.Now()))
+	defer s.began.Store(nil)
 	for wait := retryFirst; ; wait = min(2*wait, retryMost) {
 		err := s.fault("save")
 		if err == nil {

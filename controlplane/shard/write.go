@@ -22,6 +22,35 @@ const (
 // Apply applies a batch and returns when that is durable. If ctx ends first, the error is ctx's own if the batch was not proposed
 // yet, and an UnknownError if it was.
 func (s *Shard) Apply(ctx context.Context, batch *mobulav1.Batch) (*mobulav1.BatchResult, error) {
+	r, err := s.submit(ctx, batch)
+	if err != nil {
+		return nil, err
+	}
+	return s.answer(ctx, r)
+}
+
+// ApplyAll applies batches together, and returns the results of all their commands in order. After an error any of them may have been applied.
+func (s *Shard) ApplyAll(ctx context.Context, batches []*mobulav1.Batch) (*mobulav1.BatchResult, error) {
+	requests := make([]*request, len(batches))
+	for i, b := range batches {
+		var err error
+		if requests[i], err = s.submit(ctx, b); err != nil {
+			return nil, err
+		}
+	}
+	all := new(mobulav1.BatchResult)
+	for _, r := range requests {
+		result, err := s.answer(ctx, r)
+		if err != nil {
+			return nil, err
+		}
+		all.Results = append(all.Results, result.GetResults()...)
+	}
+	return all, nil
+}
+
+// submit queues a batch.
+func (s *Shard) submit(ctx context.Context, batch *mobulav1.Batch) (*request, error) {
 	if err := state.ValidateBatch(batch); err != nil {
 		return nil, err
 	}
@@ -32,6 +61,11 @@ func (s *Shard) Apply(ctx context.Context, batch *mobulav1.Batch) (*mobulav1.Bat
 	if err := s.queue.push(r); err != nil {
 		return nil, err
 	}
+	return r, nil
+}
+
+// answer waits for the outcome of a request.
+func (s *Shard) answer(ctx context.Context, r *request) (*mobulav1.BatchResult, error) {
 	select {
 	case <-r.done:
 		return r.result, r.err
@@ -105,7 +139,6 @@ func (s *Shard) propose(group []*request) ([]*mobulav1.BatchResult, error) {
 	if err != nil {
 		return nil, s.outcome(err)
 	}
-	s.maybeSnapshot(len(data))
 	switch a := future.Response().(type) {
 	case *applied:
 		return a.results, a.err
@@ -154,17 +187,16 @@ func (s *Shard) outcome(err error) error {
 	}
 }
 
-// maybeSnapshot takes a snapshot beside everything else when enough log has been written since the last one.
-func (s *Shard) maybeSnapshot(bytes int) {
-	s.unsnapped += bytes
-	if s.unsnapped < s.cfg.SnapshotBytes || !s.snapshotting.CompareAndSwap(false, true) {
-		return
-	}
-	s.unsnapped = 0
-	s.wg.Go(func() {
-		defer s.snapshotting.Store(false)
+// snapshotLoop takes a snapshot whenever enough log has been applied since the last one, until the shard closes.
+func (s *Shard) snapshotLoop() {
+	for {
+		select {
+		case <-s.fsm.due:
+		case <-s.closing.Done():
+			return
+		}
 		if err := s.raft.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) && s.closing.Err() == nil {
 			s.cfg.Logger.Warn("control plane snapshot was not taken; the log grows until the next one", "error", err)
 		}
-	})
+	}
 }

@@ -12,7 +12,7 @@ import (
 func TestManyCallersShareEntries(t *testing.T) {
 	t.Parallel()
 	stall := newStall()
-	s := open(t, Config{InMemory: true, fault: stall.fault})
+	s := open(t, Config{InMemory: true, Fault: stall.fault})
 	stall.armed.Store(true)
 	const callers = 200
 	var wg sync.WaitGroup
@@ -41,7 +41,7 @@ func TestManyCallersShareEntries(t *testing.T) {
 func TestOutcomeOfAnAbandonedWriteIsExact(t *testing.T) {
 	t.Parallel()
 	stall := newStall()
-	s := open(t, Config{InMemory: true, QueueBatches: 2, fault: stall.fault})
+	s := open(t, Config{InMemory: true, QueueBatches: 2, Fault: stall.fault})
 	stall.armed.Store(true)
 	errs := make([]chan error, 3)
 	ctx, cancel := context.WithCancel(t.Context())
