@@ -723,7 +723,9 @@ type Health struct {
 	// Up to which index it knows its log to be committed, for each shard. Its log will never be shorter.
 	Committed []uint64 `protobuf:"varint,1,rep,packed,name=committed,proto3" json:"committed,omitempty"`
 	// What is wrong with its disk; empty if nothing is.
-	Trouble       string `protobuf:"bytes,2,opt,name=trouble,proto3" json:"trouble,omitempty"`
+	Trouble string `protobuf:"bytes,2,opt,name=trouble,proto3" json:"trouble,omitempty"`
+	// The servers that do not answer it.
+	Unreached     []string `protobuf:"bytes,3,rep,name=unreached,proto3" json:"unreached,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -772,6 +774,13 @@ func (x *Health) GetTrouble() string {
 	return ""
 }
 
+func (x *Health) GetUnreached() []string {
+	if x != nil {
+		return x.Unreached
+	}
+	return nil
+}
+
 var File_mobula_peer_v1_peer_proto protoreflect.FileDescriptor
 
 const file_mobula_peer_v1_peer_proto_rawDesc = "" +
@@ -817,10 +826,11 @@ const file_mobula_peer_v1_peer_proto_rawDesc = "" +
 	"\x05index\x18\x03 \x01(\x04R\x05index\x12\x18\n" +
 	"\agranted\x18\x04 \x01(\bR\agranted\x12\x18\n" +
 	"\adiffers\x18\x05 \x01(\bR\adiffers\x12\x18\n" +
-	"\apayload\x18\x06 \x01(\fR\apayload\"@\n" +
+	"\apayload\x18\x06 \x01(\fR\apayload\"^\n" +
 	"\x06Health\x12\x1c\n" +
 	"\tcommitted\x18\x01 \x03(\x04R\tcommitted\x12\x18\n" +
-	"\atrouble\x18\x02 \x01(\tR\atrouble*\xe8\x01\n" +
+	"\atrouble\x18\x02 \x01(\tR\atrouble\x12\x1c\n" +
+	"\tunreached\x18\x03 \x03(\tR\tunreached*\xe8\x01\n" +
 	"\vFailureKind\x12\x1c\n" +
 	"\x18FAILURE_KIND_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14FAILURE_KIND_REMOVED\x10\x01\x12\x1e\n" +

@@ -1,0 +1,170 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/mobula-dev/mobula/controlplane/peer"
+	"github.com/mobula-dev/mobula/controlplane/router"
+	"github.com/mobula-dev/mobula/controlplane/state"
+	peerv1 "github.com/mobula-dev/mobula/gen/mobula/peer/v1"
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+)
+
+// Ready joins the cluster if the server is new, and returns when it votes in all shards and all of them serve. It waits for a majority
+// for as long as ctx. ServePeer must be called meanwhile.
+func (s *Server) Ready(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(s.running, cancel)()
+	var obstacle error // The last one that was not the end of ctx.
+	for ctx.Err() == nil {
+		err := s.findCluster(ctx)
+		if err == nil {
+			err = s.settle(ctx)
+		}
+		if _, refused := status.FromError(err); refused { // Or done.
+			return plain(err)
+		}
+		if ctx.Err() == nil || obstacle == nil {
+			obstacle = err
+		}
+		select {
+		case <-time.After(s.net.ElectionTimeout / 5):
+		case <-ctx.Done():
+		}
+	}
+	if err := context.Cause(s.running); err != nil {
+		return err
+	}
+	return fmt.Errorf("wait for the control plane: %w", errors.Join(obstacle, context.Cause(ctx)))
+}
+
+// plain turns a status, by which this package marks what is no use repeating, into its sentence.
+func plain(err error) error {
+	if s, ok := status.FromError(err); ok && err != nil {
+		return errors.New(s.Message())
+	}
+	return err
+}
+
+// findCluster looks who is at the addresses to join, and has a new server taken in by one of them.
+func (s *Server) findCluster(ctx context.Context) error {
+	if s.dir.read().Joining && len(s.net.Join) == 0 {
+		return status.Error(codes.FailedPrecondition, "the directory is that of a server that has not finished joining: give it the address of the cluster again")
+	}
+	errs := []error{errors.New("no server has taken this one in")}
+	for _, address := range s.net.Join {
+		there, err := s.mesh.Probe(ctx, address)
+		if err == nil && there.GetServer() != s.mesh.Self() {
+			err = s.joinAt(ctx, address, there)
+		}
+		if status.Code(err) == codes.FailedPrecondition || s.Err() != nil {
+			return err
+		} else if err != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", address, err))
+		}
+	}
+	if s.dir.read().Joining {
+		return errors.Join(errs...)
+	}
+	return nil
+}
+
+func (s *Server) joinAt(ctx context.Context, address string, there *peerv1.Hello) error {
+	file := s.dir.read()
+	if file.Cluster != "" && file.Cluster != there.GetCluster() {
+		if len(file.Peers) == 0 && !s.removed(there.GetServer()) { // One that has its cluster is not put off by an address that has changed hands.
+			s.giveUp(fmt.Errorf("join %s: %w", address, ErrOtherCluster))
+		}
+		return ErrOtherCluster
+	}
+	s.mesh.Meet(there.GetServer(), peer.Known{Address: address})
+	defer s.wake.Fire()
+	if !file.Joining {
+		return nil
+	}
+	if err := s.dir.update(func(f *serverFile) { f.Cluster = there.GetCluster() }); err != nil {
+		return err
+	}
+	s.mesh.Start(there.GetCluster())
+	ctx, cancel := context.WithTimeout(ctx, 2*s.zero().Patience())
+	defer cancel()
+	if err := s.call(ctx, there.GetServer(), peerv1.Method_METHOD_JOIN, s.record(joining), new(mobulav1.ServerRecord)); err != nil {
+		return err
+	}
+	return s.dir.update(func(f *serverFile) { f.Joining, f.Peers = false, s.mesh.Known() })
+}
+
+func (s *Server) record(as mobulav1.ServerStatus) *mobulav1.ServerRecord {
+	return &mobulav1.ServerRecord{Id: s.mesh.Self(), Name: s.net.Name, Address: s.net.Address, Status: as}
+}
+
+// takeIn puts a new server into the layout, in the place of those that had its name or its address.
+func (s *Server) takeIn(ctx context.Context, next *mobulav1.ServerRecord) error {
+	defer s.wake.Fire()
+	return s.router.Edit(ctx, func(l *mobulav1.Layout) error {
+		if recordOf(l, next.GetId()) != nil || slices.Contains(l.GetRemoved(), next.GetId()) {
+			return nil
+		}
+		for _, old := range l.GetServers() {
+			if old.GetAddress() != next.GetAddress() && (old.GetName() != next.GetName() || old.GetName() == "") {
+				continue
+			}
+			if there, _ := s.mesh.Probe(ctx, old.GetAddress()); there.GetServer() == old.GetId() || old.GetId() == s.mesh.Self() {
+				return status.Errorf(codes.FailedPrecondition, "server %s runs at %s: a new server needs a name and an address of its own", old.GetName(), old.GetAddress())
+			}
+			old.Status = leaving
+		}
+		if len(l.GetServers()) == state.MaxServers {
+			return status.Errorf(codes.FailedPrecondition, "the control plane has %d servers, which is the most: remove one", state.MaxServers)
+		}
+		l.Servers = append(l.Servers, next)
+		return nil
+	})
+}
+
+// settle waits until the server votes, and makes the control plane what the configuration says.
+func (s *Server) settle(ctx context.Context) error {
+	if err := s.router.Edit(ctx, s.introduce); err != nil {
+		return err
+	}
+	if err := s.await(ctx, func() bool { return recordOf(s.layout(), s.mesh.Self()).GetStatus() != joining }); err != nil {
+		return fmt.Errorf("catch up with the other servers: %w", err)
+	}
+	if limits := s.cfg.Shard(0).Limits; limits != nil && !proto.Equal(limits, s.zero().Stale().Limits()) {
+		err := router.Order(ctx, s.zero(), &mobulav1.Command{Kind: &mobulav1.Command_SetLimits{SetLimits: &mobulav1.SetLimits{Limits: limits}}})
+		if _, invalid := errors.AsType[*state.InvalidError](err); invalid {
+			return status.Errorf(codes.InvalidArgument, "set limits: %v", err)
+		} else if err != nil {
+			return err
+		}
+	}
+	if err := s.setShards(ctx, s.cfg.Shards); err != nil {
+		return err
+	}
+	_, err := s.router.Read(ctx, true)
+	return err
+}
+
+// introduce writes this server's name and address into the layout, in which a founder is the first.
+func (s *Server) introduce(l *mobulav1.Layout) error {
+	switch r := recordOf(l, s.mesh.Self()); {
+	case s.cfg.Network == nil:
+	case len(l.GetServers()) == 0:
+		l.Servers = append(l.Servers, s.record(voting))
+	case r == nil:
+		s.giveUp(ErrRemoved)
+		return ErrRemoved
+	default:
+		r.Name, r.Address = s.net.Name, s.net.Address
+	}
+	return nil
+}
