@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, Self
 
 from mobula._session.process import session
 
@@ -32,24 +32,24 @@ class BaseID:
         return 16
 
     @classmethod
-    def from_hex(cls, hex_id: str) -> BaseID:
+    def from_hex(cls, hex_id: str) -> Self:
         """Makes an id of its hexadecimal form."""
         return cls(bytes.fromhex(hex_id))
 
     @classmethod
-    def from_binary(cls, id: bytes) -> BaseID:
+    def from_binary(cls, id: bytes) -> Self:
         """Makes an id of its bytes."""
         return cls(id)
 
     @classmethod
-    def from_random(cls) -> BaseID:
+    def from_random(cls) -> Self:
         """Makes a random id."""
         import os
 
         return cls(os.urandom(16))
 
     @classmethod
-    def nil(cls) -> BaseID:
+    def nil(cls) -> Self:
         """Returns the id that stands for nothing."""
         return cls(_NO_ID)
 

@@ -144,6 +144,24 @@ def nodes() -> list[dict[str, Any]]:
     return out
 
 
+def available_resources_per_node() -> dict[str, dict[str, float]]:
+    """Returns the free resources of each node by its id."""
+    from mobula._gen import state_pb2
+
+    totals = total_resources_per_node()
+    free = {}
+    for node in ask_state("ListNodes", state_pb2.ListNodesRequest()).nodes:
+        if (node_id := node.record.ref.node_id.hex()) in totals:
+            counted = {u.name: u.free for u in node.resources}
+            free[node_id] = {name: amount for name, amount in totals[node_id].items() if name not in counted} | _quantities(counted)
+    return free
+
+
+def total_resources_per_node() -> dict[str, dict[str, float]]:
+    """Returns the resources of each node by its id."""
+    return {node["NodeID"]: node["Resources"] for node in nodes() if node["Alive"]}
+
+
 def timeline(filename: str | None = None) -> list[dict[str, Any]] | None:
     """Returns the tasks that the nodes remember as events of the Chrome trace viewer, or writes them as JSON.
 

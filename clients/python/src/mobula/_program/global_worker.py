@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from typing import Any
 
 from mobula import exceptions
@@ -52,7 +53,7 @@ class Node:
 
     def get_session_dir_path(self) -> str:
         """Returns the directory of the node."""
-        return str(process.info["session_dir"])
+        return str(process.info.get("session_dir") or os.path.dirname(self.address.removeprefix("unix:")))
 
     def get_temp_dir_path(self) -> str:
         """Returns the directory for temporary files."""

@@ -6,6 +6,7 @@ from typing import Any
 
 import mobula
 from mobula import available_resources, cluster_resources, nodes, timeline
+from mobula._program.cluster import available_resources_per_node, total_resources_per_node
 
 __all__ = [
     "GlobalState", "actors", "available_resources", "available_resources_per_node", "cluster_resources", "jobs", "node_ids", "nodes",
@@ -41,7 +42,7 @@ def actors(actor_id: str | None = None, job_id: Any = None, actor_state_name: st
             "DeathCause": a.death_cause,
             "Pid": a.pid,
         }
-        for a in list_actors(limit=_LIMIT, detail=True)
+        for a in list_actors(filters=[("actor_id", "=", actor_id)] if actor_id else None, limit=_LIMIT, detail=True)
         if (job_id is None or a.job_id == job_id.hex()) and actor_state_name in (None, a.state)
     }
     return found.get(actor_id, {}) if actor_id is not None else found
@@ -76,16 +77,6 @@ def workers() -> dict[str, dict[str, str]]:
 
     address = mobula.util.get_node_ip_address()
     return {w.worker_id: {"node_ip_address": address, "plasma_store_socket": ""} for w in list_workers(limit=_LIMIT) if w.is_alive}
-
-
-def available_resources_per_node() -> dict[str, dict[str, float]]:
-    """Returns the free resources of each node by its id."""
-    return {mobula.get_runtime_context().get_node_id(): available_resources()}
-
-
-def total_resources_per_node() -> dict[str, dict[str, float]]:
-    """Returns the resources of each node by its id."""
-    return {node["NodeID"]: node["Resources"] for node in nodes() if node["Alive"]}
 
 
 def placement_group_table(placement_group_id: mobula.PlacementGroupID | None = None) -> dict[str, Any]:
