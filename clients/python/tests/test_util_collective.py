@@ -247,3 +247,10 @@ def test_torch_tensors_are_combined_in_place() -> None:
     actors = [TorchRank.remote() for _ in range(2)]
     for result in mobula.get([a.run.remote(r) for r, a in enumerate(actors)]):
         assert result.tolist() == [3.0] * 3
+
+
+def test_ranks_that_make_different_calls_are_told() -> None:
+    first, second = ranks(2, "different")
+    for ref in [first.call.remote("allreduce", np.zeros(2), "different"), second.call.remote("broadcast", np.zeros(2), 0, "different")]:
+        with pytest.raises(ValueError, match="must make the same calls"):
+            mobula.get(ref, timeout=60)

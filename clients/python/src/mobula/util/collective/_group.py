@@ -1,0 +1,121 @@
+"""How the ranks of a group reach each other.
+
+Every operation is made of one primitive, an exchange: each rank offers an array to the group's hub, an actor, and names the ranks whose
+offers it wants. A large array is put into the object store, so the hub sees only its ref, and the bytes go from rank to rank through
+shared memory or from node to node.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any
+
+import mobula
+
+INLINE_BYTES = 32 << 10
+"""An array up to this size goes through the hub itself."""
+
+
+def form(array: Any) -> str:
+    """Returns what must be the same of the arrays of all ranks."""
+    return f"{array.dtype} {array.shape}"
+
+
+class Hub:
+    """The actor where the ranks of a group meet."""
+
+    def __init__(self, world_size: int, rank_of: dict[str, int], timeout: float) -> None:
+        self._world_size = world_size
+        self._timeout = timeout
+        self._rank_of = rank_of  # actor id to rank, of a group that was declared from outside
+        self._rounds: dict[int, tuple[dict[int, Any], asyncio.Event]] = {}
+        self._left: dict[int, int] = {}
+        self._mail: dict[tuple[int, int, int], asyncio.Future[Any]] = {}
+
+    async def join(self, actor_id: str | None) -> tuple[int, float, int | None]:
+        """Returns the number of ranks, how long one waits for the others in seconds, and the rank of an actor that was declared."""
+        return self._world_size, self._timeout, None if actor_id is None else self._rank_of.get(actor_id)
+
+    async def exchange(self, number: int, rank: int, call: tuple[str, str], offer: list[Any], sources: list[int]) -> list[Any]:
+        """Waits for all ranks in the round of that number, and gives the offers of some. call has the operation and the form of its array."""
+        timeout = self._timeout
+        items, complete = self._rounds.setdefault(number, ({}, asyncio.Event()))
+        if rank in items:
+            raise ValueError(f"rank {rank} came twice to operation {number}: two processes have the same rank")
+        items[rank] = call, offer[0]
+        if len(items) == self._world_size:
+            complete.set()
+        try:
+            async with asyncio.timeout(timeout):
+                await complete.wait()
+        except TimeoutError:
+            missing = sorted(set(range(self._world_size)) - set(items))
+            raise TimeoutError(f"ranks {missing} did not come to {call[0]} within {timeout:g} s") from None
+        self._left[number] = self._left.get(number, 0) + 1
+        if self._left[number] == self._world_size:
+            del self._left[number], self._rounds[number]
+        for other, (theirs, _) in items.items():
+            if theirs[0] != call[0]:
+                raise ValueError(f"rank {other} calls {theirs[0]}, this one {call[0]}: all ranks must make the same calls in the same order")
+            if theirs[1] != call[1]:
+                raise ValueError(f"rank {other} has an array of {theirs[1]}, this one of {call[1]}: they must be the same")
+        return [items[source][1] for source in sources]
+
+    def _slot(self, key: tuple[int, int, int]) -> asyncio.Future[Any]:
+        if key not in self._mail:
+            self._mail[key] = asyncio.get_running_loop().create_future()
+        return self._mail[key]
+
+    async def send(self, source: int, target: int, number: int, item: Any) -> None:
+        """Leaves an item for another rank."""
+        self._slot((source, target, number)).set_result(item)
+
+    async def receive(self, source: int, target: int, number: int, timeout: float) -> Any:
+        """Takes the item that another rank left, or will leave."""
+        key = (source, target, number)
+        try:
+            item = await asyncio.wait_for(asyncio.shield(self._slot(key)), timeout)
+        except TimeoutError:
+            raise TimeoutError(f"rank {source} sent nothing to rank {target} within {timeout:g} s") from None
+        del self._mail[key]
+        return item
+
+
+class Group:
+    """A rank's side of a group."""
+
+    def __init__(self, name: str, hub: Any, world_size: int, rank: int, timeout: float) -> None:
+        self.name = name
+        self._timeout = timeout  # seconds
+        self.world_size = world_size
+        self.rank = rank
+        self._hub = hub
+        self._rounds = 0
+        self._call = "", ""
+        self._sent: dict[int, int] = {}
+        self._received: dict[int, int] = {}
+
+    def begin(self, operation: str, array: Any) -> None:
+        """Says what the next exchanges are part of, which the hub compares among the ranks."""
+        self._call = operation, "" if array is None else form(array)
+
+    def exchange(self, array: Any, sources: list[int]) -> list[Any]:
+        """Offers an array, or None, and returns those of some ranks as read-only views."""
+        self._rounds += 1
+        offer = mobula.put(array) if array is not None and array.nbytes > INLINE_BYTES else array
+        offers = mobula.get(self._hub.exchange.remote(self._rounds, self.rank, self._call, [offer], sources))
+        stored = iter(mobula.get([offer for offer in offers if isinstance(offer, mobula.ObjectRef)]))
+        return [next(stored) if isinstance(offer, mobula.ObjectRef) else offer for offer in offers]
+
+    def send(self, value: Any, target: int) -> None:
+        number = self._sent[target] = self._sent.get(target, 0) + 1
+        mobula.get(self._hub.send.remote(self.rank, target, number, [mobula.put(value)]))
+
+    def receive(self, source: int) -> Any:
+        number = self._received[source] = self._received.get(source, 0) + 1
+        (ref,) = mobula.get(self._hub.receive.remote(source, self.rank, number, self._timeout))
+        return mobula.get(ref)
+
+    def check_peer(self, rank: int, what: str) -> None:
+        if not 0 <= rank < self.world_size:
+            raise ValueError(f"{what} {rank} is not a rank of group {self.name!r}, which has {self.world_size}")

@@ -1,0 +1,100 @@
+"""The algorithms of the collectives.
+
+A reduction goes round a ring. The array is cut into one part for each of n ranks. In each of n - 1 steps a rank passes a partial result
+to the next, which adds its own, until rank r has part r complete. The complete parts need not go round again: they lie in the object
+store, from which each rank reads them in one step. A rank thus receives 2 (n - 1) / n times the array, which is the least possible.
+
+Large arrays move piece by piece, so the store holds a few pieces for each rank whatever their size.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+from typing import Any
+
+from mobula.util.collective._group import INLINE_BYTES, Group
+from mobula.util.collective.types import ReduceOp
+
+PIECE_BYTES = 16 << 20
+"""Copying so much takes some milliseconds, beside which the round trip of an exchange is small."""
+_FUNCTIONS = {ReduceOp.SUM: "add", ReduceOp.PRODUCT: "multiply", ReduceOp.MIN: "minimum", ReduceOp.MAX: "maximum"}
+
+
+@contextlib.contextmanager
+def _flat(array: Any) -> Iterator[Any]:
+    """Gives an array in one dimension. Where that takes a copy, it is written back."""
+    flat = array.ravel()
+    yield flat
+    if array.flags.writeable and not array.flags.c_contiguous:
+        array[...] = flat.reshape(array.shape)
+
+
+def _pieces(flat: Any, size_bytes: int) -> list[slice]:
+    """Returns at least one slice, so that ranks meet also over an empty array."""
+    length = max(1, size_bytes // flat.itemsize)
+    return [slice(start, start + length) for start in range(0, max(1, flat.size), length)]
+
+
+def _go_round(group: Group, parts: list[Any], sums: list[Any], op: ReduceOp) -> Any:
+    """Returns the combination of all ranks' parts of this rank's number. Partial results of part i are written to sums[i]."""
+    import numpy
+
+    size, rank = group.world_size, group.rank
+    passed = parts[rank - 1]
+    for step in range(2, size + 1):
+        (received,) = group.exchange(passed, [(rank - 1) % size])
+        passed = getattr(numpy, _FUNCTIONS[op])(received, parts[rank - step], out=sums[rank - step])
+    return passed
+
+
+def _gather(group: Group, parts: list[Any], wanted: bool = True) -> None:
+    others = [(group.rank + step) % group.world_size for step in range(1, group.world_size)] if wanted else []
+    for rank, part in zip(others, group.exchange(parts[group.rank], others), strict=True):
+        parts[rank][...] = part
+
+
+def reduce(group: Group, array: Any, op: ReduceOp, wanted: bool) -> None:
+    """Replaces the array by the combination of all ranks' where that is wanted, and spoils it elsewhere."""
+    import numpy
+
+    with _flat(array) as flat:
+        if flat.nbytes <= INLINE_BYTES:  # the time goes into the steps, so there is one
+            flat[...], *others = group.exchange(flat, list(range(group.world_size)))
+            for other in others:
+                getattr(numpy, _FUNCTIONS[op])(flat, other, out=flat)
+            return
+        for piece in _pieces(flat, PIECE_BYTES * group.world_size):
+            parts = numpy.array_split(flat[piece], group.world_size)
+            _go_round(group, parts, parts, op)
+            _gather(group, parts, wanted)
+
+
+def reducescatter(group: Group, target: Any, sources: list[Any], op: ReduceOp) -> None:
+    """Writes to target the combination of all ranks' sources of this rank's number."""
+    import numpy
+
+    flats = [source.ravel() for source in sources]
+    with _flat(target) as flat:
+        apart = not any(numpy.may_share_memory(flat, source) for source in flats)
+        for piece in _pieces(flat, PIECE_BYTES):
+            sums = flat[piece] if apart else numpy.empty_like(flat[piece])
+            flat[piece] = _go_round(group, [source[piece] for source in flats], [sums] * group.world_size, op)
+
+
+def allgather(group: Group, targets: list[Any]) -> None:
+    """Fills each target but this rank's own from the rank of its number."""
+    with contextlib.ExitStack() as stack:
+        flats = [stack.enter_context(_flat(target)) for target in targets]
+        for piece in _pieces(flats[0], PIECE_BYTES):
+            _gather(group, [flat[piece] for flat in flats])
+
+
+def broadcast(group: Group, array: Any, source: int) -> None:
+    """Fills the array from one rank, which stores a piece while the others read the one before."""
+    with _flat(array) as flat:
+        for piece in _pieces(flat, PIECE_BYTES):
+            if group.rank == source:
+                group.exchange(flat[piece], [])
+            else:
+                (flat[piece],) = group.exchange(None, [source])
