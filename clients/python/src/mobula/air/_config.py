@@ -74,12 +74,25 @@ class SyncConfig:
 class ScalingConfig:
     """How many workers train, and with what. A field may be a search space of Tune, so whoever uses the values checks them."""
 
-    num_workers: int = 1
+    num_workers: int | tuple[int, int] = 1
+    """A count, or the least and the most of a group whose size follows the free room."""
     use_gpu: bool = False
     resources_per_worker: dict[str, float] | None = None
     placement_strategy: str = "PACK"
     accelerator_type: str | None = None
     trainer_resources: dict[str, float] | None = None
+    elastic_resize_monitor_interval_s: float = 60.0
+    """How long a group that could be larger runs before it looks for room."""
+
+    @property
+    def min_workers(self) -> int:
+        """The least number of workers."""
+        return self.num_workers[0] if isinstance(self.num_workers, tuple | list) else self.num_workers
+
+    @property
+    def max_workers(self) -> int:
+        """The largest number of workers."""
+        return self.num_workers[1] if isinstance(self.num_workers, tuple | list) else self.num_workers
 
     @property
     def worker_resources(self) -> dict[str, float]:
@@ -106,7 +119,7 @@ class ScalingConfig:
 
     def as_placement_group_factory(self) -> PlacementGroupFactory:
         """Returns a bundle for the process that leads the training, and one for each worker."""
-        return PlacementGroupFactory([self.trainer_resources or {}, *[self.worker_resources] * self.num_workers], self.placement_strategy)
+        return PlacementGroupFactory([self.trainer_resources or {}, *[self.worker_resources] * self.max_workers], self.placement_strategy)
 
 
 @dataclass

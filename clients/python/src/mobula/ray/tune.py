@@ -20,6 +20,7 @@ _library.declare(
         "execution.tune_controller": "TuneController=mobula.tune.schedulers:Controller",
         "integration.lightgbm": "mobula.tune.integration.lightgbm",
         "integration.pytorch_lightning": "mobula.tune.integration.pytorch_lightning",
+        "integration.ray_train": "mobula.train:TuneReportCallback mobula.train._callbacks:CHECKPOINT_PATH_KEY",
         "integration.wandb": "mobula.tune.integration.wandb",
         "integration.xgboost": "mobula.tune.integration.xgboost",
         "logger logger.csv logger.json logger.logger logger.tensorboardx": "mobula.tune.logger",

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 _SUBMODULES = frozenset({
     "accelerators", "actor_pool", "annotations", "check_serialize", "collective", "dask", "debug", "joblib", "metrics", "multiprocessing",
-    "pdb", "queue", "rpdb", "scheduling_strategies", "serialization", "state", "tracing",
+    "pdb", "queue", "rpdb", "scheduling_strategies", "serialization", "sgd", "state", "tracing",
 })  # fmt: skip
 _ELSEWHERE = {
     "as_completed": "mobula.ray.util.helpers",

@@ -1,0 +1,44 @@
+"""How a framework is set up on a group of workers."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from mobula.train._group import WorkerGroup
+
+
+class Backend:
+    """Sets up a framework. Its methods are called in the driver, for every group that starts, and reach the workers through the group.
+
+    Before ``on_start`` each worker has RANK, WORLD_SIZE, LOCAL_RANK, LOCAL_WORLD_SIZE, NODE_RANK, MASTER_ADDR and MASTER_PORT in its
+    environment, which is all that many frameworks need.
+    """
+
+    share_cuda_visible_devices = False
+    """Whether a worker sees the GPUs of all workers of its node, as NCCL wants it."""
+
+    def on_start(self, worker_group: WorkerGroup, backend_config: Any) -> None:
+        """Connects the workers."""
+
+    def on_training_start(self, worker_group: WorkerGroup, backend_config: Any) -> None:
+        """Is called last before the training begins."""
+
+    def on_shutdown(self, worker_group: WorkerGroup, backend_config: Any) -> None:
+        """Disconnects the workers after a training that ran to its end. After any other they are killed."""
+
+
+class BackendConfig:
+    """The settings of a Backend."""
+
+    @property
+    def backend_cls(self) -> type[Backend]:
+        """The backend that is given these settings."""
+        return Backend
+
+    @property
+    def train_func_context(self) -> Callable[[], contextlib.AbstractContextManager[object]]:
+        """Makes what is entered around the training function, on its thread."""
+        return contextlib.nullcontext

@@ -1,0 +1,42 @@
+"""Who is told of a training, in the driver."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from mobula import air
+from mobula.air import Checkpoint, RunConfig, ScalingConfig
+from mobula.air._metrics import Metrics
+
+CHECKPOINT_PATH_KEY = "checkpoint_path"
+
+
+@dataclass(frozen=True, slots=True)
+class RunContext:
+    """The settings of the training that calls back."""
+
+    run_config: RunConfig
+    scaling_config: ScalingConfig
+    train_loop_config: Metrics | None
+
+    def get_run_config(self) -> RunConfig:
+        """Returns ``run_config``."""
+        return self.run_config
+
+
+class UserCallback:
+    """The base of what ``RunConfig(callbacks=...)`` of a trainer takes. The workers wait meanwhile, and an exception ends the training."""
+
+    def after_report(self, run_context: RunContext, metrics: list[Metrics], checkpoint: Checkpoint | None) -> None:
+        """Is called with the metrics of all ranks, when their checkpoint is stored."""
+
+    def after_exception(self, run_context: RunContext, worker_exceptions: dict[int, BaseException]) -> None:
+        """Is called when workers have failed, whether or not the group starts again."""
+
+
+class TuneReportCallback(UserCallback):
+    """For a trial of Tune that calls ``fit``: reports the metrics of rank 0 as the trial's, with ``checkpoint_path``."""
+
+    def after_report(self, run_context: RunContext, metrics: list[Metrics], checkpoint: Checkpoint | None) -> None:
+        """Reports to Tune."""
+        air.report({**metrics[0], **({CHECKPOINT_PATH_KEY: checkpoint.path} if checkpoint else {})})

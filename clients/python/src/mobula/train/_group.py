@@ -1,0 +1,186 @@
+"""A group of workers that start and end together."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import os
+import socket
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
+
+import mobula
+from mobula import ObjectRef
+from mobula._calls.strategies import PlacementGroupSchedulingStrategy
+from mobula.air import Checkpoint, Context
+from mobula.air import _session as sessions
+from mobula.exceptions import RayError
+from mobula.train import _errors, _patience
+from mobula.train._backend import BackendConfig
+from mobula.train._reservation import Reservation
+from mobula.train._session import Event, Session
+
+if TYPE_CHECKING:
+    from mobula.data import DataIterator
+
+T = TypeVar("T")
+
+LOOPBACK = "127.0.0.1"
+_GRACE_S = 1.0
+"""How long after one failure those of other ranks are waited for."""
+
+
+class _Place(NamedTuple):
+    """Where a worker runs."""
+
+    node: str
+    gpus: list[str]
+
+
+def _place() -> _Place:
+    return _Place(mobula.get_runtime_context().get_node_id(), [str(gpu) for gpu in mobula.get_gpu_ids()])
+
+
+def listen(host: str) -> socket.socket:
+    """Returns a socket that listens on a free port of one address of this machine."""
+    return socket.create_server((host, 0), family=socket.AF_INET6 if ":" in host else socket.AF_INET, backlog=socket.SOMAXCONN)
+
+
+def _free_port(host: str) -> int:
+    with listen(host) as listener:
+        return int(listener.getsockname()[1])
+
+
+class TrainWorker:
+    """The actor of one rank."""
+
+    def join(self, context: Context, environment: Mapping[str, str]) -> None:
+        """Takes a rank, for the life of the process."""
+        os.environ.update(environment)
+        self._session = Session(context)
+        self._entered = contextlib.ExitStack()
+        self._entered.enter_context(sessions.using(self._session))
+
+    def execute(self, function: Callable[..., T], /, *args: object, **kwargs: object) -> T:
+        """Calls a function."""
+        return function(*args, **kwargs)
+
+    def begin(self, function: Callable[[], object], checkpoint: Checkpoint | None, shards: Mapping[str, DataIterator]) -> Event:
+        """Runs the training function up to its first event."""
+        self._session.checkpoint, self._session.shards = checkpoint, shards
+        return self._session.begin(function)
+
+    def advance(self, answer: object) -> Event:
+        """Runs it up to its next event."""
+        return self._session.advance(answer)
+
+
+_Actor: Any = mobula.remote(TrainWorker)
+
+
+class WorkerGroup:
+    """The workers of a training, by rank. Those of one node have neighbouring ranks."""
+
+    def __init__(self, config: BackendConfig) -> None:
+        self.workers: list[Any] = []
+        self._config = config
+        self._backend = config.backend_cls()
+
+    @classmethod
+    @contextlib.contextmanager
+    def start(cls, reservation: Reservation, config: BackendConfig, context: Context, runtime_env: object = None) -> Iterator[WorkerGroup]:
+        """Gives a group on which the backend is set up, and kills it afterwards. Raises WorkerGroupError."""
+        group, bundles = cls(config), reservation.group.bundle_specs
+        try:
+            for index in range(len(bundles) - reservation.size, len(bundles)):
+                others = dict(bundles[index])
+                options = {"num_cpus": others.pop("CPU", 0), "num_gpus": others.pop("GPU", None), "memory": others.pop("memory", None)}
+                strategy = PlacementGroupSchedulingStrategy(reservation.group, index, placement_group_capture_child_tasks=False)
+                group.workers.append(_Actor.options(**options, resources=others, scheduling_strategy=strategy, runtime_env=runtime_env).remote())
+            group._assign_ranks(context)
+            group._backend.on_start(group, config)
+            group._backend.on_training_start(group, config)
+            yield group
+        finally:
+            for worker in group.workers if mobula.is_initialized() else ():
+                mobula.kill(worker)
+
+    def _assign_ranks(self, context: Context) -> None:
+        nodes: dict[str, list[tuple[Any, _Place]]] = {}
+        for worker, place in zip(self.workers, self.execute(_place), strict=True):
+            nodes.setdefault(place.node, []).append((worker, place))
+        for local in nodes.values():
+            local.sort(key=lambda entry: [(len(gpu), gpu) for gpu in entry[1].gpus])  # frameworks take LOCAL_RANK for the device
+        self.workers = [worker for local in nodes.values() for worker, _ in local]
+        addresses = {node["NodeID"]: node["NodeManagerAddress"] for node in mobula.nodes() if node["NodeID"] in nodes}
+        master = addresses[next(iter(nodes))] if len(set(addresses.values())) > 1 else LOOPBACK
+        shared = {"MASTER_ADDR": master, "MASTER_PORT": str(self.execute_single(0, _free_port, master))}
+        joined: list[ObjectRef[None]] = []
+        for node_rank, (node, local) in enumerate(nodes.items()):
+            of_node = {**shared, "NODE_ADDR": LOOPBACK if master == LOOPBACK else addresses[node]}
+            if self._backend.share_cuda_visible_devices and local[0][1].gpus:
+                of_node["CUDA_VISIBLE_DEVICES"] = ",".join(dict.fromkeys(gpu for _, place in local for gpu in place.gpus))
+            for local_rank, (worker, _) in enumerate(local):
+                ranks: dict[str, Any] = {"world_size": len(self), "local_world_size": len(local), "local_rank": local_rank, "node_rank": node_rank}
+                environment = {**of_node, "RANK": str(len(joined)), **{name.upper(): str(number) for name, number in ranks.items()}}
+                joined.append(worker.join.remote(dataclasses.replace(context, world_rank=len(joined), **ranks), environment))
+        gather(joined)
+
+    def finish(self) -> None:
+        """Has the backend disconnect the workers."""
+        self._backend.on_shutdown(self, self._config)
+
+    def __len__(self) -> int:
+        return len(self.workers)
+
+    def execute(self, function: Callable[..., T], /, *args: object, **kwargs: object) -> list[T]:
+        """Calls a function on all workers at once, and returns the results by rank. Raises WorkerGroupError."""
+        return gather(self.execute_async(function, *args, **kwargs))
+
+    def execute_async(self, function: Callable[..., T], /, *args: object, **kwargs: object) -> list[ObjectRef[T]]:
+        """Starts a function on all workers."""
+        return [self.execute_single_async(rank, function, *args, **kwargs) for rank in range(len(self))]
+
+    def execute_single(self, rank: int, function: Callable[..., T], /, *args: object, **kwargs: object) -> T:
+        """Calls a function on one worker. Raises WorkerGroupError."""
+        return gather([self.execute_single_async(rank, function, *args, **kwargs)], [rank])[0]
+
+    def execute_single_async(self, rank: int, function: Callable[..., T], /, *args: object, **kwargs: object) -> ObjectRef[T]:
+        """Starts a function on one worker."""
+        ref: ObjectRef[T] = self.workers[rank].execute.remote(function, *args, **kwargs)
+        return ref
+
+
+def gather(refs: Sequence[ObjectRef[T]], ranks: Sequence[int] = ()) -> list[T]:
+    """Returns the results of one call on each worker, or on those of some ranks.
+
+    Raises WorkerGroupError soon after one has failed, because the others may wait for it for ever. Raises TrainingFailedError if some
+    ranks wait at a meeting to which others do not come.
+    """
+    pending = dict(zip(refs, ranks or range(len(refs)), strict=True))
+    values: dict[int, T] = {}
+    failures: dict[int, BaseException] = {}
+    deadline = float("inf")
+    meeting: tuple[str, _patience.Patience] | None = None
+    try:
+        while pending and time.monotonic() < deadline:
+            ready, _ = mobula.wait(list(pending), timeout=_GRACE_S)
+            if not ready and meeting and not failures:
+                meeting[1].check(f"ranks {list(pending.values())} to call {meeting[0]}, as every rank must; ranks {sorted(values)} have")
+            for ref in ready:
+                rank = pending.pop(ref)
+                try:
+                    values[rank] = value = mobula.get(ref)
+                except RayError as error:
+                    failures[rank] = error
+                    deadline = min(deadline, time.monotonic() + _GRACE_S)
+                    continue
+                if meeting is None and isinstance(value, Event) and value.kind != "the end":
+                    meeting = value.kind, _patience.Patience(_patience.MEETING, quiet_s=60)
+    finally:
+        for ref in pending:
+            ref.future()  # their workers are about to be killed, which is no error that somebody has overlooked
+    if failures:
+        raise _errors.of_workers(failures)
+    return [values[rank] for rank in sorted(values)]

@@ -1,0 +1,115 @@
+"""How many workers there are, and the placement group that holds their resources."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, replace
+from typing import NamedTuple
+
+import mobula
+from mobula._calls.placement_group import PlacementGroup, placement_group, placement_group_table, remove_placement_group
+from mobula._program.cluster import available_resources_per_node, total_resources_per_node
+from mobula.air import ScalingConfig
+from mobula.train import _patience
+from mobula.train._errors import TrainingFailedError
+
+_LOOK_S = 3.0
+"""How long a size is waited for before the free room is looked at again."""
+_NOTHING = {"memory": 1.0}  # a bundle cannot be empty
+
+
+class Reservation(NamedTuple):
+    """A placement group whose last ``size`` bundles are one for each worker."""
+
+    group: PlacementGroup
+    size: int
+
+
+@dataclass(frozen=True, slots=True)
+class Demand:
+    """What a ScalingConfig asks for."""
+
+    least: int
+    most: int
+    each: Mapping[str, float]
+    strategy: str
+
+    @classmethod
+    def of(cls, scaling: ScalingConfig) -> Demand:
+        """Checks the settings. Raises ValueError."""
+        sizes = scaling.num_workers if isinstance(scaling.num_workers, tuple | list) else (scaling.num_workers,) * 2
+        if len(sizes) != 2 or not all(hasattr(size, "__index__") for size in sizes) or not 1 <= sizes[0] <= sizes[1]:
+            raise ValueError(f"num_workers is a count of at least 1, or a pair (least, most), not {scaling.num_workers!r}")
+        each = scaling.worker_resources
+        if not all(amount > 0 for amount in each.values()):
+            raise ValueError(f"resources_per_worker cannot be negative: {scaling.resources_per_worker}")
+        if scaling.use_gpu != ("GPU" in each):
+            raise ValueError(f"use_gpu={scaling.use_gpu} contradicts resources_per_worker={scaling.resources_per_worker}")
+        return cls(int(sizes[0]), int(sizes[1]), each or _NOTHING, scaling.placement_strategy)
+
+    def sparing_a_cpu(self) -> Demand:
+        """Returns the demand of workers that read datasets. If they held every CPU, the tasks that feed them could never run."""
+        size, cpus = min(self.most, self.capacity()), mobula.cluster_resources().get("CPU", 0)
+        if size < self.least or "CPU" not in self.each or self.each["CPU"] * size <= cpus - 1:
+            return self
+        # The workers of the largest node give up one CPU between them.
+        together = max(self._fit([node]) for node in total_resources_per_node().values())
+        left = self.each["CPU"] - 1 / min(size, together)
+        each = {**self.each, "CPU": int(left) if left > 1 else int(left * 100) / 100}
+        return replace(self, most=size, each={name: amount for name, amount in each.items() if amount > 0} or _NOTHING)
+
+    def _fit(self, nodes: Iterable[Mapping[str, float]]) -> int:
+        counts = [min(int(node.get(name, 0) / amount + 1e-9) for name, amount in self.each.items()) for node in nodes]
+        if self.strategy == "STRICT_PACK":
+            return max(counts, default=0)
+        return sum(map(bool, counts)) if self.strategy == "STRICT_SPREAD" else sum(counts)
+
+    def capacity(self) -> int:
+        """Returns how many workers the nodes could hold if they did nothing else."""
+        return self._fit(total_resources_per_node().values())
+
+    def size_beside(self, running: int) -> int:
+        """Returns the size that a group should have now, if so many of its workers hold their resources already."""
+        return max(self.least, min(self.most, self.capacity(), running + self._fit(available_resources_per_node().values())))
+
+    def check(self) -> None:
+        """Raises TrainingFailedError if the nodes could never hold the workers."""
+        if (capacity := self.capacity()) < self.least:
+            total = self._amounts(mobula.cluster_resources())
+            raise TrainingFailedError(f"the training needs {self._workers()}; the cluster has {total}, with room for {capacity}")
+
+    def _amounts(self, resources: Mapping[str, float]) -> str:
+        return " and ".join(f"{resources.get(name, 0):g} {name}" for name in self.each)
+
+    def _workers(self) -> str:
+        placed = f" ({self.strategy})" if self.strategy.startswith("STRICT") else ""
+        return f"{self._amounts(self.each)} for each of {self.least} workers{placed}"
+
+    @contextlib.contextmanager
+    def reserve(self, size: int) -> Iterator[Reservation]:
+        """Holds resources for so many workers; if they are not free, for as many as there is room for within the bounds."""
+        patience = _patience.Patience(_patience.START, quiet_s=5)
+        while True:
+            group = placement_group([dict(self.each)] * size, self.strategy)
+            try:
+                while size == group.bundle_count:
+                    if _is_placed(group):
+                        yield Reservation(group, size)
+                        return
+                    patience.check(f"{self._workers()}, with {self._amounts(mobula.available_resources())} free")
+                    size = min(size, self.size_beside(0))
+            finally:
+                if mobula.is_initialized():
+                    remove_placement_group(group)
+
+
+def _is_placed(group: PlacementGroup) -> bool:
+    """Waits a while for a group. ``ready`` would start a worker for that, and leave an error behind if the group is given up."""
+    deadline = time.monotonic() + _LOOK_S
+    while placement_group_table(group)["state"] != "CREATED":
+        if time.monotonic() > deadline:
+            return False
+        time.sleep(0.02)
+    return True

@@ -1,0 +1,145 @@
+"""The driver's side of a training: one group of workers after another, until one runs the function to its end."""
+
+from __future__ import annotations
+
+import contextlib
+import inspect
+import time
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import TYPE_CHECKING, Any, Protocol
+
+import mobula
+from mobula.air import Checkpoint, Context
+from mobula.air._metrics import Metrics, flatten, number
+from mobula.train import _store
+from mobula.train._backend import BackendConfig
+from mobula.train._callbacks import RunContext, UserCallback
+from mobula.train._errors import TrainingFailedError, WorkerGroupError
+from mobula.train._group import WorkerGroup, gather
+from mobula.train._patience import say
+from mobula.train._reservation import Demand, Reservation
+from mobula.train._session import Event, Report
+from mobula.util.own import Own
+
+if TYPE_CHECKING:
+    from mobula.train._trainer import DataParallelTrainer
+
+
+class Record(Protocol):
+    """Where reports go: the directory of a run, or a trial of Tune."""
+
+    directory: str
+
+    def resume(self) -> Checkpoint | None:
+        """Returns the checkpoint from which a new group goes on."""
+
+    def add(self, metrics: Metrics, merged: str | None, name: str | None) -> tuple[Metrics, Checkpoint | None]:
+        """Takes a report, with the files of all ranks. Returns the metrics as recorded, and the checkpoint as stored."""
+
+
+def _call(function: Callable[..., object], config: Metrics | None, backend: BackendConfig) -> object:
+    with backend.train_func_context():
+        return function({} if config is None else config) if inspect.signature(function).parameters else function()
+
+
+class Run:
+    """One call of ``fit``. In a trial of Tune, held has the resources that the trial holds for the workers."""
+
+    def __init__(self, trainer: DataParallelTrainer, demand: Demand, record: Record, context: Context, held: Reservation | None = None) -> None:
+        self._trainer = trainer
+        self._config = trainer.run_config
+        self._demand = demand
+        self._record = record
+        self._context = context
+        self._held = held
+        self._callbacks = [callback for callback in self._config.callbacks or () if isinstance(callback, UserCallback)]
+        self._told = RunContext(self._config, trainer.scaling_config, trainer.train_loop_config)
+        self._function = mobula.put(Own(partial(_call, trainer.train_loop_per_worker, trainer.train_loop_config, trainer.backend_config)))
+        self._size = demand.size_beside(0)
+        self._looked = 0.0  # when the group last looked for room
+        self._returned: object = None
+
+    def complete(self) -> object:
+        """Trains to the end, and returns what the function returned on rank 0."""
+        failures, allowed = 0, self._config.failure_config.max_failures
+        while True:
+            try:
+                if self._attempt():
+                    return self._returned
+                self._say(f"there is room for {self._size} workers: the group starts again")
+            except WorkerGroupError as error:
+                for callback in self._callbacks:
+                    callback.after_exception(self._told, error.worker_failures)
+                failures += 1
+                if 0 <= allowed < failures:
+                    raise
+                say(f"failure {failures}: {str(error).splitlines()[0]}")
+                self._size = self._demand.size_beside(self._size)
+
+    def _say(self, text: str) -> None:
+        if self._config.verbose != 0:
+            say(text)
+
+    def _attempt(self) -> bool:
+        """Runs one group. Reports whether the training is over, which it is not if the group makes way for a larger one."""
+        trainer = self._trainer
+        checkpoint = self._record.resume() or trainer.resume_from_checkpoint
+        if checkpoint:
+            self._say(f"going on from {checkpoint.path}")
+        with contextlib.ExitStack() as stack:
+            reservation = self._held or stack.enter_context(self._demand.reserve(self._size))
+            self._size, self._looked = reservation.size, time.monotonic()
+            shards = trainer.dataset_config.shards(trainer.datasets, self._size)
+            group = stack.enter_context(WorkerGroup.start(reservation, trainer.backend_config, self._context, self._config.worker_runtime_env))
+            events = gather([worker.begin.remote(self._function, checkpoint, own) for worker, own in zip(group.workers, shards, strict=True)])
+            while (kind := _common_kind(events)) != "the end":
+                if kind == "report":
+                    row, answer = self._report(group, [event.value for event in events])
+                    if self._should_stop(row):
+                        return True
+                    if answer and self._grow():
+                        return False
+                else:
+                    answer = events[0].value
+                events = gather([worker.advance.remote(None if answer is None else Own(answer)) for worker in group.workers])
+            self._returned = events[0].value
+            group.finish()
+            return True
+
+    def _report(self, group: WorkerGroup, reports: list[Report]) -> tuple[Metrics, Checkpoint | None]:
+        ranks = [rank for rank, report in enumerate(reports) if report.directory]
+        if ranks:
+            name = next((report.name for report in reports if report.name), None)
+            with _store.gathering(self._record.directory) as place:
+                gather([group.execute_single_async(rank, _store.contribute, reports[rank].directory, place, rank) for rank in ranks], ranks)
+                row, checkpoint = self._record.add(reports[0].metrics, _store.merge(place), name)
+        else:
+            row, checkpoint = self._record.add(reports[0].metrics, None, None)
+        for callback in self._callbacks:
+            callback.after_report(self._told, [report.metrics for report in reports], checkpoint)
+        return row, checkpoint
+
+    def _should_stop(self, row: Metrics) -> bool:
+        stop: Any = self._config.stop
+        if isinstance(stop, Mapping):
+            return any((value := number(row, name)) is not None and value >= bound for name, bound in flatten(stop).items())
+        return bool(stop and stop(self._context.experiment_name, row))
+
+    def _grow(self) -> bool:
+        """Chooses a larger size if there is room. It is asked just after a checkpoint, when a new start loses nothing."""
+        if self._size >= self._demand.most or time.monotonic() - self._looked < self._trainer.scaling_config.elastic_resize_monitor_interval_s:
+            return False
+        before, self._looked = self._size, time.monotonic()
+        self._size = max(before, self._demand.size_beside(before))
+        return self._size > before
+
+
+def _common_kind(events: list[Event]) -> str:
+    ranks: dict[str, list[int]] = {}
+    for rank, event in enumerate(events):
+        ranks.setdefault(event.kind, []).append(rank)
+    if len(ranks) > 1:
+        where = ", ".join(f"ranks {these} came to {kind}" for kind, these in ranks.items())
+        raise TrainingFailedError(f"{where}: every rank must call report and the collectives equally often, and in the same order")
+    return events[0].kind

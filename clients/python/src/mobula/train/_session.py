@@ -1,0 +1,176 @@
+"""The worker's side of a training.
+
+The training function runs on a thread of its own. Whenever it must meet the other ranks it stops with an Event, which the driver's
+pending call of ``advance`` returns. The driver handles the events of all ranks together, and its next call brings the answer. So the
+driver and the workers move in lockstep, and nothing is ever queued.
+"""
+
+from __future__ import annotations
+
+import enum
+import queue
+import shutil
+import threading
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeVar, cast
+
+from mobula import air
+from mobula.air import Checkpoint, Context
+from mobula.air import _session as sessions
+from mobula.air._metrics import Metrics
+from mobula.train._store import stored
+from mobula.util.own import Own
+
+if TYPE_CHECKING:
+    from mobula.data import DataIterator
+
+T = TypeVar("T")
+
+
+class Event(NamedTuple):
+    """Where the training function has stopped, and with what."""
+
+    kind: Literal["report", "barrier", "broadcast_from_rank_zero", "the end"]
+    value: Any = None
+
+
+class Report(NamedTuple):
+    """What one rank reports. directory is its checkpoint, on its own machine."""
+
+    metrics: Metrics
+    directory: str | None
+    name: str | None
+
+
+@dataclass(frozen=True, slots=True)
+class ReportedCheckpoint:
+    """A checkpoint that is kept, with the metrics that rank 0 reported with it."""
+
+    checkpoint: Checkpoint
+    metrics: Metrics
+
+
+class CheckpointUploadMode(enum.Enum):
+    """With ASYNC the reported directory is deleted once it is stored. In either mode it is stored when ``report`` returns."""
+
+    SYNC = "SYNC"
+    ASYNC = "ASYNC"
+
+
+class Session:
+    """The session of a worker."""
+
+    def __init__(self, context: Context) -> None:
+        self.context = context
+        self.checkpoint: Checkpoint | None = None
+        self.shards: Mapping[str, DataIterator] = {}
+        self._thread: threading.Thread | None = None
+        self._turn = threading.Lock()  # held from an event to its answer, so each queue has at most one item
+        self._events: queue.SimpleQueue[Event | BaseException] = queue.SimpleQueue()
+        self._answers: queue.SimpleQueue[object] = queue.SimpleQueue()
+
+    def begin(self, function: Callable[[], object]) -> Event:
+        """Starts the training function and returns its first event, or raises what it raised."""
+        self._thread = threading.Thread(target=self._run, args=(function,), name="mobula-train", daemon=True)
+        self._thread.start()
+        return self._next()
+
+    def advance(self, answer: object) -> Event:
+        """Lets the function go on to its next event."""
+        self._answers.put(answer)
+        return self._next()
+
+    def _next(self) -> Event:
+        event = self._events.get()
+        if isinstance(event, BaseException):
+            raise event
+        return event
+
+    def _run(self, function: Callable[[], object]) -> None:
+        try:
+            value = function()
+            self._events.put(Event("the end", Own(value) if self.context.world_rank == 0 else None))
+        except Exception as error:  # the user's
+            self._events.put(error)
+        except BaseException as error:  # such as SystemExit, which the main thread would take for its own
+            self._events.put(RuntimeError(f"the training function ended with {error!r}").with_traceback(error.__traceback__))
+
+    def meet(self, event: Event) -> Any:
+        """Waits until all ranks have come with such an event, and returns the driver's answer."""
+        if self._thread is None:
+            raise RuntimeError(f"{event.kind} can only be called while the function of a trainer runs")
+        with self._turn:
+            self._events.put(event)
+            return self._answers.get()
+
+    def report(self, metrics: Metrics, checkpoint: Checkpoint | None, checkpoint_dir_name: str | None) -> None:
+        """Waits for the reports of all ranks, and until their checkpoint is stored."""
+        if checkpoint_dir_name and ("/" in checkpoint_dir_name or checkpoint_dir_name.startswith(".")):
+            raise ValueError(f"checkpoint_dir_name is a name without a slash or a leading dot, not {checkpoint_dir_name!r}")
+        directory = checkpoint._directory() if checkpoint else None
+        self.checkpoint = self.meet(Event("report", Report(_plain(metrics), directory, checkpoint_dir_name))) or self.checkpoint
+
+
+def _plain(value: Any) -> Any:
+    """Returns metrics without tensors, for which the driver would need torch and perhaps a GPU."""
+    if isinstance(value, dict):
+        return {name: _plain(inner) for name, inner in value.items()}
+    if isinstance(value, list):
+        return [_plain(inner) for inner in value]
+    return value.tolist() if hasattr(value, "detach") else value
+
+
+def _current() -> Session | None:
+    session = sessions.current()
+    return session if isinstance(session, Session) else None
+
+
+def report(
+    metrics: Mapping[str, object] | None = None,
+    checkpoint: Checkpoint | None = None,
+    checkpoint_dir_name: str | None = None,
+    checkpoint_upload_mode: CheckpointUploadMode = CheckpointUploadMode.SYNC,
+    delete_local_checkpoint_after_upload: bool | None = None,
+    **named: object,
+) -> None:
+    """Reports metrics, as a dict or by name, and perhaps a checkpoint. Every rank calls it equally often, and waits here for the others.
+
+    The metrics of the run are those of rank 0. The directories of all ranks become one checkpoint; of files with the same name, that of
+    the lowest rank stays. In a trial of Tune this reports to Tune, and elsewhere it does nothing.
+    """
+    if metrics is not None and named:
+        raise TypeError(f"report() has no option {next(iter(named))!r} in this version of Mobula; metrics belong in the dict")
+    air.report(named if metrics is None else metrics, checkpoint, checkpoint_dir_name)
+    if delete_local_checkpoint_after_upload is None:
+        delete_local_checkpoint_after_upload = checkpoint_upload_mode is CheckpointUploadMode.ASYNC
+    if checkpoint and delete_local_checkpoint_after_upload and air.get_checkpoint() not in (None, checkpoint):
+        shutil.rmtree(checkpoint.path, ignore_errors=True)  # ranks may share it
+
+
+def barrier() -> None:
+    """Waits until every rank has called it."""
+    if session := _current():
+        session.meet(Event("barrier"))
+
+
+def broadcast_from_rank_zero(data: T) -> T:
+    """Returns on every rank what rank 0 passes. Every rank calls it."""
+    session = _current()
+    return cast(T, session.meet(Event("broadcast_from_rank_zero", None if session.context.world_rank else data))) if session else data
+
+
+def get_all_reported_checkpoints() -> list[ReportedCheckpoint]:
+    """Returns the checkpoints of this run that are kept, from the oldest to the latest."""
+    session = _current()
+    return [ReportedCheckpoint(*entry) for entry in stored(session.context.trial_dir or "")] if session else []
+
+
+def get_dataset_shard(dataset_name: str | None = None) -> DataIterator:
+    """Returns this worker's part of one of the trainer's ``datasets``; the name may be left out if there is one. Raises KeyError."""
+    shards = session.shards if (session := _current()) else {}
+    if dataset_name is None and len(shards) == 1:
+        (dataset_name,) = shards
+    if dataset_name is None or dataset_name not in shards:
+        raise KeyError(f"the trainer has no dataset {dataset_name!r}; its datasets are {list(shards)}")
+    return shards[dataset_name]

@@ -1,0 +1,106 @@
+"""The trainer: a function, and the settings with which a group of workers runs it."""
+
+from __future__ import annotations
+
+import contextlib
+import inspect
+import os
+import time
+from collections.abc import Callable
+
+from mobula._session.process import session
+from mobula.air import Checkpoint, Context, Result, RunConfig, ScalingConfig
+from mobula.air._metrics import Metrics
+from mobula.train._backend import BackendConfig
+from mobula.train._callbacks import UserCallback
+from mobula.train._datasets import DataConfig, Datasets
+from mobula.train._reservation import Demand
+from mobula.train._run import Run
+from mobula.train._store import Store
+
+
+class DataParallelTrainer:
+    """Runs a function on every worker of a group.
+
+    Args:
+        train_loop_per_worker: takes train_loop_config, or nothing.
+        train_loop_config: each worker gets a copy.
+        backend_config: sets up a framework on the workers.
+        scaling_config: how many workers there are, and their resources.
+        run_config: where results go, which checkpoints are kept, and how often the group may fail.
+        datasets: what ``get_dataset_shard`` gives parts of, by name.
+        dataset_config: which of them are split.
+        resume_from_checkpoint: what ``get_checkpoint`` returns while the run has no checkpoint of its own.
+        metadata: what ``get_context().get_metadata()`` returns.
+    """
+
+    def __init__(
+        self,
+        train_loop_per_worker: Callable[[Metrics], object] | Callable[[], object],
+        *,
+        train_loop_config: Metrics | None = None,
+        backend_config: BackendConfig | None = None,
+        scaling_config: ScalingConfig | None = None,
+        run_config: RunConfig | None = None,
+        datasets: Datasets | None = None,
+        dataset_config: DataConfig | None = None,
+        resume_from_checkpoint: Checkpoint | None = None,
+        metadata: Metrics | None = None,
+    ) -> None:
+        signature = inspect.signature(train_loop_per_worker)
+        try:
+            signature.bind(*[{}][: len(signature.parameters)])
+        except TypeError:
+            raise ValueError(f"the training function must take one argument, its config, or none; this one takes {signature}") from None
+        for name, value, kind in (("scaling_config", scaling_config, ScalingConfig), ("run_config", run_config, RunConfig)):
+            if value is not None and not isinstance(value, kind):
+                raise TypeError(f"{name} must be a {kind.__name__}, not a {type(value).__name__}")
+        self.train_loop_per_worker = train_loop_per_worker
+        self.train_loop_config = train_loop_config
+        self.backend_config = backend_config or BackendConfig()
+        self.scaling_config = scaling_config or ScalingConfig()
+        self.run_config = run_config or RunConfig()
+        self.datasets = datasets or {}
+        self.dataset_config = dataset_config or DataConfig()
+        self.resume_from_checkpoint = resume_from_checkpoint
+        self.metadata = metadata or {}
+
+    def fit(self) -> Result:
+        """Trains, going on from the latest checkpoint if a run of this name has left one.
+
+        Raises:
+            WorkerGroupError: workers failed more often than max_failures allows.
+            TrainingFailedError: there is no room for the workers, or the ranks do not report equally often.
+        """
+        _check(self.run_config)
+        demand = self._demand()
+        directory = self.run_config.directory(f"{type(self).__name__}_{time.strftime('%Y-%m-%d_%H-%M-%S')}_{os.urandom(3).hex()}")
+        name = self.run_config.name or os.path.basename(directory)
+        context = Context(experiment_name=name, trial_name=name, trial_id=name, trial_dir=directory, metadata=self.metadata)
+        with contextlib.closing(Store(directory, self.run_config.checkpoint_config)) as store:
+            return store.result(Run(self, demand, store, context).complete())
+
+    def _demand(self) -> Demand:
+        demand = Demand.of(self.scaling_config)
+        session()  # starts a node if the program has not
+        demand.check()
+        return demand.sparing_a_cpu() if self.datasets else demand
+
+    def as_trainable(self) -> Callable[[Metrics], object]:
+        """Returns this training for Tune. A trial's config may have ``train_loop_config``, ``scaling_config`` and ``datasets``."""
+        from mobula.train import _trial
+
+        return _trial.trainable(self)
+
+
+def _check(config: RunConfig) -> None:
+    """Refuses the settings that only Tune acts on."""
+    given = {
+        "a callback that is no UserCallback": not all(isinstance(callback, UserCallback) for callback in config.callbacks or ()),
+        "progress_reporter": config.progress_reporter,
+        "log_to_file": config.log_to_file,
+    }
+    for name in filter(given.get, given):
+        raise ValueError(f"{name} is a setting of Tune: use Tuner(trainer, run_config=...).fit()")
+    if config.checkpoint_config.checkpoint_frequency or config.checkpoint_config.checkpoint_at_end:
+        raise ValueError("checkpoint_frequency and checkpoint_at_end do not apply to a function: it passes its checkpoints to report")

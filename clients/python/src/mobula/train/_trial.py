@@ -1,0 +1,72 @@
+"""A training as a trial of Tune, which then holds the resources, stores the checkpoints, and decides when to stop or to try again."""
+
+from __future__ import annotations
+
+import copy
+import dataclasses
+from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING
+
+from mobula import air, tune
+from mobula.air import Checkpoint, FailureConfig, PlacementGroupFactory
+from mobula.air._metrics import Metrics
+from mobula.train._reservation import Demand, Reservation
+from mobula.train._run import Run
+from mobula.util.placement_group import get_current_placement_group
+
+if TYPE_CHECKING:
+    from mobula.train._trainer import DataParallelTrainer
+
+_TUNABLE = ("train_loop_config", "scaling_config", "datasets")
+
+
+class _Trial:
+    """Passes reports on to Tune."""
+
+    def __init__(self, directory: str) -> None:
+        self.directory = directory
+
+    def resume(self) -> Checkpoint | None:
+        return air.get_checkpoint()
+
+    def add(self, metrics: Metrics, merged: str | None, name: str | None) -> tuple[Metrics, Checkpoint | None]:
+        air.report(metrics, Checkpoint(merged) if merged else None, name)
+        return metrics, air.get_checkpoint() if merged else None
+
+
+def _merged(base: Metrics, changes: Metrics) -> Metrics:
+    inner = {name: _merged(base[name], value) for name, value in changes.items() if isinstance(value, dict) and isinstance(base.get(name), dict)}
+    return {**base, **changes, **inner}
+
+
+def _variant(trainer: DataParallelTrainer, config: Metrics) -> DataParallelTrainer:
+    if unknown := [name for name in config if name not in _TUNABLE]:
+        raise ValueError(f"the param_space of a trainer has {', '.join(_TUNABLE)}: move {unknown} into train_loop_config")
+    variant = copy.copy(trainer)
+    scaling = config.get("scaling_config", {})
+    variant.scaling_config = dataclasses.replace(trainer.scaling_config, **scaling) if isinstance(scaling, Mapping) else scaling
+    variant.train_loop_config = _merged(trainer.train_loop_config or {}, config.get("train_loop_config", {}))
+    variant.datasets = {**trainer.datasets, **config.get("datasets", {})}
+    variant.run_config = dataclasses.replace(trainer.run_config, failure_config=FailureConfig(), stop=None, verbose=0)
+    return variant
+
+
+def trainable(trainer: DataParallelTrainer) -> Callable[[Metrics], object]:
+    """Returns the function of a trial, with its resources."""
+
+    def resources(config: Metrics) -> PlacementGroupFactory:
+        variant = _variant(trainer, config)
+        demand = variant._demand()
+        if demand.least != demand.most:
+            raise ValueError("the resources of a trial are fixed, so num_workers cannot be a range: call fit() in a function that Tune runs")
+        own = dict(variant.scaling_config.trainer_resources or {})
+        return PlacementGroupFactory([own, *[demand.each] * demand.most], demand.strategy)
+
+    def train(config: Metrics) -> None:
+        variant, group = _variant(trainer, config), get_current_placement_group()
+        demand = Demand.of(variant.scaling_config)
+        context = dataclasses.replace(air.get_context(), metadata=trainer.metadata)
+        Run(variant, demand, _Trial(context.trial_dir or "."), context, Reservation(group, demand.most) if group else None).complete()
+
+    train.__name__ = type(trainer).__name__
+    return tune.with_resources(train, resources)

@@ -1,0 +1,124 @@
+"""What makes a loop that was written for one process that of one rank among several."""
+
+from __future__ import annotations
+
+import contextlib
+import copy
+import os
+import random
+from collections.abc import Iterator, Mapping
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from mobula.air import get_context
+from mobula.train.torch._devices import get_device, moved
+from mobula.train.torch._sampler import Share
+
+if TYPE_CHECKING:
+    import torch
+    from torch.utils.data import DataLoader
+
+T = TypeVar("T")
+
+
+def prepare_model(
+    model: torch.nn.Module,
+    move_to_device: bool | torch.device = True,
+    parallel_strategy: str | None = "ddp",
+    parallel_strategy_kwargs: Mapping[str, object] | None = None,
+) -> torch.nn.Module:
+    """Moves a model to this worker's device and, if there are several workers, wraps it for "ddp" or "fsdp"."""
+    import torch
+
+    if parallel_strategy not in ("ddp", "fsdp", None):
+        raise ValueError(f'parallel_strategy is "ddp", "fsdp" or None, not {parallel_strategy!r}')
+    device = move_to_device if isinstance(move_to_device, torch.device) else get_device()
+    if move_to_device:
+        model = model.to(device)
+    options: dict[str, Any] = dict(parallel_strategy_kwargs or {})
+    if parallel_strategy is None or get_context().world_size == 1:
+        return model
+    if parallel_strategy == "fsdp":
+        from torch.distributed.fsdp import FullyShardedDataParallel
+
+        return FullyShardedDataParallel(model, **{"device_id": device, **options})
+    if device.type == "cuda":
+        options = {"device_ids": [device], "output_device": device, **options}
+    return torch.nn.parallel.DistributedDataParallel(model, **options)
+
+
+def prepare_data_loader(
+    data_loader: DataLoader[T], add_dist_sampler: bool = True, move_to_device: bool = True, auto_transfer: bool = True
+) -> DataLoader[T]:
+    """Returns a loader of this rank's share of the data, whose batches are on this worker's device.
+
+    The batch size is that of one rank. A loader that shuffles does so anew after ``loader.sampler.set_epoch(epoch)``. One over an
+    IterableDataset, or with a DistributedSampler, is not divided. With auto_transfer, copies from pinned memory do not block.
+    """
+    loader: Any = _divided(data_loader) if add_dist_sampler and get_context().world_size > 1 else data_loader
+    if move_to_device and (device := get_device()).type != "cpu":
+        loader = _OnDevice(loader, device, auto_transfer)
+    return loader
+
+
+def _divided(loader: DataLoader[T]) -> DataLoader[T]:
+    from torch.utils import data
+
+    batches: Any = loader.batch_sampler
+    if isinstance(loader.dataset, data.IterableDataset) or isinstance(getattr(batches, "sampler", loader.sampler), data.DistributedSampler):
+        return loader
+    size, rank = get_context().world_size, get_context().world_rank
+    sampler: Any = loader.sampler
+    if batches is not None and loader.batch_size is None:  # the user's own batch_sampler
+        sampler = batches = Share(batches, size, rank)
+    else:
+        shuffles = type(sampler) is data.RandomSampler and not sampler.replacement and sampler.num_samples == len(sampler.data_source)
+        plain = (shuffles or type(sampler) is data.SequentialSampler) and sampler.data_source is loader.dataset
+        sampler = data.DistributedSampler(loader.dataset, size, rank, shuffle=shuffles) if plain else Share(sampler, size, rank)
+        batches = None if loader.batch_size is None else data.BatchSampler(sampler, loader.batch_size, loader.drop_last)
+    # A copy keeps the class and every other option, which a call of the constructor would have to know.
+    divided = copy.copy(loader)
+    vars(divided).update(sampler=sampler, batch_sampler=batches, _iterator=None)
+    return divided
+
+
+class _OnDevice:
+    """A loader whose batches are moved to a device."""
+
+    def __init__(self, loader: DataLoader[Any], device: torch.device, non_blocking: bool) -> None:
+        self._loader = loader
+        self._device = device
+        self._non_blocking = non_blocking
+
+    def __iter__(self) -> Iterator[object]:
+        return (moved(batch, self._device, self._non_blocking) for batch in self._loader)
+
+    def __len__(self) -> int:
+        return len(self._loader)
+
+    def __getattr__(self, name: str) -> object:
+        return getattr(vars(self).get("_loader"), name)
+
+
+def prepare_optimizer(optimizer: T) -> T:
+    """Returns the optimizer, which needs no change. Older programs call this."""
+    return optimizer
+
+
+def backward(tensor: torch.Tensor) -> None:
+    """Computes gradients. Older programs call this."""
+    tensor.backward()
+
+
+def enable_reproducibility(seed: int = 0) -> None:
+    """Seeds Python, NumPy and torch, and has torch use deterministic algorithms."""
+    import torch
+
+    random.seed(seed)
+    with contextlib.suppress(ImportError):
+        import numpy
+
+        numpy.random.seed(seed)
+    torch.manual_seed(seed)
+    os.environ.setdefault("CUBLAS_WORKSPACE_CONFIG", ":4096:8")  # without which cuBLAS has no deterministic ones
+    torch.use_deterministic_algorithms(True)
+    torch.backends.cudnn.benchmark = False

@@ -1,0 +1,191 @@
+"""The trainer, and the process group of torch.distributed that it sets up."""
+
+from __future__ import annotations
+
+import contextlib
+import datetime
+import fcntl
+import os
+import shutil
+import socket
+import tempfile
+import weakref
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Self
+
+from mobula.air import Checkpoint, RunConfig, ScalingConfig, get_context
+from mobula.air._metrics import Metrics
+from mobula.train._backend import Backend, BackendConfig
+from mobula.train._datasets import DataConfig, Datasets
+from mobula.train._group import WorkerGroup, listen
+from mobula.train._trainer import DataParallelTrainer
+from mobula.train.torch._devices import get_device
+
+if TYPE_CHECKING:
+    import torch
+
+_SIOCGIFADDR = 0x8915
+
+
+@dataclass
+class TorchConfig(BackendConfig):
+    """The process group.
+
+    Attributes:
+        backend: by default "nccl" with GPUs, else "gloo".
+        init_method: "env" or "tcp". Either way the ranks meet at MASTER_ADDR and MASTER_PORT.
+        timeout_s: how long a collective of torch waits for the other ranks.
+    """
+
+    backend: str | None = None
+    init_method: str = "env"
+    timeout_s: float = 1800
+
+    def __post_init__(self) -> None:
+        if self.init_method not in ("env", "tcp"):
+            raise ValueError(f'init_method is "env" or "tcp", not {self.init_method!r}')
+
+    @property
+    def backend_cls(self) -> type[Backend]:
+        """Sets up the process group."""
+        return _TorchBackend
+
+    @property
+    def train_func_context(self) -> Callable[[], contextlib.AbstractContextManager[object]]:
+        """Makes the worker's GPU the current one, which each thread has for itself."""
+        return _on_device
+
+
+class _TorchBackend(Backend):
+    share_cuda_visible_devices = True
+
+    def on_start(self, worker_group: WorkerGroup, backend_config: TorchConfig) -> None:
+        worker_group.execute(_connect, backend_config, *worker_group.execute_single(0, _listen))
+
+    def on_shutdown(self, worker_group: WorkerGroup, backend_config: TorchConfig) -> None:
+        worker_group.execute(_disconnect)
+
+
+def _listen() -> tuple[int, int]:
+    """Returns the port and the descriptor of the socket where ranks meet. Torch's own would be on all interfaces, and race for its port."""
+    listener = listen(os.environ["MASTER_ADDR"])
+    return listener.getsockname()[1], listener.detach()
+
+
+def _interface(address: str) -> str | None:
+    """Returns the network interface that has an IPv4 address."""
+    with socket.socket() as probe:
+        for _, name in socket.if_nameindex():
+            with contextlib.suppress(OSError):  # it has no such address
+                if socket.inet_ntoa(fcntl.ioctl(probe, _SIOCGIFADDR, name.encode().ljust(40, b"\0"))[20:24]) == address:
+                    return name
+    return None
+
+
+def _connect(config: TorchConfig, port: int, descriptor: int) -> None:
+    from torch import distributed
+
+    rank, size = get_context().world_rank, get_context().world_size
+    device = _select_device()
+    os.environ.update(MASTER_PORT=str(port), ACCELERATE_TORCH_DEVICE=str(device))
+    if device.type == "cpu":
+        os.environ.setdefault("ACCELERATE_USE_CPU", "true")  # or Accelerate trains a model of its own on each rank
+    if interface := _interface(os.environ["NODE_ADDR"]):
+        os.environ.setdefault("GLOO_SOCKET_IFNAME", interface)  # gloo would go by the host's name, which often means loopback
+    timeout = datetime.timedelta(seconds=config.timeout_s)
+    store = distributed.TCPStore(os.environ["MASTER_ADDR"], port, size, rank == 0, timeout, master_listen_fd=descriptor if rank == 0 else None)
+    backend = config.backend or ("nccl" if device.type == "cuda" else "gloo")
+    distributed.init_process_group(backend, store=store, rank=rank, world_size=size, timeout=timeout)
+
+
+def _disconnect() -> None:
+    from torch import distributed
+
+    if distributed.is_initialized():
+        distributed.destroy_process_group()
+
+
+def _select_device() -> torch.device:
+    import torch
+
+    device = get_device()
+    if device.type == "cuda":
+        if not torch.cuda.is_available():
+            raise RuntimeError(f"use_gpu is set, but torch {torch.__version__} finds no GPU on {socket.gethostname()}")
+        torch.cuda.set_device(device)
+    return device
+
+
+@contextlib.contextmanager
+def _on_device() -> Iterator[torch.device]:
+    yield _select_device()
+
+
+class TorchTrainer(DataParallelTrainer):
+    """A DataParallelTrainer whose workers are the ranks of torch.distributed's default process group."""
+
+    def __init__(
+        self,
+        train_loop_per_worker: Callable[[Metrics], object] | Callable[[], object],
+        *,
+        train_loop_config: Metrics | None = None,
+        torch_config: TorchConfig | None = None,
+        scaling_config: ScalingConfig | None = None,
+        run_config: RunConfig | None = None,
+        datasets: Datasets | None = None,
+        dataset_config: DataConfig | None = None,
+        resume_from_checkpoint: Checkpoint | None = None,
+        metadata: Metrics | None = None,
+    ) -> None:
+        super().__init__(
+            train_loop_per_worker,
+            train_loop_config=train_loop_config,
+            backend_config=torch_config or TorchConfig(),
+            scaling_config=scaling_config,
+            run_config=run_config,
+            datasets=datasets,
+            dataset_config=dataset_config,
+            resume_from_checkpoint=resume_from_checkpoint,
+            metadata=metadata,
+        )
+
+
+class TorchCheckpoint(Checkpoint):
+    """A checkpoint that is one file of ``torch.save``. A new one lasts as long as the object, so it is for passing to ``report``."""
+
+    MODEL_FILENAME = "model.pt"
+
+    @classmethod
+    def from_state_dict(cls, state_dict: Mapping[str, object]) -> Self:
+        """Returns a checkpoint of weights, without the prefix that DistributedDataParallel gives their names."""
+        return cls._of({name.removeprefix("module."): value for name, value in state_dict.items()})
+
+    @classmethod
+    def from_model(cls, model: torch.nn.Module) -> Self:
+        """Returns a checkpoint of a whole model, with its class."""
+        from torch.nn.parallel import DistributedDataParallel
+
+        return cls._of(model.module if isinstance(model, DistributedDataParallel) else model)
+
+    @classmethod
+    def _of(cls, value: object) -> Self:
+        import cloudpickle
+        import torch
+
+        checkpoint = cls(tempfile.mkdtemp(prefix="checkpoint_"))
+        weakref.finalize(checkpoint, shutil.rmtree, checkpoint.path, ignore_errors=True)
+        torch.save(value, os.path.join(checkpoint.path, cls.MODEL_FILENAME), pickle_module=cloudpickle)
+        return checkpoint
+
+    def get_model(self, model: torch.nn.Module | None = None) -> torch.nn.Module:
+        """Returns the stored model, or the given one with the stored weights. Like any pickle, the file must be trusted."""
+        import torch
+
+        stored = torch.load(os.path.join(self.path, self.MODEL_FILENAME), map_location="cpu", weights_only=False)
+        if isinstance(stored, torch.nn.Module):
+            return stored
+        if model is None:
+            raise ValueError(f"{self.path} has only weights: pass the model to load them into")
+        model.load_state_dict(stored)
+        return model

@@ -1,0 +1,64 @@
+"""The Trainer of Hugging Face's transformers in the function of a TorchTrainer."""
+
+from __future__ import annotations
+
+import os
+import tempfile
+from collections.abc import Iterable, Iterator
+from typing import Any
+
+import transformers
+from torch.utils.data import DataLoader, IterableDataset
+
+from mobula.air import Checkpoint, get_context
+from mobula.train._session import barrier, report
+
+__all__ = ["RayTrainReportCallback", "prepare_trainer"]
+
+
+class RayTrainReportCallback(transformers.TrainerCallback):
+    """Whenever the Trainer saves, reports that checkpoint with the latest value of everything that it has logged."""
+
+    CHECKPOINT_NAME = "checkpoint"
+
+    def on_save(self, args: transformers.TrainingArguments, state: transformers.TrainerState, control: object, **kwargs: object) -> None:
+        """Reports."""
+        metrics = {name: value for logged in state.log_history for name, value in logged.items()}
+        saved = os.path.abspath(os.path.join(args.output_dir or "", f"checkpoint-{state.global_step}"))
+        barrier()  # every rank has written its part
+        if get_context().local_rank != 0 or not os.path.isdir(saved):
+            report(metrics)
+            return
+        with tempfile.TemporaryDirectory() as directory:
+            os.symlink(saved, os.path.join(directory, self.CHECKPOINT_NAME))  # report copies what a link leads to
+            report(metrics, Checkpoint(directory))
+
+
+class _Batches(IterableDataset):
+    def __init__(self, batches: Iterable[object]) -> None:
+        self._batches = batches
+
+    def __iter__(self) -> Iterator[object]:
+        return iter(self._batches)
+
+
+def _loader(dataset: Any) -> DataLoader[Any] | None:
+    """Returns a loader of what ``iter_torch_batches`` returned, which is batched and divided already; None for any other dataset."""
+    return DataLoader(_Batches(dataset), batch_size=None) if type(dataset).__module__.startswith("mobula.data") else None
+
+
+def prepare_trainer(trainer: transformers.Trainer) -> transformers.Trainer:
+    """Lets the trainer take ``get_dataset_shard(name).iter_torch_batches()`` as its train_dataset and eval_dataset, and returns it."""
+    usual_train, usual_eval = trainer.get_train_dataloader, trainer.get_eval_dataloader
+
+    def get_train_dataloader() -> DataLoader[Any]:
+        loader = _loader(trainer.train_dataset)
+        return usual_train() if loader is None else loader
+
+    def get_eval_dataloader(eval_dataset: Any = None) -> DataLoader[Any]:
+        own: Any = trainer.eval_dataset
+        loader = _loader(own if eval_dataset is None else own[eval_dataset] if isinstance(eval_dataset, str) else eval_dataset)
+        return usual_eval(eval_dataset) if loader is None else loader
+
+    vars(trainer).update(get_train_dataloader=get_train_dataloader, get_eval_dataloader=get_eval_dataloader)
+    return trainer

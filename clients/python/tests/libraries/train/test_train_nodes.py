@@ -1,0 +1,75 @@
+"""A group over two nodes."""
+
+import os
+
+import pytest
+
+import mobula
+from mobula import train
+from mobula.cluster_utils import Cluster
+from mobula.train.torch import TorchTrainer, get_device
+
+
+@pytest.fixture
+def cluster(binary, monkeypatch):
+    monkeypatch.delenv("CUDA_VISIBLE_DEVICES", raising=False)
+    cluster = Cluster(initialize_head=True, head_node_args={"num_cpus": 2, "num_gpus": 2})
+    try:
+        other = cluster.add_node(num_cpus=1, num_gpus=0)
+        cluster.connect()
+        cluster.wait_for_nodes()
+        yield cluster, other
+    finally:
+        mobula.shutdown()
+        cluster.shutdown()
+
+
+def test_an_elastic_group_goes_on_without_a_node_that_was_lost(cluster, tmp_path):
+    cluster, other = cluster
+    seen = []
+
+    def loop():
+        context = train.get_context()
+        where = (context.get_node_rank(), context.get_local_rank(), context.get_local_world_size())
+        train.report({"where": where, "resumed": bool(train.get_checkpoint())}, train.Checkpoint.from_dict({}))
+        while context.get_world_size() == 3:
+            train.barrier()
+
+    class LoseNode(train.UserCallback):
+        def after_report(self, run_context, metrics, checkpoint):
+            seen.append([row["where"] for row in metrics])
+            if len(seen) == 1:
+                cluster.remove_node(other, allow_graceful=False)
+
+    run = train.RunConfig("run", tmp_path, failure_config=train.FailureConfig(1), callbacks=[LoseNode()])
+    assert train.DataParallelTrainer(loop, scaling_config=train.ScalingConfig((2, 8)), run_config=run).fit().metrics["resumed"]
+    assert seen[0] in ([(0, 0, 2), (0, 1, 2), (1, 0, 1)], [(0, 0, 1), (1, 0, 2), (1, 1, 2)])
+    assert seen[1:] == [[(0, 0, 2), (0, 1, 2)]]
+
+
+def test_torch_connects_workers_of_two_nodes(cluster, tmp_path):
+    def loop():
+        from torch import distributed
+
+        nodes = [None, None]
+        distributed.all_gather_object(nodes, mobula.get_runtime_context().get_node_id())
+        return len(set(nodes))
+
+    scaling = train.ScalingConfig(2, placement_strategy="STRICT_SPREAD")
+    assert TorchTrainer(loop, scaling_config=scaling, run_config=train.RunConfig("run", tmp_path)).fit().return_value == 2
+
+
+def test_workers_see_the_gpus_of_their_node_and_use_their_own(cluster, tmp_path):
+    class Sharing(train.Backend):
+        share_cuda_visible_devices = True
+
+    class Config(train.BackendConfig):
+        backend_cls = Sharing
+
+    def loop():
+        train.barrier()
+        assert os.environ["CUDA_VISIBLE_DEVICES"] == "0,1"
+        assert str(get_device()) == f"cuda:{os.environ['LOCAL_RANK']}"
+
+    scaling = train.ScalingConfig(2, use_gpu=True)
+    train.DataParallelTrainer(loop, backend_config=Config(), scaling_config=scaling, run_config=train.RunConfig("run", tmp_path)).fit()

@@ -1,0 +1,33 @@
+"""Trainers in Tune, and fed by Data."""
+
+import pytest
+
+from mobula import train, tune
+
+pytestmark = pytest.mark.usefixtures("node")
+
+
+def test_tune_varies_a_trainer_and_restarts_it(tmp_path):
+    def loop(config):
+        resumed = train.get_checkpoint() is not None
+        score = config["model"]["a"] * config["model"]["b"] * train.get_context().get_world_size()
+        for _ in range(9):
+            train.report({"score": score}, train.Checkpoint.from_dict({"score": score}))
+            assert resumed, "once more"
+
+    run = train.RunConfig("own", tmp_path, failure_config=train.FailureConfig(1), stop={"training_iteration": 3})
+    trainer = train.DataParallelTrainer(loop, train_loop_config={"model": {"a": 10, "b": 0}}, run_config=run)
+    space = {"train_loop_config": {"model": {"b": tune.grid_search([1, 3])}}, "scaling_config": train.ScalingConfig(tune.grid_search([1, 4]))}
+    grid = tune.Tuner(trainer, param_space=space).fit()
+    assert sorted((result.metrics["score"], result.metrics["training_iteration"]) for result in grid) == [(10, 3), (30, 3), (40, 3), (120, 3)]
+    best = grid.get_best_result("score", "max").checkpoint
+    assert best.to_dict() == {"score": 120} and best.path.startswith(str(tmp_path / "own"))
+
+
+def test_a_trial_can_call_fit(tmp_path):
+    def trial(config):
+        run = train.RunConfig(tune.get_context().get_trial_id(), tmp_path, callbacks=[train.TuneReportCallback()])
+        train.DataParallelTrainer(lambda: train.report(config, train.Checkpoint.from_dict(config)), run_config=run).fit()
+
+    grid = tune.Tuner(trial, param_space={"x": tune.grid_search([1, 2])}, run_config=train.RunConfig("tune", tmp_path)).fit()
+    assert train.Checkpoint(grid.get_best_result("x", "max").metrics["checkpoint_path"]).to_dict() == {"x": 2}
