@@ -43,11 +43,6 @@ def _make_pickler() -> Callable[[io.BytesIO, Callable[[Any], object]], Any]:
 
     by_value_modules: set[str] = cloudpickle._PICKLE_BY_VALUE_MODULES
 
-    def reduce_bytecode(code: CodeType) -> tuple[Any, ...]:
-        arguments = list(cloudpickle._code_reduce(code)[1])
-        arguments[_FILENAME] = "".join(code.co_filename)  # 3.1.3 leaves it out, and tracebacks would name no file and show no line
-        return load_code, (_PYTHON, *arguments)
-
     class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         """cloudpickle's pickler with shortcuts for arrays and importable code, custom serializers, and a live registry."""
 
@@ -122,6 +117,15 @@ def _is_importable(module_name: object) -> bool:
 _FILENAME = 10
 """Where the name of the file stands among the arguments of CodeType."""
 _PYTHON = f"{sys.version_info[0]}.{sys.version_info[1]}"
+
+
+def reduce_bytecode(code: CodeType) -> tuple[Any, ...]:
+    """Reduce a code object, with the name of its file and the version of Python."""
+    from cloudpickle import cloudpickle
+
+    arguments = list(cloudpickle._code_reduce(code)[1])
+    arguments[_FILENAME] = "".join(code.co_filename)  # 3.1.3 leaves it out, and tracebacks would name no file and show no line
+    return load_code, (_PYTHON, *arguments)
 
 
 def load_code(python: str, *args: Any) -> CodeType:

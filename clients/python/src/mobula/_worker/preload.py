@@ -56,6 +56,8 @@ def used() -> str:
 
 def churn() -> str:
     """Returns the value of CHURN_VARIABLE for the workers of this driver. Reinforcement learning imports Tune, but keeps its workers."""
+    if "mobula.ray._bridge" in sys.modules:  # Ray's own libraries start many actors, and each imports pandas and torch
+        return "mobula.ray._bridge.finder"
     tunes = "mobula.tune" in sys.modules and "mobula.rl" not in sys.modules
     return ",".join(name for name in ("mobula.tune", "mobula.ray.tune") if tunes and name in sys.modules)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Iterator
 from functools import partial
 from itertools import islice
 from types import AsyncGeneratorType, GeneratorType
@@ -185,10 +185,14 @@ def _in_turn(items: AsyncGenerator[Any, None]) -> Iterator[Any]:
             yield item
 
 
+adapt_stream: Callable[[Iterable[Any]], Iterable[Any]] = iter
+"""Stands between the generator of a task and its stream. The bridge to Ray's libraries sets it."""
+
+
 def _stream(s: Session, entry: Entry, value: Any, execute: session_pb2.Execute) -> int:
     """Yields the items of a generator, and returns their number."""
     items, index = s.work.items, 0
-    for item in value:
+    for item in adapt_stream(value):
         index += 1
         items.yield_item(execute, index, _pack(item, entry, f"item {index}"))
         del item

@@ -69,7 +69,7 @@ def __getattr__(name: str) -> Any:
     if home is not None:
         value = getattr(importlib.import_module(home), name)
     elif name.startswith("_") or not hasattr(mobula, name):
-        raise AttributeError(_hook.missing(f"ray.{name}"), name=name)
+        value = _hook.fall_back(f"ray.{name}")
     else:
         value = getattr(mobula, name)
     globals()[name] = value

@@ -15,27 +15,35 @@ from typing import NoReturn
 from mobula.ray import _hook
 
 _USAGE = """\
-usage: python -m mobula.ray script.py [argument ...]
-       python -m mobula.ray -m module [argument ...]
-       python -m mobula.ray -c command [argument ...]
+usage: python -m mobula.ray [--libraries=ray] script.py [argument ...]
+       python -m mobula.ray [--libraries=ray] -m module [argument ...]
+       python -m mobula.ray [--libraries=ray] -c command [argument ...]
 
-Runs a program written for Ray on Mobula. "import ray" and all below it is Mobula's, in this process and in its workers."""
+Runs a program written for Ray on Mobula. "import ray" and all below it is Mobula's, in this process and in its workers.
+
+  --libraries=ray     take ray.tune, train, serve, data and rllib from the installed Ray, and run them on Mobula's core
+  --libraries=mobula  take Mobula's own (the default)"""
+_LIBRARIES = {"mobula": "1", "ray": _hook.BRIDGE}
 
 
 def main(arguments: list[str]) -> None:
     """Runs the program that the arguments name."""
+    libraries, arguments = _take_libraries(arguments)
     if not arguments or arguments[0] in ("-h", "--help"):
         print(_USAGE, file=sys.stdout if arguments else sys.stderr)
         sys.exit(0 if arguments else 2)
     if (arguments[0].startswith("-") and arguments[0] not in ("-m", "-c")) or (arguments[0] in ("-m", "-c") and len(arguments) < 2):
         print(f"mobula.ray: what to run is missing after {arguments[0]}\n{_USAGE}", file=sys.stderr)
         sys.exit(2)
-    os.environ[_hook.VARIABLE] = "1"
+    os.environ[_hook.VARIABLE] = _LIBRARIES[libraries]
     # Python processes that the program starts find a package ray there that is Mobula too: by PYTHONPATH or, those that multiprocessing
     # spawns, by this process's sys.path.
     os.environ["PYTHONPATH"] = os.pathsep.join([_hook.PATH, *filter(None, [os.environ.get("PYTHONPATH")])])
     sys.path.insert(1, _hook.PATH)
-    _hook.install()
+    try:
+        _hook.install()
+    except ImportError as error:
+        sys.exit(f"mobula.ray: {error}")
     module = ModuleType("__main__")
     module.__builtins__ = __builtins__  # type: ignore[attr-defined]
     module.__annotations__ = {}
@@ -43,6 +51,17 @@ def main(arguments: list[str]) -> None:
     code = _load(arguments, module)
     sys.modules["__main__"] = module
     _run(code, module)
+
+
+def _take_libraries(arguments: list[str]) -> tuple[str, list[str]]:
+    """Returns whose libraries are asked for, and the other arguments."""
+    if not arguments or arguments[0].partition("=")[0] != "--libraries":
+        return "mobula", arguments
+    rest = [*arguments[0].split("=", 1)[1:], *arguments[1:]]
+    if not rest or rest[0] not in _LIBRARIES:
+        print(f"mobula.ray: --libraries is mobula or ray\n{_USAGE}", file=sys.stderr)
+        sys.exit(2)
+    return rest[0], rest[1:]
 
 
 def _load(arguments: list[str], module: ModuleType) -> CodeType:

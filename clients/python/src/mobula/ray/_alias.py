@@ -22,6 +22,6 @@ def attributes(package: str, home: str, submodules: frozenset[str] = frozenset()
         try:
             return getattr(importlib.import_module(homes.get(name, home)), name)
         except AttributeError:
-            raise AttributeError(_hook.missing(f"{package.removeprefix('mobula.')}.{name}"), name=name) from None
+            return _hook.fall_back(f"{package.removeprefix('mobula.')}.{name}")
 
     return getattr_of_package

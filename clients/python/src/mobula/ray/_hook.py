@@ -2,8 +2,8 @@
 
 The modules of the drop-in are real ones, below ``mobula.ray``. A finder at the head of ``sys.meta_path`` answers for ``ray`` and every
 ``ray.x.y`` with the module ``mobula.ray.x.y``: the same object under a second name, so that classes, ``isinstance`` and pickles agree
-whatever it was imported as. An installed Ray is neither imported nor found. What Mobula does not have is a ModuleNotFoundError that
-says so.
+whatever it was imported as. An installed Ray is neither imported nor found, unless the runner was asked for its libraries (see
+``_bridge``). What Mobula does not have is a ModuleNotFoundError that says so.
 
 The runner (``python -m mobula.ray``) installs the hook before it runs the program, and sets MOBULA_RAY, by which workers and nodes
 that the program starts know to do the same. Without the runner nothing is installed, and ``ray`` means what it always meant.
@@ -20,8 +20,9 @@ from importlib.abc import Loader, MetaPathFinder
 from importlib.machinery import ModuleSpec, PathFinder
 from types import ModuleType
 
-# Set (to 1) in the environment of a process in which ``ray`` is Mobula.
+# Set in the environment of a process in which ``ray`` is Mobula: to BRIDGE where the libraries are those of Ray's wheel, else to 1.
 VARIABLE = "MOBULA_RAY"
+BRIDGE = "libraries=ray"
 # Where Python processes that were started with it in their path find a package ray that installs the hook.
 PATH = os.path.join(os.path.dirname(os.path.abspath(__file__)), "_path")
 # The packages of Ray that stand on its core.
@@ -40,6 +41,14 @@ def install() -> None:
         raise ImportError(f"ray was imported from {getattr(here, '__file__', '?')} before it could become Mobula: install the hook first", name="ray")
     if not any(isinstance(finder, _Finder) for finder in sys.meta_path):
         sys.meta_path.insert(0, _Finder())
+    if _bridged():
+        from mobula.ray._bridge import finder as bridge
+
+        bridge.install()
+
+
+def _bridged() -> bool:
+    return os.environ.get(VARIABLE) == BRIDGE
 
 
 def install_if_asked() -> None:
@@ -56,10 +65,22 @@ def explain_missing() -> None:
 
 def missing(name: str) -> str:
     """Returns what is said of a name of Ray (such as "ray.tune") that is not there."""
+    if _bridged():
+        from mobula.ray._bridge import wheel
+
+        return wheel.installed().lacks(name)
     said = f"{name} is not part of this version of Mobula"
     if name.split(".")[1] in LIBRARIES:
         return f"{said}; with Ray installed, `python -m mobula.ray --libraries=ray` runs Ray's own libraries on Mobula"
     return said
+
+
+def fall_back(name: str) -> ModuleType:
+    """Answers for an attribute of a package (such as "ray.util.timer") that Mobula lacks: with the bridge's module, or by AttributeError."""
+    attribute = name.rpartition(".")[2]
+    if _bridged() and not attribute.startswith("__") and _find(name):
+        return importlib.import_module(name)
+    raise AttributeError(missing(name), name=attribute) from None
 
 
 class _Finder(MetaPathFinder):
@@ -71,10 +92,10 @@ class _Finder(MetaPathFinder):
         home = _HOME + fullname.removeprefix("ray")
         found = _find(home)
         if found is not None:
-            return ModuleSpec(fullname, _Alias(home), origin=found.origin, is_package=found.submodule_search_locations is not None)
+            return ModuleSpec(fullname, Alias(home), origin=found.origin, is_package=found.submodule_search_locations is not None)
         if fullname == _BORROWED:
             return _borrow()
-        return _refuse(fullname)
+        return refuse(fullname)
 
 
 class _Missing(MetaPathFinder):
@@ -82,11 +103,11 @@ class _Missing(MetaPathFinder):
 
     def find_spec(self, fullname: str, path: Sequence[str] | None = None, target: ModuleType | None = None) -> ModuleSpec | None:
         if fullname.startswith(_HOME + "."):
-            return _refuse(fullname.removeprefix("mobula."))
+            return refuse(fullname.removeprefix("mobula."))
         return None
 
 
-class _Alias(Loader):
+class Alias(Loader):
     """Gives the module ``home`` to whoever imports it under the name of the spec."""
 
     def __init__(self, home: str) -> None:
@@ -110,7 +131,8 @@ def _find(name: str) -> ModuleSpec | None:
         return None
 
 
-def _refuse(name: str) -> ModuleSpec | None:
+def refuse(name: str) -> ModuleSpec | None:
+    """Answers for a finder that knows that there is no such module."""
     # importlib.util.find_spec asks whether there is a module, and its callers expect None; import expects a reason.
     frame = sys._getframe(2)
     while frame is not None and frame.f_code.co_name in ("_find_spec", "find_spec"):

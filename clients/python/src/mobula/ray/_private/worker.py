@@ -6,6 +6,7 @@ from typing import Any
 
 import mobula
 from mobula._program.global_worker import SCRIPT_MODE, WORKER_MODE, Node, global_worker
+from mobula.ray import _hook
 
 __all__ = ["LOCAL_MODE", "SCRIPT_MODE", "WORKER_MODE", "global_worker"]
 
@@ -15,6 +16,6 @@ LOCAL_MODE = 2
 def __getattr__(name: str) -> Any:
     if name == "_global_node":
         return Node() if global_worker.connected else None
-    if name.startswith("_"):
-        raise AttributeError(f"ray._private.worker.{name} is not part of this version of Mobula")
+    if name.startswith("_") or not hasattr(mobula, name):
+        raise AttributeError(_hook.missing(f"ray._private.worker.{name}"), name=name)
     return getattr(mobula, name)

@@ -1,0 +1,15 @@
+"""The bridge: Ray's own libraries, untouched from its wheel, on Mobula's core (``python -m mobula.ray --libraries=ray``).
+
+The libraries are pure Python. They use Ray's public core API, which Mobula has, and some dozens of private names, which the bridge adds.
+Ray's compiled core is never loaded.
+
+| File | Job |
+|---|---|
+| wheel | finds the installed Ray |
+| finder | chooses for each module between the wheel and Mobula |
+| names | the tables of private names, and what stands for each |
+| cluster, worker, streams, series, loopback | what stands for them |
+
+To support another release of Ray, add it to ``wheel.TESTED``, run tests/libraries/bridge with ``-m slow``, and add to ``names`` what the
+errors name.
+"""

@@ -1,0 +1,98 @@
+"""Chooses for each module of ``ray`` between the wheel and Mobula."""
+
+from __future__ import annotations
+
+import importlib
+import os
+import sys
+from collections.abc import Iterable, Sequence
+from importlib.abc import Loader, MetaPathFinder
+from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
+from types import ModuleType
+from typing import TYPE_CHECKING
+
+from mobula.ray import _hook
+from mobula.ray._bridge import names, wheel
+
+if TYPE_CHECKING:
+    from importlib.metadata import Distribution, DistributionFinder
+
+_DROP_IN = os.path.dirname(_hook.__file__)
+# Helpers of which Mobula has only the part that programs use. The wheel's are pure Python, and complete.
+_HELPERS = frozenset({
+    "ray._common.utils", "ray._private.ray_constants", "ray._private.utils", "ray.util.annotations", "ray.util.debug",
+})  # fmt: skip
+_NATIVE = frozenset({"mobula.air", "mobula.data", "mobula.rl", "mobula.serve", "mobula.train", "mobula.tune", "mobula.ray.util.sgd"})
+
+
+def install() -> None:
+    """Puts the bridge before the drop-in, once. Raises ImportError without a wheel, or when one of Mobula's own libraries is in use."""
+    if any(isinstance(finder, _Finder) for finder in sys.meta_path):
+        return
+    found = wheel.installed()
+    for name in _NATIVE & sys.modules.keys():
+        raise _mixture(name)
+    sys.path.append(os.path.join(found.root, "thirdparty_files"))  # psutil and colorama, which the wheel carries
+    sys.meta_path.insert(0, _Finder(found))
+    names.add_to_mobula(found)
+
+
+def _mixture(name: str) -> ImportError:
+    return ImportError(f"{name} is Mobula's own library, and a process uses either those or Ray's: run without --libraries=ray", name=name)
+
+
+def _is_mobulas(name: str) -> bool:
+    parts = name.split(".")[1:]
+    if parts[0] in _hook.LIBRARIES or name in _HELPERS:
+        return False
+    return PathFinder.find_spec(f"mobula.{name}", [os.path.join(_DROP_IN, *parts[:-1])]) is not None
+
+
+class _Finder(MetaPathFinder):
+    """Answers for what is not Mobula's, and leaves the rest to the drop-in's finder."""
+
+    def __init__(self, found: wheel.Wheel) -> None:
+        self._wheel = found
+
+    def find_spec(self, fullname: str, path: Sequence[str] | None = None, target: ModuleType | None = None) -> ModuleSpec | None:
+        if fullname in _NATIVE:
+            raise _mixture(fullname)
+        name = fullname.removeprefix("mobula.")
+        if not name.startswith("ray.") or _is_mobulas(name):
+            return None
+        spec = ModuleSpec(name, _Replacement(), is_package=True) if name in names.REPLACED else self._wheel.find(name)
+        if spec is None:
+            return _hook.refuse(name)
+        if name != fullname:  # `from ray import tune` asks for mobula.ray.tune, since that package is called mobula.ray
+            return ModuleSpec(fullname, _hook.Alias(name), is_package=spec.submodule_search_locations is not None)
+        if spec.origin and (name in names.CHANGED or name.removeprefix("ray.") in _hook.LIBRARIES):
+            spec.loader = _Source(name, spec.origin)
+        return spec
+
+    def find_distributions(self, context: DistributionFinder.Context) -> Iterable[Distribution]:
+        """Has ``importlib.metadata`` tell the wheel's version instead of the drop-in's."""
+        if context.name != "ray":
+            return ()
+        return PathFinder.find_distributions(type(context)(name="ray", path=[os.path.dirname(self._wheel.root)]))
+
+
+class _Replacement(Loader):
+    """Makes a module of ``names.REPLACED``."""
+
+    def exec_module(self, module: ModuleType) -> None:
+        name = module.__name__
+        vars(module).update(names.REPLACED[name], __getattr__=lambda attribute: _hook.fall_back(f"{name}.{attribute}"))
+
+
+class _Source(SourceFileLoader):
+    """Loads the top of a library, or a module of ``names.CHANGED``."""
+
+    def exec_module(self, module: ModuleType) -> None:
+        try:
+            importlib.import_module("ray._private.log").generate_logging_config()  # as `import ray` does; only the first call acts
+            super().exec_module(module)
+        except ImportError as error:
+            if (error.name or "").startswith("mobula") and not hasattr(error, "__notes__"):  # Python's own "cannot import name"
+                error.add_note(wheel.installed().lacks("That name"))
+            raise
+        vars(module).update(names.CHANGED.get(self.name, {}))

@@ -1,0 +1,114 @@
+"""What the libraries ask of the process that they run in."""
+
+from __future__ import annotations
+
+import importlib
+import os
+import weakref
+from collections.abc import Callable
+from functools import partial
+from types import CodeType, SimpleNamespace
+from typing import Any
+
+import cloudpickle
+
+import mobula
+from mobula import _values
+from mobula._calls.refs import _deliver
+from mobula._program import global_worker as core
+from mobula._values.pickling import reduce_bytecode
+from mobula.ray._bridge.wheel import Partial
+from mobula.ray._private import state
+
+
+class SerializationContext(Partial):
+    """Changes how ``ray.cloudpickle`` treats a class, and measures values."""
+
+    def _register_cloudpickle_reducer(self, cls: type, reducer: Callable[[Any], object]) -> None:
+        cloudpickle.Pickler.dispatch_table[cls] = reducer
+
+    def _unregister_cloudpickle_reducer(self, cls: type) -> None:
+        cloudpickle.Pickler.dispatch_table.pop(cls, None)
+
+    def _register_cloudpickle_serializer(self, cls: type, custom_serializer: Callable[[Any], Any], custom_deserializer: Callable[[Any], Any]) -> None:
+        self._register_cloudpickle_reducer(cls, lambda value: (custom_deserializer, (custom_serializer(value),)))
+        _values.register_serializer(cls, serializer=custom_serializer, deserializer=custom_deserializer)
+
+    def serialize(self, value: object) -> SimpleNamespace:
+        """Returns the size that a value has as an object."""
+        return SimpleNamespace(total_bytes=_values.pack(value).size)
+
+
+class CoreWorker(Partial):
+    """What Data asks of the compiled half of a process."""
+
+    def add_object_out_of_scope_callback(self, ref: mobula.ObjectRef[Any], callback: Callable[[bytes], None]) -> bool:
+        """Calls back when this ref is dropped. By that Data counts the memory of each operator, and holds back those that have too much."""
+        # The callback takes a lock, so it cannot run in a finaliser. Nor can its thread be started there.
+        _deliver(lambda: None)
+        weakref.finalize(ref, _deliver, partial(callback, ref.binary())).atexit = False
+        return True
+
+    def get_disable_job_level_lineage_reconstruction(self) -> bool:
+        """Returns False: lost objects are made again."""
+        return False
+
+    def get_local_memory_store_bytes_used(self) -> int:
+        """Returns 0: small objects belong to the node, not to a process."""
+        return 0
+
+
+class Node(core.Node, Partial):
+    """The node, with a place for the log files of the libraries and the limits of their rotation."""
+
+    max_bytes = 512 << 20
+    backup_count = 5
+
+    @property
+    def cluster_id(self) -> mobula.NodeID:
+        """An id that is another after the program has started another cluster."""
+        return mobula.NodeID.from_hex(self.unique_id)
+
+    def get_session_dir_path(self) -> str:
+        """Returns a directory for the files of the libraries, apart from the node's own."""
+        path = os.path.join(super().get_session_dir_path(), "ray")
+        os.makedirs(os.path.join(path, "logs"), exist_ok=True)
+        return path
+
+    def get_logs_dir_path(self) -> str:
+        """Returns the directory of log files."""
+        return os.path.join(self.get_session_dir_path(), "logs")
+
+
+class Worker(core._Worker, Partial):
+    """Ray's ``global_worker``."""
+
+    core_worker = CoreWorker()
+    get_serialization_context = SerializationContext
+
+    @property
+    def actor_id(self) -> mobula.ActorID:
+        """The id of the actor in this process, or the nil id."""
+        found = mobula.get_runtime_context().get_actor_id() if self.connected else None
+        return mobula.ActorID.from_hex(found) if found else mobula.ActorID.nil()
+
+    @property
+    def node(self) -> Any:
+        """The node that this process speaks to; None before ``init``."""
+        return Node() if self.connected else None
+
+
+global_worker = Worker()
+
+
+def _state_of(actor: mobula.ActorHandle[Any]) -> int | None:
+    """Returns the state of an actor by the wheel's number for it; None if the node does not know the actor."""
+    name = state.actors(actor._actor_id.hex()).get("State")
+    return None if name is None else int(getattr(importlib.import_module("ray.core.generated.gcs_pb2").ActorTableData, name))
+
+
+def install() -> None:
+    """Lets Data ask a handle whether its actor is being restarted, and keeps the names of files in what the libraries pickle."""
+    cloudpickle.Pickler.dispatch_table[CodeType] = reduce_bytecode
+    os.environ.setdefault("RAY_WARN_BLOCKING_GET_INSIDE_ASYNC", "0")  # the libraries' own actors do that
+    mobula.ActorHandle._get_local_state = _state_of  # type: ignore[attr-defined]

@@ -1,0 +1,85 @@
+"""Ray's Serve: HTTP, handles, an answer that is passed on before it is there, errors, streams, autoscaling, and where it listens."""
+
+import asyncio
+import socket
+import urllib.request
+
+import psutil
+import ray
+from fastapi import FastAPI
+from ray import serve
+from ray._common.test_utils import wait_for_condition
+
+api = FastAPI()
+
+
+@serve.deployment(autoscaling_config={"max_replicas": 2, "target_ongoing_requests": 1, "upscale_delay_s": 0})
+class Divider:
+    def __init__(self):
+        self.open = asyncio.Event()
+
+    async def __call__(self, x):
+        return 12 // x
+
+    async def held(self):
+        await self.open.wait()
+        return 6
+
+    async def set_open(self, is_open):
+        (self.open.set if is_open else self.open.clear)()
+
+    async def count(self, n):
+        for i in range(n):
+            yield i
+
+
+@serve.deployment
+@serve.ingress(api)
+class Front:
+    def __init__(self, divider):
+        self.divider = divider
+
+    @api.get("/twice")
+    async def twice(self, x: int):
+        return await self.divider.remote(self.divider.remote(x))
+
+
+def raises(kind, call):
+    try:
+        call()
+    except kind:
+        return True
+    return False
+
+
+with socket.create_server(("127.0.0.1", 0)) as free:
+    port = free.getsockname()[1]
+ray.init(num_cpus=4)
+serve.start(http_options={"port": port})
+serve.run(Front.bind(Divider.bind()))
+assert serve.run.__module__ == "ray.serve.api"
+assert urllib.request.urlopen(f"http://127.0.0.1:{port}/twice?x=4").read() == b"4"
+
+divider = serve.get_deployment_handle("Divider", "default")
+assert divider.remote(3).result() == 4
+assert divider.options(_by_reference=False).remote(3).result() == 4
+assert raises(ZeroDivisionError, divider.remote(0).result)
+assert raises(ZeroDivisionError, divider.remote(divider.remote(0)).result)
+assert list(divider.options(stream=True).count.remote(3)) == [0, 1, 2]
+
+held = divider.held.remote()
+assert raises(TimeoutError, lambda: held.result(timeout_s=0.1))
+passed_on = ray.remote(lambda x: x + 1).remote(held._to_object_ref_sync())
+divider.set_open.remote(True).result()
+assert (ray.get(passed_on), held.result()) == (7, 6)
+
+divider.set_open.remote(False).result()
+load = [divider.held.remote() for _ in range(4)]
+wait_for_condition(lambda: serve.status().applications["default"].deployments["Divider"].replica_states.get("RUNNING") == 2, timeout=180)
+for response in load:
+    response.cancel()
+
+actors = [psutil.Process(actor.pid) for actor in ray.util.state.list_actors(filters=[("state", "=", "ALIVE")])]
+hosts = {c.laddr.ip.removeprefix("::ffff:") for actor in actors for c in actor.net_connections() if c.status == psutil.CONN_LISTEN}
+assert hosts == {"127.0.0.1"}, hosts
+serve.shutdown()

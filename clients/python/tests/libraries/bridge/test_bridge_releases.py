@@ -1,0 +1,50 @@
+"""Ray's real libraries on Mobula, for each tested release. Those are installed once, into .venv-bridge-RELEASE."""
+
+import os
+import re
+import subprocess
+import sys
+import sysconfig
+from pathlib import Path
+
+import pytest
+
+from mobula.ray._bridge.wheel import TESTED
+
+HERE = Path(__file__).resolve().parent
+ROOT = HERE.parents[4]
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800), pytest.mark.usefixtures("binary")]
+
+
+def python_with(release):
+    """Returns a Python that has a release of Ray in front of the packages of this one."""
+    venv = ROOT / f".venv-bridge-{release}"
+    python = venv / "bin" / "python"
+    if not (venv / "installed").exists():
+        subprocess.run([sys.executable, "-m", "venv", "--clear", venv], check=True)
+        (site,) = venv.glob("lib/*/site-packages")
+        (site / "outer.pth").write_text(f"import site; site.addsitedir({sysconfig.get_path('purelib')!r})\n")
+        subprocess.run([python, "-m", "pip", "install", "--quiet", "--no-compile", f"ray[tune,train,serve,data,rllib]=={release}.*"], check=True)
+        (venv / "installed").touch()
+    return python
+
+
+def run(release, program, home):
+    # Ray's core never starts here. If it did, this file and these variables would keep it from asking clouds where it runs.
+    (home / "ray_bootstrap_config.yaml").write_text("{}")
+    env = {**os.environ, "HOME": str(home), "RAY_USAGE_STATS_ENABLED": "0", "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER": "0"}
+    subprocess.run([python_with(release), "-m", "mobula.ray", "--libraries=ray", program], cwd=home, env=env, timeout=1200, check=True)
+
+
+@pytest.mark.parametrize("program", sorted((HERE / "programs").glob("*.py")), ids=lambda path: path.stem)
+@pytest.mark.parametrize("release", TESTED)
+def test_library_works(release, program, tmp_path):
+    run(release, program, tmp_path)
+
+
+@pytest.mark.parametrize("program", sorted((HERE.parent / "acceptance").glob("*_[0-9][0-9]*.py")), ids=lambda path: path.stem)
+def test_acceptance_program_works(program, tmp_path):
+    if reason := re.search(r"^# (not on Ray: .*)", program.read_text(), re.MULTILINE):
+        pytest.skip(reason[1])
+    run(TESTED[0], program, tmp_path)
