@@ -28,6 +28,7 @@ from mobula.rl._rollouts.envs import creator_of
 from mobula.rl._rollouts.group import EnvRunnerGroup, check_room, runner_resources
 from mobula.rl._rollouts.runner import EnvRunner, Rollout, make_envs
 from mobula.rl._rollouts.trajectory import Trajectory
+from mobula.rl._settings import whole
 from mobula.rl._types import DEFAULT_POLICY_ID, Action, Array, EnvCreator, MultiAgentDict, Observation, PolicyID, ResultDict, Settings, State
 from mobula.tune._trainable import Trainable
 
@@ -50,8 +51,8 @@ class Algorithm(Trainable):
     def default_resource_request(cls, config: AlgorithmConfig | Settings) -> PlacementGroupFactory:
         """Returns a bundle for the learner and one for each runner."""
         own = cls.get_default_config().update_from_dict(dict(config))
-        own.validate()
-        runners = [runner_resources(group) for group in (own, _for_evaluation(own)) for _ in range(group.num_env_runners)]
+        groups = own, _for_evaluation(own)  # not validated: a bad value fails its own trial, and not the search
+        runners = [runner_resources(group) for group in groups for _ in range(whole("num_env_runners", group.num_env_runners, 0))]
         cpus = own.num_cpus_for_main_process
         if cpus == "auto":
             cpus = 0 if own.num_env_runners * own.num_cpus_per_env_runner else 1
@@ -76,6 +77,7 @@ class Algorithm(Trainable):
         self._learners: dict[PolicyID, Any] = {name: self.learner_class(self._policies[name], configs[name]) for name in trained}
         self.env_runner_group = self.workers = EnvRunnerGroup(own, self.env_creator, self._policies, self._rng, envs)
         evaluation = _for_evaluation(own)
+        evaluation.validate()
         self.eval_env_runner_group = EnvRunnerGroup(evaluation, creator_of(evaluation.env), self._policies, self._rng)
         self._announce("on_algorithm_init")
 
@@ -249,8 +251,7 @@ class Algorithm(Trainable):
 
 def _for_evaluation(config: AlgorithmConfig) -> AlgorithmConfig:
     own = config.copy().update_from_dict(config.evaluation_config or {})
-    own.training(num_env_runners=config.evaluation_num_env_runners, in_evaluation=True).validate()
-    return own
+    return own.training(num_env_runners=config.evaluation_num_env_runners, in_evaluation=True)
 
 
 def _sample(runner: EnvRunner, steps_and_overlap: tuple[int, int]) -> Rollout:

@@ -25,8 +25,18 @@ Batch: TypeAlias = Mapping[str, Any]
 class TorchRLModule(nn.Module):
     """A network for ``RLModuleSpec(module_class=...)``. A subclass defines ``setup``, ``_forward`` and, for PPO and A3C, ``compute_values``."""
 
-    def __init__(self, *, observation_space: Space, action_space: Space, model_config: Settings) -> None:
+    def __init__(
+        self,
+        *,
+        observation_space: Space,
+        action_space: Space,
+        model_config: Settings,
+        inference_only: bool = False,
+        learner_only: bool = False,
+        catalog_class: None = None,
+    ) -> None:
         super().__init__()
+        self.inference_only, self.learner_only, self.catalog = inference_only, learner_only, catalog_class
         self.observation_space, self.action_space, self.model_config = observation_space, action_space, model_config
         self.setup()
 
@@ -40,6 +50,9 @@ class TorchRLModule(nn.Module):
     def _forward_inference(self, batch: Batch) -> Batch:
         return self._forward(batch)
 
+    def _forward_exploration(self, batch: Batch) -> Batch:
+        return self._forward_inference(batch)
+
     def _forward_train(self, batch: Batch) -> Batch:
         return self._forward(batch)
 
@@ -49,11 +62,12 @@ class TorchRLModule(nn.Module):
 
     @classmethod
     def _mobula_make(cls, observation_space: Space, action_space: Space, outputs: int, model: Settings) -> TorchRLModule:
-        return cls(observation_space=observation_space, action_space=action_space, model_config=model)
+        whole = {"inference_only": False, "learner_only": False, "catalog_class": None}  # runners and the learner have the same module
+        return tolerant(cls)(observation_space=observation_space, action_space=action_space, model_config=model, **whole)
 
     def _mobula_run(self, space: Space, rows: Tensor, with_values: bool) -> tuple[Tensor, Tensor | None]:
         batch = {"obs": structured(space, rows)}
-        result = self._forward_train(batch) if self.training else self._forward_inference(batch)
+        result = self._forward_train(batch) if self.training else self._forward_exploration(batch)
         if "action_dist_inputs" not in result:
             raise ValueError(f'{type(self).__name__} must return "action_dist_inputs", not only {list(result)}')
         return result["action_dist_inputs"], self.compute_values(batch, result.get("embeddings")) if with_values else None

@@ -31,6 +31,14 @@ def test_old_names_are_the_same_settings():
     assert config.model["vf_share_layers"]
 
 
+@pytest.mark.parametrize(
+    ("settings", "cpus"),
+    [({}, 2), ({"num_workers": 0}, 1), ({"num_cpus_for_driver": 1, "evaluation_num_workers": 1}, 4), ({"gamma": "for the trial to refuse"}, 2)],
+)
+def test_a_trial_holds_what_its_runners_need(settings, cpus):
+    assert rl.PPO.default_resource_request(settings).required_resources == {"CPU": cpus}
+
+
 def test_an_algorithm_has_its_own_copy():
     config = small(train_batch_size=1e2)
     algorithm = config.build()

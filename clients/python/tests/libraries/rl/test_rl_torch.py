@@ -73,6 +73,13 @@ def test_images_are_read_by_convolutions(shape, filters):
     train_until(algorithm, lambda result: result["episode_reward_mean"] > 0.8)
 
 
+def test_a_network_in_numpy_can_be_read_and_written_through_torch():
+    source, algorithm = small(seed=1).build(), small().build()
+    algorithm.get_policy().model.load_state_dict(source.get_module().state_dict())
+    np.testing.assert_equal(algorithm.get_weights(), source.get_weights())
+    assert sum(part.numel() for part in algorithm.get_module().parameters()) == 2 * 5 * 16 + 3 * 17
+
+
 def test_a_wrong_number_of_outputs_is_said():
     with pytest.raises(ValueError, match=r"Module gives the shape \(2, 5\)"):
         small(env=Guess, rl_module_spec=rl.RLModuleSpec(Module, model_config={"outputs": 5})).build()

@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import TYPE_CHECKING
 
 import numpy as np
 
 from mobula.rl._models.network import Layout, views
 from mobula.rl._types import Array
+
+if TYPE_CHECKING:
+    from torch import nn
 
 
 def _sigmoid(x: Array) -> Array:
@@ -53,6 +57,7 @@ class DenseNetwork:
     """A Network. Threads may call ``infer`` at the same time."""
 
     def __init__(self, layout: Layout, rng: np.random.Generator) -> None:
+        self._layout = layout
         initial = layout.initial_weights(rng)
         self.shapes = {name: part.shape for name, part in initial.items()}
         self.weights = np.concatenate([part.ravel() for part in initial.values()])
@@ -83,6 +88,11 @@ class DenseNetwork:
             by_features += _backward(self._vf, by_values[:, None])
         _backward(self._trunk, by_features)
         return self._gradient
+
+    def as_torch(self) -> nn.Module:
+        from mobula.rl._models.torch_network import BuiltIn
+
+        return BuiltIn.over(self._layout, self.weights)
 
     def _with_free(self, outputs: Array) -> Array:
         return np.hstack([outputs, self.weights[None, : self._free].repeat(len(outputs), 0)]) if self._free else outputs

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Mapping
-from typing import Any
+from collections.abc import Iterable, Mapping
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 from gymnasium import spaces
@@ -13,6 +13,9 @@ from mobula.air._storage import StrPath
 from mobula.rl._models.observations import Encoder
 from mobula.rl._models.policy import Policy
 from mobula.rl._types import Array, Observation, PolicyID, Space, State
+
+if TYPE_CHECKING:
+    from torch import nn
 
 
 class RLModule:
@@ -49,6 +52,14 @@ class RLModule:
     def eval(self) -> RLModule:
         """Returns the module, which is always ready for inference."""
         return self
+
+    def parameters(self) -> Iterable[nn.Parameter]:
+        """Returns the parameters of ``policy.model``."""
+        yield from self.policy.model.parameters()
+
+    def state_dict(self) -> State:
+        """Returns the tensors of ``policy.model``, by name."""
+        return dict(self.policy.model.state_dict())
 
     def get_state(self) -> State:
         """Returns a copy of the weights, by name."""

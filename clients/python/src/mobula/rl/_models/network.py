@@ -5,13 +5,16 @@ from __future__ import annotations
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 import numpy as np
 from gymnasium import spaces
 
 from mobula.rl._settings import check_choice, whole
 from mobula.rl._types import Array, Settings, Space
+
+if TYPE_CHECKING:
+    from torch import nn
 
 _IMAGE_SIDE_MIN = 32
 _FILTERS = ((16, 8, 4), (32, 4, 2), (64, 3, 2))
@@ -36,6 +39,10 @@ class Network(Protocol):
 
     def backward(self, by_outputs: Array, by_values: Array) -> Array:
         """Turns the gradient of a loss by the last results of ``forward`` into that by the weights. It is valid until the next call."""
+        ...
+
+    def as_torch(self) -> nn.Module:
+        """Returns the network as a module of torch, which shares its weights."""
         ...
 
 

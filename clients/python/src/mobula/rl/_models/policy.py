@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import numpy as np
 from gymnasium import spaces
@@ -16,6 +17,9 @@ from mobula.rl._models.blueprint import Blueprint
 from mobula.rl._models.network import views
 from mobula.rl._models.observations import Encoder, Moments, columns
 from mobula.rl._types import Action, Array, Observation, PolicyID, State
+
+if TYPE_CHECKING:
+    from torch import nn
 
 _FORBIDDEN = np.float32(-1e9)
 """The output for an action that a mask forbids."""
@@ -113,9 +117,9 @@ class Policy:
         self.network.weights[:], self.moments, self.noise = snapshot.weights, snapshot.moments, snapshot.noise
 
     @property
-    def model(self) -> object:
-        """The network: its torch module if it has one."""
-        return getattr(self.network, "module", self.network)
+    def model(self) -> nn.Module:
+        """The network as a module of torch, which shares its weights. It has neither the filter nor the mask."""
+        return self.network.as_torch()
 
     def get_weights(self) -> dict[str, Array]:
         """Returns a copy of the weights, by name."""

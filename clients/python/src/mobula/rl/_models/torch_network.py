@@ -52,6 +52,9 @@ class TorchNetwork:
             ((outputs * outputs.new_tensor(by_outputs)).sum() + (values * values.new_tensor(by_values)).sum()).backward()
         return torch.cat([(torch.zeros_like(tensor) if tensor.grad is None else tensor.grad).flatten() for tensor in self._tensors]).cpu().numpy()
 
+    def as_torch(self) -> nn.Module:
+        return self.module
+
     def _call(self, rows: Array, training: bool) -> tuple[Tensor, Tensor | None]:
         self._vector.copy_(self._host)
         if self.module.training != training:
@@ -74,7 +77,14 @@ class BuiltIn(nn.Module):
             self.add_module(stack, modules)
         self.load_state_dict({name: torch.from_numpy(part) for name, part in layout.initial_weights(rng).items()})
 
-    def forward(self, rows: Tensor, with_values: bool) -> tuple[Tensor, Tensor | None]:
+    @classmethod
+    def over(cls, layout: Layout, weights: Array) -> BuiltIn:
+        """Returns a module whose parameters are views of a vector."""
+        module = cls(layout, np.random.default_rng())
+        nn.utils.vector_to_parameters(torch.from_numpy(weights), module.parameters())
+        return module
+
+    def forward(self, rows: Tensor, with_values: bool = False) -> tuple[Tensor, Tensor | None]:
         if self._layout.image:
             rows = rows.reshape(-1, *self._layout.image).permute(0, 3, 1, 2) * self._scale
         features = self._through("trunk", rows)

@@ -16,8 +16,8 @@ from mobula.rl._types import EnvCreator
 class EnvContext(dict[str, Any]):
     """The ``env_config``, and which environment is being made: runners count from 1, and 0 is the algorithm's own."""
 
-    def __init__(self, env_config: Mapping[str, object], worker_index: int = 0, vector_index: int = 0, num_workers: int = 0) -> None:
-        super().__init__(env_config)
+    def __init__(self, env_config: Mapping[str, object] | None, worker_index: int = 0, vector_index: int = 0, num_workers: int = 0) -> None:
+        super().__init__(env_config or {})
         self.worker_index, self.vector_index, self.num_workers = worker_index, vector_index, num_workers
 
 

@@ -50,7 +50,7 @@ def make_multi_agent(env_name_or_creator: str | EnvCreator) -> type[MultiAgentEn
 
     class Copies(_Copies):
         def __init__(self, config: Settings | None = None) -> None:
-            context = EnvContext(config or {}, **getattr(config, "__dict__", {}))
+            context = EnvContext(config, **getattr(config, "__dict__", {}))
             count, make = context.pop("num_agents", 1), creator_of(env_name_or_creator)
             super().__init__([make(context) for _ in range(count)])
 

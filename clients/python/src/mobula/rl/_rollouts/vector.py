@@ -46,7 +46,7 @@ class VectorEnv:
     def reset(self, index: int, seed: int | None) -> tuple[MultiAgentDict, MultiAgentDict]:
         """Starts an episode, and returns observations and infos."""
         result = self._resets[index](seed=seed, options=None)
-        observation, info = result if isinstance(result, tuple) and len(result) == 2 and isinstance(result[1], dict) else (result, {})
+        observation, info = result if _has_info(result) else (result, {})
         return (observation, info) if self.is_multi_agent else ({DEFAULT_AGENT_ID: observation}, {DEFAULT_AGENT_ID: info})
 
     def step(self, index: int, actions: MultiAgentDict) -> MultiAgentStep:
@@ -72,3 +72,8 @@ class VectorEnv:
         for env in self.envs:
             if hasattr(env, "close"):
                 env.close()
+
+
+def _has_info(result: object) -> bool:
+    """Reports whether ``reset`` has returned an observation and an info. The older one returns the observation alone."""
+    return isinstance(result, tuple) and len(result) == 2 and isinstance(result[1], dict)
