@@ -1,0 +1,58 @@
+"""A simulator as an actor: it keeps its state between calls, so a program can step it from outside or have it play whole episodes.
+
+Two simulators search for a linear policy that balances CartPole. Episodes differ in length, so each is given the next policy when it is free.
+"""
+
+import gymnasium
+import numpy as np
+
+import mobula
+from mobula.util import ActorPool
+
+
+def choose(policy: np.ndarray, observation: np.ndarray) -> int:
+    """Returns whether to push the cart to the right."""
+    return int(policy @ observation > 0)
+
+
+@mobula.remote
+class Simulator:
+    """An environment in a process of its own."""
+
+    def __init__(self, name: str) -> None:
+        self.env = gymnasium.make(name)
+
+    def reset(self) -> np.ndarray:
+        """Starts an episode, and returns the observation."""
+        return self.env.reset(seed=0)[0]
+
+    def step(self, action: int) -> tuple[np.ndarray, bool]:
+        """Returns the next observation, and whether the episode is over."""
+        observation, _, terminated, truncated, _ = self.env.step(action)
+        return observation, terminated or truncated
+
+    def play(self, policy: np.ndarray) -> int:
+        """Returns for how many steps a policy keeps the pole up."""
+        observation, over, steps = self.reset(), False, 0
+        while not over:
+            observation, over = self.step(choose(policy, observation))
+            steps += 1
+        return steps
+
+
+def main() -> None:
+    simulators = [Simulator.remote("CartPole-v1") for _ in range(2)]
+    policies = np.random.default_rng(0).normal(size=(200, 4))
+    lengths = list(ActorPool(simulators).map(lambda simulator, policy: simulator.play.remote(policy), policies))
+    best = policies[np.argmax(lengths)]
+
+    observation, over, steps = mobula.get(simulators[0].reset.remote()), False, 0
+    while not over:
+        observation, over = mobula.get(simulators[0].step.remote(choose(best, observation)))
+        steps += 1
+    print(f"the best of {len(policies)} policies keeps the pole up for {steps} steps")
+    assert steps == max(lengths) == 500
+
+
+if __name__ == "__main__":
+    main()
