@@ -32,6 +32,8 @@ func extras() []extra {
 		{"put gigabytes cold and later", coldPuts, 1},
 		{"spill 2 GB", spilling, 1},
 		{"several nodes", severalNodes, 5},
+		{"many actors", manyActors, 2},
+		{"tasks and kills", tasksAndKills, 8},
 		{"start to first result", startToResult, 1},
 		{"idle node", idleNode, 1},
 		{"queued tasks", queuedTasks, 1},

@@ -147,6 +147,25 @@ func TakeRefs(ctx context.Context, a mobula.Ref[[]int64], opts ...mobula.Option)
 	return stub.Submit1[[]byte](call)
 }
 
+// TallyRemote submits Tally as a task and returns at once.
+//
+// Tally returns its number and adds a byte to a file, whose length therefore counts the runs: those too whose result was lost with their node.
+func TallyRemote(ctx context.Context, path string, number int, opts ...mobula.Option) mobula.Ref[int] {
+	call := stub.NewCall(ctx, mobulaFuncs.Tally, 2, opts)
+	stub.Arg(call, path)
+	stub.Arg(call, number)
+	return stub.Submit1[int](call)
+}
+
+// TallyRefs is TallyRemote with refs for arguments: the task starts when all of them are ready. mobula.Val
+// turns a plain value into a ref.
+func TallyRefs(ctx context.Context, path mobula.Ref[string], number mobula.Ref[int], opts ...mobula.Option) mobula.Ref[int] {
+	call := stub.NewCall(ctx, mobulaFuncs.Tally, 2, opts)
+	stub.ArgRef(call, path)
+	stub.ArgRef(call, number)
+	return stub.Submit1[int](call)
+}
+
 // ClientHandle refers to an actor of type Client, which lives in a process of the cluster.
 //
 // Client is an actor that calls: servers, or tasks.
@@ -318,6 +337,7 @@ var mobulaFuncs struct {
 	PutSmall             *stub.Func
 	SmallValue           *stub.Func
 	Take                 *stub.Func
+	Tally                *stub.Func
 	NewClient            *stub.Func
 	Client_Calls         *stub.Func
 	Client_CallsWithArg  *stub.Func
@@ -472,6 +492,26 @@ func init() {
 				return err
 			}
 			result := Take(a)
+			stub.Set(out, result)
+			return out.Err()
+		},
+	})
+	mobulaFuncs.Tally = stub.Function(stub.FuncInfo{
+		Name:        "github.com/mobula-dev/mobula/tests/bench/workload.Tally",
+		Fingerprint: 0x7ef859efc0114abc,
+		Params:      []string{"path", "number"},
+		Returns:     1,
+		Types:       []reflect.Type{reflect.TypeFor[func(string, int) int]()},
+		Handler: func(ctx context.Context, in *stub.Args, out *stub.Results) error {
+			path := stub.Next[string](in)
+			number := stub.Next[int](in)
+			if err := in.Err(); err != nil {
+				return err
+			}
+			result, err := Tally(path, number)
+			if err != nil {
+				return out.Fail(err)
+			}
 			stub.Set(out, result)
 			return out.Err()
 		},
@@ -636,6 +676,8 @@ func _() {
 	var _ SmallValueHasChanged_RunGoGenerate = SmallValue
 	type TakeHasChanged_RunGoGenerate func([]int64) []byte
 	var _ TakeHasChanged_RunGoGenerate = Take
+	type TallyHasChanged_RunGoGenerate func(string, int) (int, error)
+	var _ TallyHasChanged_RunGoGenerate = Tally
 	type NewClientHasChanged_RunGoGenerate func([]ServerHandle) *Client
 	var _ NewClientHasChanged_RunGoGenerate = NewClient
 	type ClientCallsHasChanged_RunGoGenerate func(*Client, context.Context, int) error
