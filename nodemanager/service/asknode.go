@@ -84,15 +84,24 @@ func (n *Node) onReply(s *session, m *mobulav1.Reply) error {
 	return nil
 }
 
-// linkTo returns the link of a job to a node, opened if there is none.
-func (n *Node) linkTo(ctx context.Context, j *job, node id.Node) (*link, error) {
+// livingNode returns the record of a node, or a *noNodeError.
+func (n *Node) livingNode(ctx context.Context, node id.Node) (*mobulav1.NodeRecord, error) {
 	resp, err := n.recorder.client.GetRecords(ctx, &mobulav1.GetRecordsRequest{Keys: []*mobulav1.RecordKey{{Table: mobulav1.Table_TABLE_NODES, Id: node[:]}}})
 	if err != nil {
 		return nil, err
 	}
 	record := resp.GetRecords()[0].GetNode()
 	if record == nil || record.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DEAD {
-		return nil, &noNodeError{node}
+		return nil, &noNodeError{node: node}
+	}
+	return record, nil
+}
+
+// linkTo returns the link of a job to a node, opened if there is none.
+func (n *Node) linkTo(ctx context.Context, j *job, node id.Node) (*link, error) {
+	record, err := n.livingNode(ctx, node)
+	if err != nil {
+		return nil, err
 	}
 	var l *link
 	n.locked(func() {
@@ -113,11 +122,19 @@ func (n *Node) linkTo(ctx context.Context, j *job, node id.Node) (*link, error) 
 	}
 }
 
-// noNodeError says that a node does not live.
-type noNodeError struct{ node id.Node }
+// noNodeError says that a node does not live, or takes no new work.
+type noNodeError struct {
+	node    id.Node
+	drained bool
+}
 
 // Error names the node.
-func (e *noNodeError) Error() string { return fmt.Sprintf("there is no node %v", e.node) }
+func (e *noNodeError) Error() string {
+	if e.drained {
+		return fmt.Sprintf("node %v is drained", e.node)
+	}
+	return fmt.Sprintf("there is no node %v", e.node)
+}
 
 // refusal is the outcome of a task that could run there alone: a node that joins has an id of its own.
 func (e *noNodeError) refusal(t *template) *mobulav1.ErrorValue {

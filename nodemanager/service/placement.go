@@ -395,7 +395,7 @@ func (n *Node) locateAt(t *template, spec *scheduler.Spec, wanted id.Node, soft 
 	case n.cfg.Network != nil && !t.stays && !t.anywhere:
 		t.targets, spec.Unmet = []id.Node{wanted}, fmt.Sprintf("it is to run at node %v", wanted)
 	case !soft:
-		return (&noNodeError{wanted}).refusal(t)
+		return (&noNodeError{node: wanted}).refusal(t)
 	}
 	return nil
 }

@@ -45,14 +45,19 @@ func (n *Node) reclassify(t *template) {
 func (n *Node) reach(t *template) {
 	j := t.job
 	for _, node := range t.targets {
-		if n.now < j.seeking.shunned[node] || slices.ContainsFunc(j.links, func(l *link) bool { return l.node == node }) {
+		if n.now < j.seeking.shunned[node] || slices.ContainsFunc(j.links, func(l *link) bool { return l.node == node && !l.draining }) {
 			continue
 		}
 		n.shun(j, node) // until it is known whether it can be reached
 		n.aside(func() {
 			ctx, cancel := context.WithTimeout(n.ctx, dialTimeout)
 			defer cancel()
-			_, err := n.linkTo(ctx, j, node)
+			record, err := n.livingNode(ctx, node)
+			if record.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DRAINING {
+				err = &noNodeError{node: node, drained: true}
+			} else if err == nil {
+				_, err = n.linkTo(ctx, j, node)
+			}
 			if gone, ok := errors.AsType[*noNodeError](err); ok {
 				n.locked(func() { n.targetGone(t, gone) })
 			}
@@ -60,7 +65,7 @@ func (n *Node) reach(t *template) {
 	}
 }
 
-// targetGone deals with tasks that were to run at a node that does not live.
+// targetGone deals with tasks that were to run at a node that does not live, or is drained.
 func (n *Node) targetGone(t *template, gone *noNodeError) {
 	affinity := t.options.GetSchedulingStrategy().GetNodeAffinity()
 	switch {
