@@ -321,6 +321,9 @@ func (l *link) lost(err error) *mobulav1.ErrorValue {
 	if err != nil {
 		e.Message = fmt.Sprintf("%s was lost: %v", l.name(), err)
 	}
+	if l.draining {
+		e.Message += "; it was drained"
+	}
 	return e
 }
 

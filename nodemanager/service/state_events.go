@@ -115,5 +115,5 @@ func nodeEvents(record *mobulav1.Record, add func(*mobulav1.EventInfo)) {
 		})
 	}
 	event(d.GetRegisteredUnixNs(), true, "node began on "+d.GetHostname())
-	event(d.GetEndedUnixNs(), d.GetCause() == nil, shorten("node ended: "+d.GetCause().GetMessage()))
+	event(d.GetEndedUnixNs(), d.GetCause().GetKind() == mobulav1.CauseKind_CAUSE_KIND_EXITED, shorten("node ended: "+d.GetCause().GetMessage()))
 }

@@ -34,7 +34,7 @@ func (n *Node) watchNodes(progress func()) error {
 	if err != nil {
 		return err
 	}
-	for {
+	for news := false; ; {
 		m, err := stream.Recv()
 		if err != nil {
 			return err
@@ -46,8 +46,12 @@ func (n *Node) watchNodes(progress func()) error {
 		for _, e := range m.GetEvents() {
 			if r := e.GetRecord().GetNode(); r.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DEAD {
 				n.locked(func() { n.renounce(r) })
+				if news {
+					n.locked(func() { n.announce(r) })
+				}
 			}
 		}
+		news = news || m.GetSynced()
 	}
 }
 
@@ -63,6 +67,18 @@ func (n *Node) renounce(r *mobulav1.NodeRecord) {
 			if l.node == node && l.session != nil {
 				l.session.conn.Fail(fmt.Errorf("the cluster has given it up: %s", r.GetCause().GetMessage()))
 			}
+		}
+	}
+}
+
+// announce tells the drivers at this node of another one that has not ended in order.
+func (n *Node) announce(r *mobulav1.NodeRecord) {
+	if r.GetCause().GetKind() == mobulav1.CauseKind_CAUSE_KIND_EXITED {
+		return
+	}
+	for _, j := range n.jobs {
+		if j.home == nil && j.driver != nil {
+			n.warn(j, fmt.Sprintf("node %x on %s is lost: %s.", r.GetRef().GetNodeId(), r.GetHostname(), r.GetCause().GetMessage()))
 		}
 	}
 }
