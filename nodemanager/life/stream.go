@@ -58,6 +58,9 @@ func (t *Task) Stream() *Stream {
 	return t.Rare.Stream
 }
 
+// HasGiven reports whether a task, whose results are a stream, runs and is past an item.
+func (t *Task) HasGiven(index uint32) bool { return t.on != nil && index < t.Stream().next }
+
 // StreamSent says that a task whose results are a stream has been sent to its executor. read says whether its reader is still there.
 func (l *Life) StreamSent(t *Task, read bool) {
 	s := t.Stream()

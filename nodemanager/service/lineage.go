@@ -180,6 +180,24 @@ func lostWith(o *ownership.Object, l *link, cause *mobulav1.ErrorValue) *mobulav
 	return e
 }
 
+// Why a result is not made again though its task has retries. The Python client chooses the class of the error by these words.
+const noAttempts, noLineage = "its task has no retries left", "its job had no room for its lineage"
+
+// explainLoss adds to the error of a result that is lost for good where it was asked for, and which limit keeps it from being made again.
+func explainLoss(o *ownership.Object, e *mobulav1.ErrorValue) {
+	t, ok := o.Maker.(*task)
+	if !ok {
+		return
+	}
+	e.CallSite = t.from.callSite(t.first.CallSite)
+	switch kept := t.extras().lineage; {
+	case kept != nil && kept.left == 0, t.Repeats() == 0 && t.Attempt() > 1:
+		e.Message += "; " + noAttempts
+	case kept == nil && t.Repeats() != 0 && t.Done():
+		e.Message += "; " + noLineage
+	}
+}
+
 // whyNotAgain says why a lost result of a call is not made again.
 func (a *actor) whyNotAgain(t *task) string {
 	switch {
@@ -194,14 +212,17 @@ func (a *actor) whyNotAgain(t *task) string {
 	}
 }
 
-// lose takes the outcome of an object back whose bytes are lost, and reports whether it can be made again: else it has an error.
+// lose takes the outcome of an object back whose bytes are lost, and reports whether it is to be made again: else it has an error, or waits for its stream.
 func (n *Node) lose(o *ownership.Object, e *mobulav1.ErrorValue) (again bool) {
 	if again = n.recoverable(o); !again && o.Value() == nil {
 		n.dir.Retain(o) // nobody here makes it
 	} else if o.Value() != nil {
+		v := o.Value()
 		n.dir.Lose(o)
+		n.chargeItem(o, v, false)
 	}
-	if !again {
+	if !again && !n.awaitItem(o, e) {
+		explainLoss(o, e)
 		n.resolve(o, failedValue(errorvalue.Encode(e)))
 		n.cameHome(o)
 	}

@@ -152,6 +152,20 @@ func TestATaskThatWasEndedForLackOfMemoryRunsAgain(t *testing.T) {
 	}
 }
 
+func TestATaskWithUnlimitedRetriesThatNeverFitsFails(t *testing.T) {
+	t.Parallel()
+	w, m := short(t, 1)
+	d, wk := w.pythonDriver()
+	c := d.submit(d.template(aFunction, inPython, options(func(o *mobulav1.Options) { o.MaxRetries = new(int32(-1)) })))
+	wk.execute()
+	m.set(96 << 30)
+	wk.order()
+	m.set(10 << 30)
+	w.pythonWorker().execute()
+	m.set(96 << 30)
+	d.failure(c, mobulav1.ErrorKind_ERROR_KIND_OUT_OF_MEMORY)
+}
+
 func TestATaskThatMayNotRunAgainFailsForLackOfMemory(t *testing.T) {
 	t.Parallel()
 	w, m := short(t, 0)
@@ -160,6 +174,26 @@ func TestATaskThatMayNotRunAgainFailsForLackOfMemory(t *testing.T) {
 	wk.execute()
 	m.set(96 << 30)
 	d.failure(c, mobulav1.ErrorKind_ERROR_KIND_OUT_OF_MEMORY)
+}
+
+func TestNothingIsEndedJustBelowTheThreshold(t *testing.T) {
+	t.Parallel()
+	w, m := short(t, 0)
+	m.set(95<<30 - 1<<20)
+	d, wk := w.pythonDriver()
+	c := d.submit(d.template(aFunction, inPython, options(func(o *mobulav1.Options) { o.MaxRetries = new(int32(0)) })))
+	e := wk.execute()
+	for range 3 {
+		select {
+		case <-m.looks:
+		case <-time.After(time.Minute):
+			t.Fatal("the memory is not looked at: nothing runs any more")
+		}
+	}
+	wk.done(e, "fits")
+	if got := d.result(c, 0); got != "fits" {
+		t.Error(got)
+	}
 }
 
 func TestAnActorDiesForLackOfMemory(t *testing.T) {

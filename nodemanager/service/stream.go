@@ -14,6 +14,7 @@ import (
 type item struct {
 	object ownership.Object
 	task   *task
+	lost   *mobulav1.ErrorValue // while it waits for the next run of its task
 }
 
 // onYield takes an item of a stream from a worker.
@@ -59,8 +60,8 @@ func (n *Node) onItem(l *link, e *errand, m *mobulav1.Result) error {
 		if err != nil {
 			return &wire.ProtocolError{Reason: err.Error()}
 		}
-		if wanted {
-			return n.yield(l.session, e.task, m.GetIndex(), m.GetValue(), true)
+		if wanted || n.lostItem(e.task, m.GetIndex()) != nil {
+			return n.yield(l.session, e.task, m.GetIndex(), m.GetValue(), wanted)
 		}
 	}
 	oid := e.id.Object(m.GetIndex())
@@ -86,6 +87,9 @@ func (n *Node) yield(s *session, t *task, index uint32, encoded []byte, wanted b
 	oid := t.id().Object(index)
 	if old := n.dir.Lookup(oid); old != nil {
 		if x, ok := old.Maker.(*item); ok && x.task == t {
+			if x.lost != nil {
+				return n.replaceItem(s, x, encoded)
+			}
 			_, err := n.value(s, oid, encoded) // gives the place of the second copy back
 			return err
 		}

@@ -37,9 +37,10 @@ type extras struct {
 	awaited []*mobulav1.Awaited // what they wait for, once its client has said it
 	told    bool                // the driver knows of the circle on which it is
 
-	recovers *task                        // whose lost results it makes again
-	lineage  *lineage                     // how its own are made again
-	adopted  map[uint32]*ownership.Object // its results that were known here before it came from another node, in place of first and more
+	recovers  *task                        // whose lost results it makes again
+	lineage   *lineage                     // how its own are made again
+	lostItems []*item                      // of its stream, which its next run gives again
+	adopted   map[uint32]*ownership.Object // its results that were known here before it came from another node, in place of first and more
 }
 
 func newExtras() *life.Rare {
@@ -401,6 +402,7 @@ func (n *Node) finish(t *task, last *life.Executor, ran int64) {
 	if len(n.abroad) > 0 || t.owner() != t {
 		n.settleLineage(t)
 	}
+	n.giveUpItems(t)
 	t.stopTimer()
 	if len(n.memory.waiting) > 0 {
 		n.endPause(t)

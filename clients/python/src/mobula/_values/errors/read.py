@@ -225,9 +225,17 @@ def _actor_unavailable(v: pb.ErrorValue) -> x.RayError:
 _OBJECT_ID = re.compile(r"\b[0-9a-f]{40}\b")
 
 
+# How the node ends the message when a limit keeps a lost result from being made again.
+_LIMITS: dict[str, type[x.ObjectLostError]] = {
+    "its task has no retries left": x.ObjectReconstructionFailedMaxAttemptsExceededError,
+    "its job had no room for its lineage": x.ObjectReconstructionFailedLineageEvictedError,
+}
+
+
 def _object_lost(v: pb.ErrorValue) -> x.RayError:
     found = _OBJECT_ID.search(v.message)
-    e = x.ObjectLostError(found.group(0) if found else "", None, v.call_site)
+    kind = _LIMITS.get(v.message.rpartition("; ")[2], x.ObjectLostError)
+    e = kind(found.group(0) if found else "", call_site=v.call_site)
     e._text = text_of(v)
     return _known(e, v)  # type: ignore[no-any-return]
 
