@@ -51,7 +51,10 @@ var (
 )
 
 func function(name string, handler func(context.Context, *stub.Args, *stub.Results) error) *stub.Func {
-	return stub.Function(stub.FuncInfo{Name: "example." + name, Fingerprint: 1, Params: []string{"x"}, Returns: 1, Handler: handler})
+	return stub.Function(stub.FuncInfo{
+		Name: "example." + name, Fingerprint: 1, Params: []string{"x"}, Returns: 1, Handler: handler,
+		Types: []reflect.Type{reflect.TypeFor[func(int) int]()},
+	})
 }
 
 // drive is the driver's main: it submits something of everything, says so, and ends with its standard input.
