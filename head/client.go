@@ -54,6 +54,9 @@ func (e *APIError) Error() string { return e.Message }
 // NotFound reports whether the node does not have what it was asked about.
 func (e *APIError) NotFound() bool { return e.Code == codes.NotFound }
 
+// NotServed reports whether the node does not have the method: it is a member, or of an older version.
+func (e *APIError) NotServed() bool { return e.Code == codes.Unimplemented }
+
 // Refused reports whether the node answered that it will not do it, as opposed to not answering.
 func (e *APIError) Refused() bool {
 	switch e.Code {
@@ -96,6 +99,9 @@ func Dial(ctx context.Context, address string) (*Client, error) {
 	}
 	return &Client{NodeServiceClient: mobulav1.NewNodeServiceClient(conn), conn: conn, dir: dir}, nil
 }
+
+// Conn returns the connection, for the other services of the node.
+func (c *Client) Conn() grpc.ClientConnInterface { return c.conn }
 
 // Dir returns the node's directory.
 func (c *Client) Dir() string { return c.dir }

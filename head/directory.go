@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/mobula-dev/mobula/head/internal/file"
 	"github.com/mobula-dev/mobula/internal/id"
 )
 
@@ -31,8 +32,6 @@ const (
 	controlName    = "control"
 	logsName       = "logs"
 	nodeLogName    = "node.log" // in logs
-	authorityName  = "authority"
-	joinTokenName  = "join-token"
 )
 
 // addressScheme begins the address of a node on this machine.
@@ -72,6 +71,18 @@ func socketOf(dir string) string { return filepath.Join(dir, apiSocketName) }
 
 // openDirectory makes the directory this process's own and prepares it for a new life of its node.
 func openDirectory(path string, durable bool) (*directory, error) {
+	d, err := holdDirectory(path)
+	if err != nil {
+		return nil, err
+	}
+	if err := d.prepare(durable); err != nil {
+		return nil, errors.Join(err, d.close())
+	}
+	return d, nil
+}
+
+// holdDirectory makes the directory this process's own.
+func holdDirectory(path string) (*directory, error) {
 	if n := len(filepath.Join(path, nodeSocketName)); n > socketPathMax {
 		return nil, fmt.Errorf("the path of its sockets would have %d bytes, and systems take %d: choose a shorter directory", n, socketPathMax)
 	}
@@ -81,15 +92,11 @@ func openDirectory(path string, durable bool) (*directory, error) {
 	if err := checkOwner(path); err != nil {
 		return nil, err
 	}
-	d := &directory{path: path}
-	var err error
-	if d.lock, err = lockDir(path); err != nil {
+	lock, err := lockDir(path)
+	if err != nil {
 		return nil, err
 	}
-	if err := d.prepare(durable); err != nil {
-		return nil, errors.Join(err, d.close())
-	}
-	return d, nil
+	return &directory{path: path, lock: lock}, nil
 }
 
 // linkData has a part of a node's directory lie in data, if that is named. What is there already stays.
@@ -148,6 +155,16 @@ func lockDir(path string) (*os.File, error) {
 		return nil, errors.Join(fmt.Errorf("write %s: %w", f.Name(), err), f.Close())
 	}
 	return f, nil
+}
+
+// Offline calls a function with the control plane's part of a node's directory, which is made if need be. No node starts there meanwhile. It fails
+// with a *LockedError if one runs.
+func Offline(dir string, work func(control string) error) error {
+	d, err := holdDirectory(dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(work(filepath.Join(dir, controlName)), d.close())
 }
 
 // tryLock locks a file. It tries for a moment, because Holder locks it for the time of a look.
@@ -213,7 +230,7 @@ func (d *directory) prepare(durable bool) error {
 		}
 	}
 	d.token = newToken()
-	if err := replaceFile(filepath.Join(d.path, tokenName), []byte(hex.EncodeToString(d.token)+"\n"), false); err != nil {
+	if err := file.Replace(filepath.Join(d.path, tokenName), []byte(hex.EncodeToString(d.token)+"\n"), false); err != nil {
 		return fmt.Errorf("write token: %w", err)
 	}
 	if !durable {
@@ -263,37 +280,10 @@ func (d *directory) identify() error {
 	if err != nil {
 		return err
 	}
-	if err := replaceFile(path, append(text, '\n'), true); err != nil {
+	if err := file.Replace(path, append(text, '\n'), true); err != nil {
 		return fmt.Errorf("write who the node is: %w", err)
 	}
 	return nil
-}
-
-// replaceFile writes a file that only its owner can read, whole or not at all; durably if that is wanted.
-func replaceFile(path string, content []byte, durable bool) error {
-	next := path + ".new"
-	if err := os.Remove(next); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return err
-	}
-	f, err := os.OpenFile(next, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(content)
-	if durable {
-		err = errors.Join(err, f.Sync())
-	}
-	if err := errors.Join(err, f.Close()); err != nil {
-		return err
-	}
-	if err := os.Rename(next, path); err != nil || !durable {
-		return err
-	}
-	dir, err := os.Open(filepath.Dir(path))
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
 }
 
 // close gives the directory back.

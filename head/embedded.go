@@ -22,6 +22,12 @@ const (
 	KeptSetting = "kept"
 )
 
+// embeddedCluster is what EmbedClusters was given.
+var embeddedCluster OpenCluster
+
+// EmbedClusters lets the nodes that this program spawns be parts of clusters. It is for an init function: such a node never reaches main.
+func EmbedClusters(open OpenCluster) { embeddedCluster = open }
+
 // ServeEmbedded is a node that a driver has started for itself: it serves the driver on the role's descriptor and ends with it. A signal ends it as it
 // ends any process, and its workers with it; the driver removes its directory.
 //
@@ -31,6 +37,9 @@ func ServeEmbedded(child *takeover.Child, cfg Config) error {
 		return errors.Join(fmt.Errorf("read the node's settings: %w", err), child.Refuse(err.Error()))
 	}
 	cfg.Logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	if cfg.Cluster == nil {
+		cfg.Cluster = embeddedCluster
+	}
 	gone := make(chan struct{})
 	var once sync.Once
 	end := func() { once.Do(func() { close(gone) }) }

@@ -11,11 +11,9 @@
 //	metrics/       what programs count, while metrics are served; see package metrics
 //	logs/          what the node says (node.log) and what its workers print; see package logdir
 //	node, control/ who the node is, and what the control plane remembers; only of a durable head
-//	authority      the key and the certificate by which the cluster of this head knows its nodes
-//	join-token     with what other machines join it
 //
-// The node manager talks to the control plane as it would to one elsewhere, over api.sock. That of a member of another head's cluster does so over the
-// head's port: a member is a head without a control plane. See package link for what nodes say to each other.
+// The node manager talks to the control plane as it would to one elsewhere, over api.sock. A member of a cluster is a head without a control plane.
+// Package cluster has all that concerns other nodes, and adds files of its own.
 package head
 
 import (
@@ -30,7 +28,6 @@ import (
 	"path/filepath"
 	"runtime"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -76,6 +73,14 @@ type Config struct {
 	MetricsPort *int
 	// Metrics is metrics.Serve. It is not called by name here, because every program in Go that embeds a node would then carry an HTTP server.
 	Metrics func(port int, dir string, node mobulav1.NodeServiceServer, log *slog.Logger) (io.Closer, error) `json:"-"`
+	// Shards is the least number of Raft groups that the control plane has; 0 leaves it, which is one at first.
+	Shards int
+	// Faults makes the node go wrong on purpose; nil does not.
+	Faults Faults `json:"-"`
+	// Cluster is cluster.Open, which Listen and Join need.
+	Cluster OpenCluster `json:"-"`
+	// Alone is cluster.OpenAlone, which a node without them needs for shards and backups.
+	Alone func(context.Context, Host) (ControlPlane, error) `json:"-"`
 	// Listen is where other nodes reach this one: "HOST", "HOST:PORT" or "HOST:FIRST-LAST". Empty: a head is alone, and a member listens at the
 	// address from which it has reached its head.
 	Listen string
@@ -83,10 +88,12 @@ type Config struct {
 	Advertise string
 	// Distant has the node treat others on its machine as if they were elsewhere: the bytes of values go over the network, too.
 	Distant bool
-	// Join makes the node a member of a cluster; nil makes it a head.
+	// Join makes the node a part of a cluster that exists.
 	Join *Join
 	// CertificateLifetime is for how long the certificates of a head's cluster are valid; they are renewed in time. 0 is a day.
 	CertificateLifetime time.Duration
+	// OutageTimeout is how long the node keeps its work while it is certain that its several servers have no leader. 0 is five minutes.
+	OutageTimeout time.Duration
 	// Lost is called once when the node has lost its cluster, and must end; it returns at once.
 	Lost func(error) `json:"-"`
 	// Build is the version that clients see.
@@ -107,10 +114,11 @@ type Head struct {
 	cfg       Config
 	log       *slog.Logger
 	dir       *directory
-	control   *controlplane.Server // nil at a member
-	cluster   *cluster             // nil when the node is alone
+	control   ControlPlane // nil unless the node is alone
+	cluster   Cluster      // nil when the node is alone
 	api       *api
-	client    *grpc.ClientConn // the node manager's to the control plane
+	client    *grpc.ClientConn // the node's own to the API
+	records   mobulav1.ControlPlaneServiceClient
 	tracer    *telemetry.Tracer
 	logs      *logdir.Dir
 	nodeLog   *logdir.File
@@ -119,7 +127,6 @@ type Head struct {
 	metrics   io.Closer // nil when none are served
 	listener  net.Listener
 	running   sync.WaitGroup
-	lost      atomic.Bool // the cluster goes on without the node
 	closeOnce sync.Once
 	closeErr  error
 }
@@ -145,7 +152,10 @@ func Open(ctx context.Context, cfg Config) (*Head, error) {
 }
 
 func (h *Head) open(ctx context.Context) error {
-	var err error
+	err := h.cfg.checkCluster()
+	if err != nil {
+		return err
+	}
 	if h.dir, err = openDirectory(h.cfg.Dir, h.cfg.Durable); err != nil {
 		return err
 	}
@@ -162,17 +172,15 @@ func (h *Head) open(ctx context.Context) error {
 	if capacity.memory, err = h.memoryMonitor(); err != nil {
 		return err
 	}
-	if err := h.openCluster(ctx); err != nil {
-		return err
-	}
 	state, err := h.openControl(ctx)
 	if err != nil {
 		return err
 	}
-	if h.client, err = h.connectControl(); err != nil {
+	led, err := h.connectControl(ctx)
+	if err != nil {
 		return err
 	}
-	if h.cfg.Durable {
+	if h.cfg.Durable && led {
 		h.reportPast(ctx)
 		if err := h.forgetMembers(ctx); err != nil {
 			h.log.Warn("members of an earlier life are still listed", "error", err)
@@ -186,7 +194,7 @@ func (h *Head) open(ctx context.Context) error {
 	}
 	state.Attach(h.node)
 	if h.cluster != nil {
-		h.cluster.serve(state)
+		h.cluster.Serve(h.node, state)
 	}
 	if err := h.openMetrics(state); err != nil {
 		return err
@@ -202,27 +210,42 @@ func (h *Head) open(ctx context.Context) error {
 	return nil
 }
 
-// openControl opens the control plane, unless the node is a member, and serves it and the state of the node on the API's socket.
-func (h *Head) openControl(ctx context.Context) (*service.State, error) {
-	var parts []registrar
-	control := controlplane.Config{InMemory: !h.cfg.Durable, Logger: h.log}
-	if h.cfg.Join == nil {
-		if h.cfg.Durable {
-			control.Dir = filepath.Join(h.cfg.Dir, controlName)
-		}
-		if h.cluster != nil {
-			control.Lease = lease + margin
-		}
-		var err error
-		if h.control, err = controlplane.Open(ctx, control); err != nil {
+// openControl opens the control plane, or the node's part in its cluster, and serves that and the state of the node on the API's socket.
+func (h *Head) openControl(ctx context.Context) (_ *service.State, err error) {
+	control := controlplane.Config{Dir: filepath.Join(h.cfg.Dir, controlName), InMemory: !h.cfg.Durable, Logger: h.log}
+	host := Host{Config: h.cfg, Ref: h.refOf(), Control: control, Log: h.log}
+	about := service.StateConfig{Shutdown: h.cfg.Shutdown}
+	if h.cfg.Durable && h.cfg.Serves() {
+		about.ControlDir = control.Dir
+	}
+	var part registrar
+	if h.cfg.alone() {
+		if h.control, err = openAlone(ctx, host); err != nil {
 			return nil, err
 		}
-		parts = append(parts, h.control)
+		part = h.control
+	} else {
+		if h.cluster, err = h.cfg.Cluster(ctx, host); err != nil {
+			return nil, err
+		}
+		part, about.MayLeave = h.cluster, h.cluster.MayLeave
 	}
-	state := service.NewState(service.StateConfig{Shutdown: h.cfg.Shutdown, Member: h.cfg.Join != nil, ControlDir: control.Dir})
-	var err error
-	h.api, err = openAPI(h.cfg.Dir, h.dir.token, h.log, append(parts, state)...)
+	state := service.NewState(about)
+	h.api, err = openAPI(h.cfg.Dir, h.dir.token, h.log, h.cfg.Faults, part, state)
 	return state, err
+}
+
+// connectControl makes the node's client of the control plane, and reports whether that has a leader.
+func (h *Head) connectControl(ctx context.Context) (led bool, err error) {
+	if h.client, err = connect(socketOf(h.cfg.Dir), h.api.nodeToken); err != nil {
+		return false, err
+	}
+	conn, led := grpc.ClientConnInterface(h.client), true
+	if h.cluster != nil {
+		conn, led, err = h.cluster.Connect(ctx, h.client)
+	}
+	h.records = mobulav1.NewControlPlaneServiceClient(conn)
+	return led, err
 }
 
 // openLogs makes the directory of logs, and writes the node's own there too.
@@ -285,11 +308,10 @@ func (h *Head) openNode(ctx context.Context, capacity capacity) error {
 		NodeID: h.dir.node, Epoch: h.dir.epoch, Hostname: hostname, PID: os.Getpid(), Build: h.cfg.Build, Address: h.Address(),
 		Secret: h.dir.token, CPUs: runtime.GOMAXPROCS(0), Resources: capacity.request, StoreBytes: capacity.storeBytes,
 		Labels: capacity.labels, Memory: capacity.memory, Logs: h.logs, SpillDir: spillDir, SpillBytes: spillBytes,
-		Logger: h.log, Tracer: h.tracer, OwnerGone: h.cfg.OwnerGone, LastWords: lastWords, ControlPlane: controlPlaneClient(h.client), OwnProcess: true,
+		Logger: h.log, Tracer: h.tracer, OwnerGone: h.cfg.OwnerGone, LastWords: lastWords, ControlPlane: h.records, OwnProcess: true,
 	}
 	if h.cluster != nil {
-		cfg.Network, cfg.NetworkAddress = h.cluster, h.cluster.address
-		cfg.Labels = h.cluster.labels(cfg.Labels)
+		h.cluster.Configure(&cfg)
 	}
 	h.node, err = service.New(cfg)
 	return err
@@ -358,13 +380,14 @@ func (h *Head) close() error {
 	}
 	h.running.Wait()
 	if h.cluster != nil {
-		h.cluster.hush()
-	}
-	if h.node != nil && (h.cfg.Durable || h.cfg.Join != nil) && !h.lost.Load() {
+		if lost := h.cluster.Hush(); !lost && h.node != nil {
+			if err := h.recordEnd(); err != nil { // the last servers of a cluster have nobody to tell
+				h.log.Warn("the cluster will take this node for lost", "error", err)
+			}
+		}
+		errs = append(errs, h.cluster.Close())
+	} else if h.node != nil && h.cfg.Durable {
 		errs = append(errs, h.recordEnd())
-	}
-	if h.cluster != nil {
-		errs = append(errs, h.cluster.close())
 	}
 	if h.tracer != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)

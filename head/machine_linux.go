@@ -3,17 +3,6 @@ package head
 import (
 	"os"
 	"runtime"
-	"time"
-
-	"golang.org/x/sys/unix"
 )
 
 func probeMachine() (machine, error) { return readLimits(os.DirFS("/"), runtime.NumCPU()) }
-
-// suspended returns for how long the machine has been suspended since it was started, to the second.
-func suspended() time.Duration {
-	var awake, all unix.Timespec
-	_ = unix.ClockGettime(unix.CLOCK_MONOTONIC, &awake) // Linux always has these clocks.
-	_ = unix.ClockGettime(unix.CLOCK_BOOTTIME, &all)
-	return time.Duration(all.Nano() - awake.Nano()).Truncate(time.Second)
-}

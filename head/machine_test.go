@@ -3,8 +3,6 @@ package head
 import (
 	"testing"
 	"testing/fstest"
-	"testing/synctest"
-	"time"
 )
 
 func TestLimitsOfTheContainerCount(t *testing.T) {
@@ -66,21 +64,4 @@ func TestLimitsOfTheContainerCount(t *testing.T) {
 			t.Errorf("%s: %+v", name, got)
 		}
 	}
-}
-
-func TestNodeThatWasSuspendedAsksAtOnceWhetherItWasGivenUp(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		p := pulse{heard: time.Now(), suspended: time.Hour}
-		p.told = p.now
-		time.Sleep(beatEvery / 2)
-		p.wake(time.Hour + time.Second)
-		if p.due() || time.Since(p.heard) != beatEvery/2 {
-			t.Errorf("after a nap: heard %v ago, due %v", time.Since(p.heard), p.due())
-		}
-		p.wake(2 * time.Hour)
-		if !p.due() || time.Since(p.heard) != lease-margin {
-			t.Errorf("after an hour: heard %v ago, due %v", time.Since(p.heard), p.due())
-		}
-	})
 }

@@ -7,19 +7,13 @@ import (
 	"errors"
 	"fmt"
 
-	"google.golang.org/grpc"
-
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
-
-func controlPlaneClient(c *grpc.ClientConn) mobulav1.ControlPlaneServiceClient {
-	return mobulav1.NewControlPlaneServiceClient(c)
-}
 
 // reportPast says what died with the node's last life if that ended without a word. It must be called before the new life registers, which
 // makes the control plane draw the consequences. Trouble is logged: the past is no reason not to start.
 func (h *Head) reportPast(ctx context.Context) {
-	cp := controlPlaneClient(h.client)
+	cp := h.records
 	got, err := cp.GetRecords(ctx, &mobulav1.GetRecordsRequest{Keys: []*mobulav1.RecordKey{{Table: mobulav1.Table_TABLE_NODES, Id: h.dir.node[:]}}})
 	if err != nil {
 		h.log.Warn("what the last life of this node left behind cannot be read", "error", err)
@@ -73,7 +67,7 @@ func (h *Head) forgetMembers(ctx context.Context) error {
 		return nil
 	}
 	var left []*mobulav1.NodeRef
-	err := eachLive(ctx, controlPlaneClient(h.client), mobulav1.Table_TABLE_NODES, func(r *mobulav1.Record) {
+	err := eachLive(ctx, h.records, mobulav1.Table_TABLE_NODES, func(r *mobulav1.Record) {
 		if ref := r.GetNode().GetRef(); !bytes.Equal(ref.GetNodeId(), h.dir.node[:]) {
 			left = append(left, ref)
 		}
@@ -103,7 +97,7 @@ func (h *Head) markDead(ctx context.Context, kind mobulav1.CauseKind, why string
 		dead := &mobulav1.MarkNodeDead{Ref: ref, Cause: &mobulav1.Cause{Kind: kind, Message: why, Node: ref}}
 		b.Commands = append(b.Commands, &mobulav1.Command{Sequence: uint64(i + 1), Kind: &mobulav1.Command_MarkNodeDead{MarkNodeDead: dead}})
 	}
-	resp, err := controlPlaneClient(h.client).ApplyCommands(ctx, &mobulav1.ApplyCommandsRequest{Batch: b})
+	resp, err := h.records.ApplyCommands(ctx, &mobulav1.ApplyCommandsRequest{Batch: b})
 	if err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -55,6 +56,7 @@ func defaultDataDir() string {
 // target is the node that a command asks.
 type target struct {
 	address string
+	timeout time.Duration // of ask; 0 is callTimeout
 }
 
 // flags adds the flag that names the node.
@@ -90,7 +92,7 @@ func (t *target) dial(ctx context.Context) (*head.Client, error) {
 
 // ask calls a function with a connection to the node.
 func (t *target) ask(cmd *cobra.Command, call func(context.Context, *head.Client) error) error {
-	ctx, cancel := context.WithTimeout(cmd.Context(), callTimeout)
+	ctx, cancel := context.WithTimeout(cmd.Context(), cmp.Or(t.timeout, callTimeout))
 	defer cancel()
 	c, err := t.dial(ctx)
 	if err != nil {

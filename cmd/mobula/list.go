@@ -164,25 +164,12 @@ func newListOf[T any](noun, short string, columns []column[T], list lister[T], s
 
 // printList writes a table, and says so when there is more. Where there is one node, no column names it.
 func printList[T any](cmd *cobra.Command, noun string, columns []column[T], f *listing[T]) error {
-	columns = slices.DeleteFunc(columns, func(c column[T]) bool { return c.title == "" || c.title == titleNode && f.nodes < 2 })
+	columns = slices.DeleteFunc(columns, func(c column[T]) bool { return c.title == titleNode && f.nodes < 2 })
 	if len(f.rows) == 0 {
 		_, err := fmt.Fprintf(cmd.ErrOrStderr(), "no %s\n", noun)
 		return err
 	}
-	t := newTable(cmd.OutOrStdout())
-	var titles []any
-	for _, c := range columns {
-		titles = append(titles, heading(c.title))
-	}
-	t.add(titles...)
-	for _, r := range f.rows {
-		var values []any
-		for _, c := range columns {
-			values = append(values, c.value(r))
-		}
-		t.add(values...)
-	}
-	if err := t.writeTo(cmd.OutOrStdout()); err != nil {
+	if err := writeTable(cmd.OutOrStdout(), columns, f.rows); err != nil {
 		return err
 	}
 	if f.total > uint64(len(f.rows)) {

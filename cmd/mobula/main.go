@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mobula-dev/mobula/head"
+	"github.com/mobula-dev/mobula/head/cluster"
 	"github.com/mobula-dev/mobula/internal/takeover"
 	"github.com/mobula-dev/mobula/metrics"
 )
@@ -40,7 +41,7 @@ func embedded(child *takeover.Child) int {
 	if child.Kind != takeover.KindNode {
 		takeover.Exit(errors.Join(fmt.Errorf("the mobula binary cannot be a %s", child.Kind), child.Refuse("the mobula binary cannot be a "+string(child.Kind))))
 	}
-	if err := head.ServeEmbedded(child, head.Config{Metrics: metrics.Serve}); err != nil {
+	if err := head.ServeEmbedded(child, head.Config{Metrics: metrics.Serve, Cluster: cluster.Open}); err != nil {
 		fmt.Fprintln(os.Stderr, "mobula:", err)
 		return exitFailed
 	}
@@ -105,6 +106,7 @@ func newRoot() *cobra.Command {
 	root.SetOut(os.Stdout)
 	root.SetErr(os.Stderr)
 	root.AddGroup(&cobra.Group{ID: "node", Title: "Run a node:"}, &cobra.Group{ID: "state", Title: "See what it does:"}, &cobra.Group{ID: "call", Title: "Call functions:"})
+	root.AddGroup(&cobra.Group{ID: "care", Title: "Look after a cluster:"})
 	add := func(group string, commands ...*cobra.Command) {
 		for _, c := range commands {
 			c.GroupID = group
@@ -114,6 +116,7 @@ func newRoot() *cobra.Command {
 	add("node", newUp(), newJoin(), newDrain(), newDown())
 	add("state", newStatus(), newList(), newLogs(), newExplain(), newTimeline())
 	add("call", newDescribe(), newCall())
+	add("care", newControlPlane(), newToken(), newBackup(), newRestore())
 	root.AddCommand(newVersion())
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return &usageError{err: err, command: cmd.CommandPath()} })
 	markUsage(root)

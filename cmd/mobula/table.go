@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -91,6 +92,25 @@ func rowsOf[T any](columns []column[T], rows []T) []object {
 	return objects
 }
 
+// writeTable writes rows for people.
+func writeTable[T any](w io.Writer, columns []column[T], rows []T) error {
+	columns = slices.DeleteFunc(columns, func(c column[T]) bool { return c.title == "" })
+	t := newTable(w)
+	var titles []any
+	for _, c := range columns {
+		titles = append(titles, heading(c.title))
+	}
+	t.add(titles...)
+	for _, r := range rows {
+		var values []any
+		for _, c := range columns {
+			values = append(values, c.value(r))
+		}
+		t.add(values...)
+	}
+	return t.writeTo(w)
+}
+
 // table writes cells in columns.
 type table struct {
 	colour bool
@@ -166,11 +186,11 @@ func (t *table) cell(v any) cell {
 // colourOf says how a state looks: at work, waiting, in trouble, over.
 func colourOf(s state) string {
 	switch s {
-	case "alive", "running", "ready", "busy":
+	case "alive", "running", "ready", "busy", "voting":
 		return green
-	case "waiting", "queued", "blocked", "pending", "starting", "restarting", "draining", "ending", "building":
+	case "waiting", "queued", "blocked", "pending", "starting", "restarting", "draining", "ending", "building", "joining", "leaving":
 		return yellow
-	case "failed", "dead", "error":
+	case "failed", "dead", "error", "silent":
 		return red
 	default:
 		return dim

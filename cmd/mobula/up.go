@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mobula-dev/mobula/head"
+	"github.com/mobula-dev/mobula/head/cluster"
 	"github.com/mobula-dev/mobula/metrics"
 )
 
@@ -38,6 +39,7 @@ type upOptions struct {
 	listen    string
 	advertise string
 	join      *head.Join // of join
+	cluster   clusterOptions
 	cpus      float64
 	gpus      int
 	memory    size
@@ -61,6 +63,7 @@ func newUpFlags(o *upOptions) *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd) },
 	}
 	cmd.Flags().StringVar(&o.listen, "listen", "", "where machines that join reach this one, `host[:port]` or host:first-last (default: none can join)")
+	cmd.Flags().IntVar(&o.cluster.shards, "shards", 0, "least number of Raft groups of the control plane; it can be raised later (default: as before, at first 1)")
 	o.flags(cmd)
 	return cmd
 }
@@ -91,6 +94,7 @@ func (o *upOptions) run(cmd *cobra.Command) error {
 
 // flags adds the flags that up and join have in common.
 func (o *upOptions) flags(cmd *cobra.Command) {
+	o.cluster.flags(cmd)
 	f := cmd.Flags()
 	f.StringVar(&o.dir, "dir", "", "directory of the node (default $XDG_RUNTIME_DIR/mobula, else mobula in the user's cache directory)")
 	f.StringVar(&o.advertise, "advertise", "", "address of this node that others use, `host[:port]`, where it is not the one that it listens on")
@@ -148,6 +152,9 @@ func (o *upOptions) config(cmd *cobra.Command) (head.Config, error) {
 	if cfg.Logger, err = o.logger(os.Stderr); err != nil {
 		return cfg, err
 	}
+	if err := o.cluster.apply(cmd, &cfg); err != nil {
+		return cfg, err
+	}
 	if cfg.Dir == "" {
 		if cfg.Dir, err = defaultDir(); err != nil {
 			return cfg, err
@@ -182,12 +189,25 @@ func (o *upOptions) logger(w io.Writer) (*slog.Logger, error) {
 
 // serve runs a node until it is told to end. ready gets what to tell the user when it serves.
 func serve(ctx context.Context, cfg head.Config, ready func(banner string) error) error {
-	start := time.Now()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	cfg.Shutdown = func(reason string) { cancel(errors.New("asked to: " + reason)) }
 	stop := head.OnSignal(func(s os.Signal) { cancel(fmt.Errorf("signal: %v", s)) })
 	defer stop()
+	for {
+		err := serveLife(ctx, cfg, ready)
+		if !errors.Is(err, cluster.ErrNextLife) || ctx.Err() != nil {
+			return err
+		}
+		ready = func(string) error { return nil } // the user was told
+	}
+}
+
+// serveLife runs one life of a node.
+func serveLife(ctx context.Context, cfg head.Config, ready func(banner string) error) error {
+	start := time.Now()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
 	cfg.Lost = func(err error) { cancel(&lostError{err}) }
 	h, err := head.Open(ctx, cfg)
 	if err != nil {

@@ -35,6 +35,8 @@ const (
 	validFor = 20 * 365 * 24 * time.Hour
 	// skew is how far the clocks of two machines may be apart.
 	skew = time.Hour
+	// sealPrefix keeps a seal from passing for the signature of a certificate.
+	sealPrefix = "mobula seal\n"
 	// requestMax is the longest signing request in bytes.
 	requestMax = 4 << 10
 )
@@ -121,6 +123,17 @@ func Unmarshal(text []byte) (*Authority, error) {
 
 // Certificate returns the certificate of the authority itself.
 func (a *Authority) Certificate() *x509.Certificate { return a.certificate }
+
+// Seal signs a text, so that it can be kept where others may write.
+func (a *Authority) Seal(text []byte) ([]byte, error) {
+	sum := sha256.Sum256(append([]byte(sealPrefix), text...))
+	return a.key.Sign(rand.Reader, sum[:], crypto.SHA256)
+}
+
+// Sealed reports whether Seal has made the seal for the text.
+func (a *Authority) Sealed(text, seal []byte) bool {
+	return a.certificate.CheckSignature(x509.ECDSAWithSHA256, append([]byte(sealPrefix), text...), seal) == nil
+}
 
 // Request makes a signing request for a key. What it is for is the authority's to say.
 func Request(key crypto.Signer) ([]byte, error) {

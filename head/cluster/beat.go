@@ -1,17 +1,18 @@
-package head
+package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/head/authority"
 )
 
 const (
@@ -19,8 +20,15 @@ const (
 	beatEvery, beatSoon = time.Second, 50 * time.Millisecond
 	// beatTimeout bounds one beat.
 	beatTimeout = 2 * time.Second
-	// renewRetry is the pause after a certificate could not be renewed.
-	renewRetry = 10 * time.Second
+	// lease is how long a node goes on without its servers. The others take it for dead when it was silent for margin longer, by when its workers have
+	// ended: nothing runs twice.
+	lease, margin = 5 * time.Second, time.Second
+	// leaseOfWorkers is how long its workers live without that, should the node be stopped or hang: a moment longer than it takes the node to end them itself.
+	leaseOfWorkers = lease + margin/4
+	// leaseOfSoleServer stands for none: nobody else could give its work to others. The guard's clock can tell 24 days.
+	leaseOfSoleServer = 20 * 24 * time.Hour
+	// outageTimeout is that of head.Config.
+	outageTimeout = 5 * time.Minute
 )
 
 // load is what a beat says.
@@ -52,57 +60,60 @@ func (l load) units(name string) int64 {
 	return 0
 }
 
-// beat tells the control plane that the node lives and what it has free, until the context ends. A member that the cluster has given up, or that has not
-// reached its head for a lease, shall end: that is before the others take it for dead, and do its work again. Nobody does the work of the head.
+// ErrNextLife is in the error of a server whose node has ended, while the cluster still needs its vote: whoever runs it opens it again.
+var ErrNextLife = errors.New("its server goes on, with the next life of the node")
+
+// beat tells the control plane that the node lives and what it has free, until the context ends. A node that the cluster has given up, or that has not
+// reached it for a lease, shall end: that is before the others take it for dead, and do its work again.
 func (c *cluster) beat(ctx context.Context) {
-	p := pulse{heard: time.Now(), suspended: suspended()}
-	c.lease()()
-	p.now.free, p.now.queued = c.h.node.Load()
+	p := pulse{heard: time.Now(), suspended: suspended(), behind: true, bound: c.server == nil}
+	c.extend(&p, p.heard)
+	p.now.free, p.now.queued = c.node.Load()
 	p.idle = p.now
-	renewed := time.Now()
-	for {
-		p.wake(suspended())
-		if p.due() {
-			if why := c.beatOnce(ctx, &p); ctx.Err() != nil {
-				return
-			} else if why != nil {
-				c.lose(why)
-				return
-			}
+	var why error
+	for why == nil && ctx.Err() == nil {
+		if p.wake(suspended()); p.due() {
+			why = c.beatOnce(ctx, &p)
 		}
-		if time.Now().After(c.identity.Due()) && time.Since(renewed) > min(renewRetry, time.Until(c.identity.Expires())/4) {
-			renewed = time.Now()
-			if err := c.renew(ctx); err != nil && ctx.Err() == nil {
-				c.h.log.Warn("the certificate of the node was not renewed; trying again", "error", err, "expires", c.identity.Expires())
-			}
+		if why == nil {
+			why = c.rest(ctx, &p)
 		}
-		paused := time.Now()
-		select {
-		case <-time.After(p.pause()):
-		case <-c.h.node.Reserved():
-			p.behind = true
-		case <-ctx.Done():
-			return
-		}
-		if why := c.stoodStill(paused); why != nil {
-			c.lose(why)
-			return
-		}
-		p.now.free, p.now.queued = c.h.node.Load()
 	}
+	if ctx.Err() != nil {
+		return
+	}
+	if c.server != nil && len(c.control.Voters()) > 1 {
+		why = fmt.Errorf("%w; %w", why, ErrNextLife)
+	}
+	c.lose(why)
 }
 
-// lease prepares the next lease of the node's workers. Those of the head need none.
-func (c *cluster) lease() (renew func()) {
-	if c.founder != nil {
-		return func() {}
+// rest waits until the node's load needs a look, and takes it. It returns why the node must end, or nil.
+func (c *cluster) rest(ctx context.Context, p *pulse) error {
+	paused := time.Now()
+	select {
+	case <-time.After(p.pause()):
+	case <-c.node.Reserved():
+		p.behind = true
+	case <-ctx.Done():
 	}
-	return c.h.node.Lease(leaseOfWorkers)
+	p.now.free, p.now.queued = c.node.Load()
+	return p.stoodStill(paused)
 }
 
-// stoodStill says why a member must end when the time since a moment, at most a beat and a pause ago, is a lease: nobody has heard of it, and its workers have ended.
-func (c *cluster) stoodStill(since time.Time) error {
-	if d := time.Since(since); d >= lease && c.founder == nil {
+// extend has the lease of the node, and that of its workers, count from a moment.
+func (c *cluster) extend(p *pulse, from time.Time) {
+	p.heard = from
+	length := leaseOfSoleServer
+	if p.bound {
+		length = leaseOfWorkers
+	}
+	c.node.Lease(length - time.Since(from))()
+}
+
+// stoodStill says why a node must end when the time since a moment, at most a beat and a pause ago, is a lease: nobody has heard of it, and its workers have ended.
+func (p *pulse) stoodStill(since time.Time) error {
+	if d := time.Since(since); d >= lease && p.bound {
 		return fmt.Errorf("it stood still for %v, as a process does that is stopped (SIGSTOP, a paused container, a debugger), and others have taken over its work", d.Round(100*time.Millisecond))
 	}
 	return nil
@@ -111,7 +122,9 @@ func (c *cluster) stoodStill(since time.Time) error {
 // pulse is what the beats of a node have said and heard.
 type pulse struct {
 	idle, now, told load
-	heard           time.Time     // when the last beat was sent that was answered
+	heard           time.Time     // from when the lease counts
+	bound           bool          // by a lease: not a sole server, nor one of which the others have not heard yet
+	known           bool          // to the control plane
 	behind          bool          // the last beat was not taken, or the next must come at once
 	suspended       time.Duration // of the machine, since it was started
 }
@@ -141,37 +154,52 @@ func (p *pulse) pause() time.Duration {
 
 // beatOnce sends a beat. It returns why the node must end, or nil.
 func (c *cluster) beatOnce(ctx context.Context, p *pulse) error {
-	sent, renew := time.Now(), c.lease()
-	if c.founder != nil {
+	sent := time.Now()
+	if !p.bound {
 		p.heard = sent
 	}
 	ctx, cancel := context.WithDeadline(ctx, earlier(sent.Add(beatTimeout), p.heard.Add(lease)))
 	defer cancel()
-	_, err := controlPlaneClient(c.h.client).Beat(ctx, &mobulav1.BeatRequest{Ref: c.h.refOf(), Free: p.now.free, Queued: p.now.queued})
+	answer, err := c.records.Beat(ctx, &mobulav1.BeatRequest{Ref: c.ref, Free: p.now.free, Queued: p.now.queued})
 	p.behind = err != nil
-	s := status.Convert(err)
-	switch s.Code() {
+	switch s := status.Convert(err); s.Code() {
 	case codes.OK:
-		p.heard, p.told = sent, p.now
-		renew()
-	case codes.NotFound: // the registration of the node is under way
-		p.heard = sent
-		renew()
+		p.told, p.known = p.now, true
+		c.learn(answer.GetServers())
+	case codes.NotFound: // at first the registration of the node is under way
+		if p.known {
+			return errors.New("the cluster does not know it any more")
+		}
 	case codes.FailedPrecondition:
 		return errors.New(s.Message())
 	default:
-		if why := c.stoodStill(sent); why != nil {
-			return why
-		}
-		if silent := time.Since(p.heard); silent >= lease && c.founder == nil {
-			why := fmt.Sprintf("the head at %s has not answered for %v", c.h.cfg.Join.Address, silent.Round(100*time.Millisecond))
-			if s.Code() != codes.DeadlineExceeded {
-				why += ": " + s.Message()
-			}
-			return errors.New(why)
-		}
+		return cmp.Or(p.stoodStill(sent), c.unanswered(p, s))
 	}
+	p.bound = c.server == nil || len(c.control.Voters()) > 1
+	c.extend(p, sent)
 	return nil
+}
+
+// unanswered returns why the node must end after a beat has failed, or nil. While it is certain that there is no leader, nobody can give the node up:
+// it keeps its lease, and with it all that it runs.
+func (c *cluster) unanswered(p *pulse, s *status.Status) error {
+	outage := c.control.Outage()
+	if outage.Certain.After(p.heard) && time.Since(p.heard) < lease && time.Since(outage.Since) < cmp.Or(c.cfg.OutageTimeout, outageTimeout) {
+		c.extend(p, outage.Certain)
+	}
+	if !p.bound || time.Since(p.heard) < lease {
+		return nil
+	}
+	who, since := "the head at "+c.control.Address(), p.heard
+	if !outage.Since.IsZero() {
+		who, since = "the control plane", earlier(since, outage.Since)
+	}
+	why := fmt.Sprintf("%s has not answered for %v", who, time.Since(since).Round(100*time.Millisecond))
+	if s.Code() != codes.DeadlineExceeded {
+		cause, _, _ := strings.Cut(s.Message(), ". ") // what follows says what still works
+		why += ": " + cause
+	}
+	return errors.New(why)
 }
 
 func earlier(a, b time.Time) time.Time {
@@ -179,35 +207,4 @@ func earlier(a, b time.Time) time.Time {
 		return a
 	}
 	return b
-}
-
-// lose has the node end, because its cluster goes on without it.
-func (c *cluster) lose(why error) {
-	c.h.log.Error("the node is cut off from its cluster and ends", "error", why)
-	c.h.lost.Store(true)
-	if c.h.cfg.Lost != nil {
-		c.h.cfg.Lost(why)
-	}
-}
-
-// renew takes the next certificate.
-func (c *cluster) renew(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, beatTimeout)
-	defer cancel()
-	request, err := authority.Request(c.identity.Key())
-	if err != nil {
-		return err
-	}
-	if c.founder != nil {
-		certificate, err := c.founder.authority.Issue(request, c.h.dir.node, true, time.Now(), c.founder.lifetime)
-		if err != nil {
-			return err
-		}
-		return c.identity.Replace(certificate)
-	}
-	answer, err := mobulav1.NewClusterServiceClient(c.h.client).Renew(ctx, &mobulav1.RenewRequest{SigningRequest: request})
-	if err != nil {
-		return err
-	}
-	return c.identity.Replace(answer.GetCertificate())
 }

@@ -1,110 +1,115 @@
-package head
+package cluster
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"log/slog"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
+	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/mobula-dev/mobula/controlplane"
+	clusterv1 "github.com/mobula-dev/mobula/gen/mobula/cluster/v1"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/head"
 	"github.com/mobula-dev/mobula/head/authority"
+	"github.com/mobula-dev/mobula/head/link"
 	"github.com/mobula-dev/mobula/internal/id"
 )
 
-// openPart opens what a head has for its cluster, without a node manager.
-func openPart(t *testing.T, cfg Config) *Head {
+var quiet = slog.New(slog.DiscardHandler)
+
+// openPart opens what a node has for its cluster, without a node manager.
+func openPart(t *testing.T, cfg head.Config) *cluster {
 	t.Helper()
-	cfg.Dir = shortDir(t)
-	h := &Head{cfg: cfg, log: quiet}
-	var err error
-	if h.dir, err = openDirectory(cfg.Dir, false); err != nil {
+	cfg.Dir = t.TempDir()
+	node := authority.NewSecret()
+	opened, err := Open(t.Context(), head.Host{
+		Config: cfg, Ref: &mobulav1.NodeRef{NodeId: node[:], Epoch: 1}, Log: quiet, Control: controlplane.Config{Dir: filepath.Join(cfg.Dir, "control"), InMemory: true},
+	})
+	c, ok := opened.(*cluster)
+	if !ok {
+		t.Fatal(err)
+	}
+	api, socket := grpc.NewServer(), bufconn.Listen(1<<16)
+	c.Register(api)
+	go func() { _ = api.Serve(socket) }() // until it is stopped
+	local, err := grpc.NewClient("passthrough:///api", grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return socket.DialContext(ctx) }))
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if err := h.Close(); err != nil {
+		if err := errors.Join(c.Close(), local.Close()); err != nil {
 			t.Error(err)
 		}
+		api.Stop()
 	})
-	if err := h.openCluster(t.Context()); err != nil {
+	if _, _, err := c.Connect(t.Context(), local); err != nil {
 		t.Fatal(err)
 	}
-	if cfg.Join == nil {
-		if h.control, err = controlplane.Open(t.Context(), controlplane.Config{InMemory: true, Logger: quiet}); err != nil {
-			t.Fatal(err)
-		}
-		if h.api, err = openAPI(cfg.Dir, h.dir.token, quiet, h.control); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if h.client, err = h.connectControl(); err != nil {
+	close(c.served)
+	return c
+}
+
+// apply has a node write to the control plane.
+func apply(t *testing.T, c *cluster, command *mobulav1.Command) {
+	t.Helper()
+	client := authority.NewSecret()
+	command.Sequence = 1
+	if _, err := c.records.ApplyCommands(t.Context(), &mobulav1.ApplyCommandsRequest{Batch: &mobulav1.Batch{ClientId: client[:], Commands: []*mobulav1.Command{command}}}); err != nil {
 		t.Fatal(err)
 	}
-	h.cluster.accept()
-	return h
 }
 
 func TestMemberReachesTheControlPlaneAsItself(t *testing.T) {
 	t.Parallel()
-	founder := openPart(t, Config{Listen: "127.0.0.1"})
-	member := openPart(t, Config{Join: founder.Invitation()})
-	cp := controlPlaneClient(member.client)
+	founder := openPart(t, head.Config{Listen: "127.0.0.1"})
+	member := openPart(t, head.Config{Join: founder.Invitation()})
+	cp := member.records
 	if _, err := cp.GetShard(t.Context(), &mobulav1.GetShardRequest{}); err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range []struct {
 		node id.Node
 		want codes.Code
-	}{{member.dir.node, codes.NotFound}, {founder.dir.node, codes.PermissionDenied}} { // NotFound: it has not registered
+	}{{member.id, codes.NotFound}, {founder.id, codes.PermissionDenied}} { // NotFound: it has not registered
 		if _, err := cp.Beat(t.Context(), &mobulav1.BeatRequest{Ref: &mobulav1.NodeRef{NodeId: c.node[:], Epoch: 1}}); status.Code(err) != c.want {
 			t.Errorf("a beat as %v: %v, want %v", c.node, err, c.want)
 		}
 	}
 }
 
-func TestBeatsComeEarlyWhenTheRoomHasChangedMuch(t *testing.T) {
+func TestCertificatesAreRenewedForNodesThatLive(t *testing.T) {
 	t.Parallel()
-	say := func(cpus, memory int64, queued uint32) load {
-		return load{free: []*mobulav1.Quantity{{Name: "CPU", Units: cpus}, {Name: "memory", Units: memory}}, queued: queued}
+	founder := openPart(t, head.Config{Listen: "127.0.0.1", CertificateLifetime: time.Hour})
+	member := openPart(t, head.Config{Join: founder.Invitation()})
+	if err := member.renew(t.Context()); status.Code(err) != codes.PermissionDenied {
+		t.Errorf("a node that the cluster does not list: %v", err)
 	}
-	idle := say(160, 1000, 0)
-	for _, c := range []struct {
-		told, now load
-		near      bool
-	}{
-		{idle, idle, true}, {say(100, 1000, 0), say(110, 1000, 0), true}, {say(100, 1000, 0), say(130, 1000, 0), false}, {say(10, 1000, 0), say(0, 1000, 0), false},
-		{say(0, 1000, 0), say(1, 1000, 0), false}, {say(0, 1000, 3), say(0, 1000, 9), true}, {say(0, 1000, 3), say(0, 1000, 0), false}, {load{}, idle, false},
-		{say(0, 1000, 0), say(-10, 1000, 0), true},
-	} {
-		if got := c.now.near(c.told, idle); got != c.near {
-			t.Errorf("from %v to %v: %v", c.told, c.now, got)
-		}
-	}
-}
-
-func TestCertificatesAreRenewed(t *testing.T) {
-	t.Parallel()
-	founder := openPart(t, Config{Listen: "127.0.0.1", CertificateLifetime: time.Hour})
-	member := openPart(t, Config{Join: founder.Invitation()})
-	founder.cluster.founder.lifetime = 2 * time.Hour
-	for _, h := range []*Head{founder, member} {
-		before := h.cluster.identity.Expires()
-		if err := h.cluster.renew(t.Context()); err != nil {
+	founder.cfg.CertificateLifetime = 2 * time.Hour
+	apply(t, member, &mobulav1.Command{Kind: &mobulav1.Command_RegisterNode{RegisterNode: &mobulav1.RegisterNode{Ref: member.ref}}})
+	for _, c := range []*cluster{member, founder} {
+		before := c.identity.Expires()
+		if err := c.renew(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if gained := h.cluster.identity.Expires().Sub(before); gained < 50*time.Minute {
+		if gained := c.identity.Expires().Sub(before); gained < 50*time.Minute {
 			t.Errorf("the next certificate is valid for %v longer", gained)
 		}
-		if due := time.Until(h.cluster.identity.Due()); due < 50*time.Minute || due > 70*time.Minute {
-			t.Errorf("the one after that is due in %v", due)
-		}
 	}
-	nc, err := member.cluster.Dial(t.Context(), founder.dir.node, founder.cluster.address, "h2")
+	nc, err := member.Dial(t.Context(), founder.id, founder.address, "h2")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -113,9 +118,59 @@ func TestCertificatesAreRenewed(t *testing.T) {
 	}
 }
 
+func TestCertificateIsDueWhenTheClockJumpsOutOfIt(t *testing.T) {
+	t.Parallel()
+	c := openPart(t, head.Config{Listen: "127.0.0.1", CertificateLifetime: 2 * time.Hour})
+	for jump, want := range map[time.Duration]bool{-2 * time.Hour: true, -50 * time.Minute: false, 50 * time.Minute: false, 70 * time.Minute: true, 1000 * time.Hour: true} {
+		if got := c.identity.Due(time.Now().Round(0).Add(jump)); got != want {
+			t.Errorf("after a jump of %v: due %v", jump, got)
+		}
+	}
+}
+
+func TestMemberCannotMakeItselfAServer(t *testing.T) {
+	t.Parallel()
+	founder := openPart(t, head.Config{Listen: "127.0.0.1"})
+	member := openPart(t, head.Config{Join: founder.Invitation()})
+	access, secret := clusterv1.NewAccessServiceClient(member.control), authority.NewSecret()
+	if _, err := access.CreateToken(t.Context(), &clusterv1.CreateTokenRequest{LifetimeNs: 1e12, Control: true}); status.Code(err) != codes.PermissionDenied {
+		t.Errorf("it has made a token: %v", err)
+	}
+	unsealed, err := json.Marshal(grant{Hash: hashOf(secret[:]), Control: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	apply(t, member, &mobulav1.Command{Kind: &mobulav1.Command_PutKey{PutKey: &mobulav1.PutKey{Namespace: tokenNamespace, Key: firstToken, Value: unsealed}}})
+	if _, err := access.Enlist(t.Context(), &clusterv1.EnlistRequest{Secret: secret[:]}); status.Code(err) != codes.PermissionDenied {
+		t.Errorf("with a token that it has written itself: %v", err)
+	}
+}
+
+func TestOnlyServersSpeakTheProtocolOfServers(t *testing.T) {
+	t.Parallel()
+	founder := openPart(t, head.Config{Listen: "127.0.0.1"})
+	member := openPart(t, head.Config{Join: founder.Invitation()})
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	port := link.Serve(l, founder.identity, []string{link.ProtocolServers}, func(nc *link.Conn) { _, _ = io.WriteString(nc, "welcome") }, quiet)
+	defer port.Close() //nolint:errcheck // all was said
+	for c, want := range map[*cluster]string{founder: "welcome", member: ""} {
+		nc, err := c.identity.DialServer(t.Context(), l.Addr().String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, err := io.ReadAll(nc); string(got) != want {
+			t.Errorf("it is answered %q, %v; want %q", got, err, want)
+		}
+		_ = nc.Close() // the other side has
+	}
+}
+
 func TestExpiredCertificateOfTheHeadIsSaidToWhoJoins(t *testing.T) {
 	t.Parallel()
-	founder := openPart(t, Config{Listen: "127.0.0.1", CertificateLifetime: -time.Second})
+	founder := openPart(t, head.Config{Listen: "127.0.0.1", CertificateLifetime: -time.Second})
 	if err := tryJoin(t, founder.Invitation(), protocolVersion); err == nil || !strings.Contains(err.Error(), "is not valid now: it has expired") {
 		t.Errorf("joined: %v", err)
 	}
@@ -123,7 +178,7 @@ func TestExpiredCertificateOfTheHeadIsSaidToWhoJoins(t *testing.T) {
 
 func TestNodesOfOtherVersionsAreToldBoth(t *testing.T) {
 	t.Parallel()
-	founder := openPart(t, Config{Listen: "127.0.0.1", Build: "v1.0.0"})
+	founder := openPart(t, head.Config{Listen: "127.0.0.1", Build: "v1.0.0"})
 	err := tryJoin(t, founder.Invitation(), protocolVersion+1)
 	if want := "speaks version 1 of the protocol between nodes (mobula v1.0.0), and this node version 2 (mobula v2.0.0)"; err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("joined: %v, want %q", err, want)
@@ -131,7 +186,7 @@ func TestNodesOfOtherVersionsAreToldBoth(t *testing.T) {
 }
 
 // tryJoin asks a head for membership.
-func tryJoin(t *testing.T, to *Join, version uint32) error {
+func tryJoin(t *testing.T, to *head.Join, version uint32) error {
 	t.Helper()
 	token, err := authority.ParseToken(to.Token)
 	if err != nil {
@@ -143,24 +198,9 @@ func tryJoin(t *testing.T, to *Join, version uint32) error {
 	return err
 }
 
-func TestStrangersMayCallJoinAndNothingElse(t *testing.T) {
-	t.Parallel()
-	for _, m := range mobulav1.ClusterService_ServiceDesc.Methods {
-		method := "/" + mobulav1.ClusterService_ServiceDesc.ServiceName + "/" + m.MethodName
-		if roles := rolesOf(method); roles == 0 || (roles&strangerRole != 0) != (m.MethodName == "Join") {
-			t.Errorf("%s may be called by %b", method, roles)
-		}
-	}
-	for _, m := range mobulav1.ControlPlaneService_ServiceDesc.Methods {
-		if rolesOf("/"+mobulav1.ControlPlaneService_ServiceDesc.ServiceName+"/"+m.MethodName)&strangerRole != 0 {
-			t.Errorf("strangers may call %s", m.MethodName)
-		}
-	}
-}
-
 func TestAuthorityAndTokenStayWithTheDirectory(t *testing.T) {
 	t.Parallel()
-	dir := shortDir(t)
+	dir := t.TempDir()
 	path, tokenPath := filepath.Join(dir, authorityName), filepath.Join(dir, joinTokenName)
 	read := func() (token authority.Token) {
 		t.Helper()

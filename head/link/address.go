@@ -70,14 +70,17 @@ func split(text string) (host, port string, err error) {
 	return host, port, nil
 }
 
-// Listen opens the first port of the place that is free.
-func (p Place) Listen(ctx context.Context) (net.Listener, error) {
+// Listen opens the first port of the place that is free; before all others prefer, if the place has it and it is not 0.
+func (p Place) Listen(ctx context.Context, prefer uint16) (net.Listener, error) {
 	ports := []int{DefaultPort, 0}
 	if p.First != 0 {
 		ports = ports[:0]
 		for port := int(p.First); port <= int(p.Last); port++ {
 			ports = append(ports, port)
 		}
+	}
+	if prefer != 0 && (p.First == 0 || p.First <= prefer && prefer <= p.Last) {
+		ports = append([]int{int(prefer)}, ports...)
 	}
 	for _, port := range ports {
 		l, err := new(net.ListenConfig).Listen(ctx, "tcp", net.JoinHostPort(p.Host, strconv.Itoa(port)))

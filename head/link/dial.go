@@ -29,6 +29,11 @@ func (i *Identity) DialControl(ctx context.Context, address string) (net.Conn, e
 	return i.dial(ctx, authority.Control, address, ProtocolGRPC)
 }
 
+// DialServer connects one server of the control plane to another.
+func (i *Identity) DialServer(ctx context.Context, address string) (net.Conn, error) {
+	return i.dial(ctx, authority.Control, address, ProtocolServers)
+}
+
 func (i *Identity) dial(ctx context.Context, name, address, protocol string) (net.Conn, error) {
 	if end := i.Expires(); time.Now().After(end) { // the other side would only close the connection
 		return nil, fmt.Errorf("the certificate of this node expired at %s: end the node, and let it join again", end.Format(time.RFC3339))
@@ -45,10 +50,10 @@ func DialStranger(ctx context.Context, address string, known authority.Fingerpri
 	})
 }
 
-// errOtherCluster says that a node's authority is not the expected one.
 // errNotShaken says that gRPC was given a connection of another kind.
 var errNotShaken = errors.New("the connection is none of this package")
 
+// errOtherCluster says that a node's authority is not the expected one.
 var errOtherCluster = errors.New("its authority is not that of the token")
 
 // verifyStranger checks that a certificate is that of a head of the cluster whose authority has a fingerprint.
@@ -84,6 +89,15 @@ func connect(ctx context.Context, address string, cfg *tls.Config) (net.Conn, er
 		return nil, errors.Join(explain(address, err), closed(nc.Close()))
 	}
 	return tc, nil
+}
+
+// Refuses reports whether the machine at an address says that nobody listens there.
+func Refuses(ctx context.Context, address string) bool {
+	nc, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+	if err == nil {
+		_ = nc.Close() // nothing was said
+	}
+	return errors.Is(err, syscall.ECONNREFUSED)
 }
 
 // closed leaves out that a connection was closed before: a handshake that fails does so.

@@ -16,7 +16,6 @@ import (
 // Identity is what a node proves who it is with, and by what it knows the other nodes of its cluster. It may be used by any number of goroutines.
 type Identity struct {
 	node      id.Node
-	key       crypto.Signer
 	authority *x509.Certificate
 	roots     *x509.CertPool
 	current   atomic.Pointer[credential]
@@ -30,16 +29,16 @@ type credential struct {
 
 // NewIdentity returns the identity of a node with a certificate for its key.
 func NewIdentity(node id.Node, key crypto.Signer, certificate []byte, root *x509.Certificate) (*Identity, error) {
-	i := &Identity{node: node, key: key, authority: root, roots: x509.NewCertPool()}
+	i := &Identity{node: node, authority: root, roots: x509.NewCertPool()}
 	i.roots.AddCert(root)
-	if err := i.Replace(certificate); err != nil {
+	if err := i.Replace(key, certificate); err != nil {
 		return nil, err
 	}
 	return i, nil
 }
 
-// Replace takes the next certificate, for connections that are made from now on.
-func (i *Identity) Replace(certificate []byte) error {
+// Replace takes the next key and its certificate, for connections that are made from now on.
+func (i *Identity) Replace(key crypto.Signer, certificate []byte) error {
 	leaf, err := x509.ParseCertificate(certificate)
 	if err != nil {
 		return fmt.Errorf("read the certificate of the node: %w", err)
@@ -47,20 +46,21 @@ func (i *Identity) Replace(certificate []byte) error {
 	if named, err := authority.NodeOf(leaf); err != nil || named != i.node {
 		return errors.Join(fmt.Errorf("the certificate is not for node %v", i.node), err)
 	}
-	now := time.Now()
+	now := time.Now().Round(0) // by the wall clock, as certificates are judged
 	i.current.Store(&credential{
 		// The authority's certificate goes along: who joins knows it by its fingerprint only.
-		tls:   tls.Certificate{Certificate: [][]byte{certificate, i.authority.Raw}, PrivateKey: i.key, Leaf: leaf},
+		tls:   tls.Certificate{Certificate: [][]byte{certificate, i.authority.Raw}, PrivateKey: key, Leaf: leaf},
 		renew: now.Add(leaf.NotAfter.Sub(now) / 2),
 	})
 	return nil
 }
 
-// Key returns the node's key.
-func (i *Identity) Key() crypto.Signer { return i.key }
-
-// Due returns when the next certificate shall be asked for: after half the time for which this one is valid.
-func (i *Identity) Due() time.Time { return i.current.Load().renew }
+// Due reports whether the next certificate shall be asked for: after half the time for which this one is valid, and when the clock was set back
+// to before it.
+func (i *Identity) Due(now time.Time) bool {
+	c := i.current.Load()
+	return now.After(c.renew) || now.Before(c.tls.Leaf.NotBefore)
+}
 
 // Expires returns when the certificate ends.
 func (i *Identity) Expires() time.Time { return i.current.Load().tls.Leaf.NotAfter }

@@ -59,7 +59,7 @@ func (c cluster) identity(node id.Node, control bool, lifetime time.Duration) *I
 // serve opens a port that echoes, and says who it is that speaks.
 func serve(t *testing.T, i *Identity, protocols ...string) (p *Port, address string) {
 	t.Helper()
-	l, err := Place{Host: "127.0.0.1"}.Listen(t.Context())
+	l, err := Place{Host: "127.0.0.1"}.Listen(t.Context(), 0)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -21,12 +21,17 @@ import (
 // ProtocolGRPC is the protocol of gRPC, which the head speaks.
 const ProtocolGRPC = "h2"
 
+// ProtocolServers is what the servers of the control plane speak with each other, and nobody else.
+const ProtocolServers = "mobula-servers"
+
 const (
 	// handshakeTimeout bounds the handshake of who connects, and handshakesMax how many are under way; more wait.
 	handshakeTimeout = 5 * time.Second
 	handshakesMax    = 128
 	// connectionsMax bounds the connections that are open; more are closed at once.
 	connectionsMax = 16 << 10
+	// strangersMax bounds those of them that have no certificate, and strangerTimeout how long each stays: they cannot crowd the nodes out.
+	strangersMax, strangerTimeout = 1024, 30 * time.Second
 	// refuseTimeout bounds telling somebody who speaks no TLS what this port is.
 	refuseTimeout = time.Second
 )
@@ -136,8 +141,12 @@ func (p *Port) serve(nc net.Conn) {
 	<-p.slots
 	p.mu.Lock()
 	delete(p.open, nc)
+	stranger := err == nil && c.Node == (id.Node{})
+	if stranger && p.nodes[c.Node] >= strangersMax {
+		err = errors.New("too many without a certificate are connected")
+	}
 	ended := p.closed
-	if c != nil && !ended {
+	if err == nil && !ended {
 		p.open[c] = struct{}{}
 		p.nodes[c.Node]++
 	}
@@ -148,6 +157,9 @@ func (p *Port) serve(nc net.Conn) {
 		}
 		_ = nc.Close() // it is of no use
 		return
+	}
+	if stranger {
+		defer time.AfterFunc(strangerTimeout, func() { _ = nc.Close() }).Stop() // its handler notices
 	}
 	p.handle(c)
 	_ = c.Close() // its end was handled
@@ -177,6 +189,9 @@ func (p *Port) handshake(nc net.Conn) (*Conn, error) {
 	case c.Protocol == "":
 		return nil, errors.New("it does not say which protocol it wants")
 	case len(state.PeerCertificates) > 0:
+		if c.Protocol == ProtocolServers && state.PeerCertificates[0].VerifyHostname(authority.Control) != nil {
+			return nil, errors.New("it is no server of the control plane")
+		}
 		var err error
 		if c.Node, err = authority.NodeOf(state.PeerCertificates[0]); err == nil && near {
 			c.Conn = nc

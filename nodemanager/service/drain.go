@@ -53,11 +53,15 @@ func (s *State) Drain(ctx context.Context, r *mobulav1.DrainRequest) (*mobulav1.
 	switch {
 	case !bytes.Equal(r.GetNodeId(), n.id[:]):
 		return askOne(ctx, n, r.GetNodeId(), func(ctx context.Context, x *peerNode) (*mobulav1.DrainResponse, error) { return x.Drain(ctx, r) })
-	case !s.cfg.Member:
+	case s.cfg.MayLeave == nil:
 		return nil, status.Error(codes.FailedPrecondition, "this node keeps what its cluster knows, and cannot leave it: \"mobula down\" ends both")
 	case s.cfg.Shutdown == nil:
 		return nil, status.Error(codes.FailedPrecondition, "this node belongs to the driver that started it, and ends with it")
-	case r.GetForce():
+	}
+	if err := s.cfg.MayLeave(ctx); err != nil {
+		return nil, status.Error(codes.FailedPrecondition, err.Error())
+	}
+	if r.GetForce() {
 		s.cfg.Shutdown(cmp.Or(r.GetReason(), "it is drained by force"))
 		return new(mobulav1.DrainResponse), nil
 	}

@@ -39,8 +39,8 @@ const (
 type StateConfig struct {
 	// Shutdown begins to end the process and returns at once. Nil: the node belongs to a driver and ends with it.
 	Shutdown func(reason string)
-	// Member: the node has joined the cluster of another one, and can leave it.
-	Member bool
+	// MayLeave says why the node's cluster cannot go on without it, or nil. Nil: the node is alone.
+	MayLeave func(context.Context) error
 	// ControlDir is where the control plane keeps its data; empty when it keeps them in memory.
 	ControlDir string
 }

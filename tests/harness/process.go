@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/mobula-dev/mobula/head"
+	"github.com/mobula-dev/mobula/head/cluster"
 )
 
 // Process is a child of a test that runs a program.
@@ -244,6 +245,7 @@ func serveNode(_ context.Context, input string, out io.Writer) error {
 		return fmt.Errorf("read the node's configuration: %w", err)
 	}
 	cfg.Logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	cfg.Cluster = cluster.Open
 	lost := make(chan error, 1)
 	cfg.Lost = func(err error) { lost <- err }
 	h, err := head.Open(context.Background(), cfg)

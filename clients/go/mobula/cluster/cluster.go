@@ -24,7 +24,11 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/head"
+	"github.com/mobula-dev/mobula/head/cluster"
 )
+
+//nolint:gochecknoinits // A node is this program, taken over before main. Only programs that import this package shall carry the code.
+func init() { head.EmbedClusters(cluster.Open) }
 
 // Node is what a node has.
 type Node struct {
