@@ -1,0 +1,166 @@
+package servers
+
+import (
+	"bytes"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/mobula-dev/mobula/clients/go/mobula"
+	"github.com/mobula-dev/mobula/tests/harness"
+	"github.com/mobula-dev/mobula/tests/integration/work"
+)
+
+func TestOneServerGoesOnAfterRecover(t *testing.T) {
+	t.Parallel()
+	all := startServers(t, 3, "--shards=2")
+	left := all[2]
+	all[0].kill() // so that the one that is left has what is acknowledged
+	put(left.open(), t, "before")
+	all[1].kill()
+	refused(t, "End it first", "controlplane", "recover", "--dir", left.dir)
+	must(t, "down", left.at())
+	report := must(t, "controlplane", "recover", "--dir", left.dir)
+	t.Log(report)
+	if !strings.Contains(report, "lost") || !strings.Contains(report, all[0].host) || !strings.Contains(report, "Nothing was changed") {
+		t.Error("the report does not say what may be lost, and with whom")
+	}
+	refused(t, "one of several servers", "up", "--dir", left.dir)
+	must(t, "controlplane", "recover", "--dir", left.dir, "--yes")
+	put(left.start().open(), t, "later")
+	refused(t, "in an empty directory", all[1].args()...)
+	next := left.joiner("--control").start()
+	healthy(left, next)
+	next.has("before", "later")
+	refused(t, "not the directory of a server", "controlplane", "recover", "--dir", t.TempDir())
+}
+
+func TestBackupIsRestoredAsANewCluster(t *testing.T) {
+	t.Parallel()
+	all := startServers(t, 2, "--shards=2")
+	ctx, path := all[0].open(), filepath.Join(t.TempDir(), "backup")
+	put(ctx, t, "before")
+	t.Log(must(t, "backup", path, all[1].at()))
+	put(ctx, t, "later")
+
+	restored := newNode(t, "up")
+	whole, err := os.ReadFile(path)
+	check(t, err)
+	flipped := bytes.Clone(whole)
+	flipped[len(flipped)/2] ^= 1
+	for _, damaged := range [][]byte{nil, whole[:len(whole)-1], flipped} {
+		check(t, os.WriteFile(path+".damaged", damaged, 0o600))
+		refused(t, "mobula: restore", "restore", path+".damaged", "--dir", restored.dir)
+	}
+	must(t, "restore", path, "--dir", restored.dir)
+	restored.start().joiner("--control").start().has("before")
+	refused(t, "another cluster", restored.joiner("--token", joinIn(all[0].log())[3]).args()...)
+	refused(t, "End it first", "restore", path, "--dir", restored.dir)
+	restored.kill()
+	refused(t, "restore into an empty directory", "restore", path, "--dir", restored.dir)
+}
+
+// The samples are never made again: they stand for the backups that users have.
+func TestBackupsOfOlderVersionsAreRestored(t *testing.T) {
+	t.Parallel()
+	n := newNode(t, "up", "--listen=", "--shards=4")
+	must(t, "restore", filepath.Join("testdata", "first-format.backup"), "--dir", n.dir)
+	n.start().has("before")
+	must(t, "backup", filepath.Join(t.TempDir(), "backup"), n.at()) // a node that is alone can be backed up too
+}
+
+func TestFlagsThatMakeNoSenseAreRefused(t *testing.T) {
+	t.Parallel()
+	for flags, words := range map[string]string{
+		"--shards=0":                           "from 1 to",
+		"--shards=1000":                        "from 1 to",
+		"--certificate-lifetime=1s":            "want at least",
+		"--listen= --certificate-lifetime=10h": "is for servers",
+		"--outage-timeout=-1s":                 "is negative",
+		"--fault=Nothing:duplicate":            "there is no method Nothing",
+	} {
+		refused(t, words, newNode(t, strings.Fields("up "+flags)...).args()...)
+	}
+}
+
+// versions returns those that the living nodes of a cluster run.
+func (n *node) versions() (all []string) {
+	for _, row := range ask[struct {
+		Nodes []struct{ State, Version string }
+	}](n, "list", "nodes").Nodes {
+		if row.State == "alive" {
+			all = append(all, row.Version)
+		}
+	}
+	slices.Sort(all)
+	return slices.Compact(all)
+}
+
+func TestClusterIsUpgradedNodeByNode(t *testing.T) {
+	t.Parallel()
+	long(t, "builds another version")
+	next := filepath.Join(t.TempDir(), "mobula")
+	check(t, build("../..", next, "v0.0.1-next"))
+	all := startServers(t, 3, "--shards=2")
+	members := []*node{all[0].joiner("--cpus=1").start(), all[0].joiner("--cpus=1").start()}
+	home := all[0].joiner()
+	home.binary = next
+	ctx := home.start().open()
+	stop := count(ctx, t)
+	actor := work.NewLogRemote(ctx, "first", mobula.CPU(0.5), mobula.MaxRestarts(1), mobula.MaxTaskRetries(1))
+	for i, n := range slices.Concat(all, members) {
+		healthy(all...)
+		must(t, "drain", n.id(), home.at())
+		n.ends("node ends")
+		if i == 0 {
+			eventually(t, "it is missed", func() bool { return strings.Contains(must(t, "controlplane", "servers", all[1].at()), "silent") })
+			refused(t, "no majority", "drain", all[1].id(), home.at())
+		}
+		n.binary = next
+		n.start()
+		harness.Get(t, actor.AppendRemote(ctx, "line"))
+		harness.Get(t, work.AddRemote(ctx, 1, 2))
+	}
+	stop()
+	if got := home.versions(); !slices.Equal(got, []string{"v0.0.1-next"}) {
+		t.Errorf("versions: %v", got)
+	}
+}
+
+// oneServerOnly is a commit from before there could be several servers.
+const oneServerOnly = "3cc0805"
+
+func TestClusterOfAVersionWithOneServerIsUpgradedWhileItRuns(t *testing.T) {
+	t.Parallel()
+	long(t, "builds another version")
+	source := t.TempDir()
+	if out, err := exec.Command("bash", "-o", "pipefail", "-c", `git -C ../.. archive "$0" | tar -x -C "$1"`, oneServerOnly, source).CombinedOutput(); err != nil {
+		t.Skipf("this checkout lacks the history: %v: %s", err, out)
+	}
+	first := newNode(t, "up")
+	first.binary = filepath.Join(source, "mobula")
+	check(t, build(source, first.binary, "v0.0.0-old"))
+	old := first.start().joiner("--cpus=1", "--resource=old=1")
+	old.binary = first.binary
+	p := startProgram(t, first)
+	old.start()
+	put(p.ctx, t, "before")
+	refused(t, "upgrade it first", first.joiner("--control").args()...)
+
+	must(t, "down", first.at())
+	first.binary = binary
+	first.start()
+	harness.Get(t, work.AddRemote(p.ctx, 1, 2, mobula.Resource("old", 1)))
+	must(t, "drain", old.id(), first.at())
+	old.ends("node ends")
+	old.binary = binary
+	old.start()
+
+	healthy(first, first.joiner("--control").start(), first.joiner("--control").start())
+	first.kill()
+	old.has("before")
+	p.finish()
+}

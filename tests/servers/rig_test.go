@@ -1,0 +1,305 @@
+package servers
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/mobula-dev/mobula/clients/go/mobula"
+)
+
+// patience is far above what anything takes: a test that meets it has found a hang.
+const patience = time.Minute
+
+// binary is the mobula binary that the tests run.
+var binary string
+
+func TestMain(m *testing.M) {
+	mobula.Takeover()
+	scratch, err := os.MkdirTemp("", "mobula-servers-")
+	if err == nil {
+		binary = filepath.Join(scratch, "mobula")
+		err = build("../..", binary, "v0.0.0-test")
+	}
+	code := 0
+	if err == nil {
+		code = m.Run()
+	}
+	if err = errors.Join(err, os.RemoveAll(scratch)); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		code = 1
+	}
+	os.Exit(code)
+}
+
+func build(source, to, version string) error {
+	if out, err := exec.Command("go", "build", "-C", source, "-ldflags", "-s -w -X main.version="+version, "-o", to, "./cmd/mobula").CombinedOutput(); err != nil {
+		return fmt.Errorf("build: %w\n%s", err, out)
+	}
+	return nil
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func long(t *testing.T, why string) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip(why)
+	}
+}
+
+// eventually asks less often than the harness does: most conditions here start a process.
+func eventually(t *testing.T, what string, condition func() bool) {
+	t.Helper()
+	for tick, end := time.Tick(100*time.Millisecond), time.Now().Add(patience); !condition(); <-tick {
+		if time.Now().After(end) {
+			t.Fatalf("not within %v: %s", patience, what)
+		}
+	}
+}
+
+// run runs the binary to its end, and returns all that it has printed.
+func run(t *testing.T, args ...string) (string, error) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	out, err := exec.CommandContext(ctx, binary, args...).CombinedOutput()
+	if ctx.Err() != nil {
+		t.Fatalf("mobula %v did not end:\n%s", args, out)
+	}
+	return string(out), err
+}
+
+func must(t *testing.T, args ...string) string {
+	t.Helper()
+	out, err := run(t, args...)
+	if err != nil {
+		t.Fatalf("mobula %v: %v\n%s", args, err, out)
+	}
+	return out
+}
+
+// refused wants the binary to fail with some words.
+func refused(t *testing.T, words string, args ...string) {
+	t.Helper()
+	if out, err := run(t, args...); err == nil || !strings.Contains(out, words) {
+		t.Errorf("mobula %v: %v, want a failure with %q\n%s", args, err, words, out)
+	}
+}
+
+// node is a directory, and the process that runs there.
+type node struct {
+	t       *testing.T
+	binary  string
+	dir     string
+	host    string // a loopback address of its own, so that nobody takes its port while it is down
+	command []string
+	process *os.Process
+	ended   chan struct{}
+}
+
+// newNode prepares a node without CPUs, unless the command says otherwise.
+func newNode(t *testing.T, command ...string) *node {
+	t.Helper()
+	root, err := os.MkdirTemp("", "mobula-") //nolint:usetesting // Not t.TempDir: the paths of sockets must be short
+	check(t, err)
+	n := &node{t: t, binary: binary, dir: filepath.Join(root, "node"), command: command}
+	n.host = fmt.Sprintf("127.%d.%d.%d", 1+rand.N(250), rand.N(250), 1+rand.N(250))
+	t.Cleanup(func() {
+		if n.process != nil {
+			n.kill()
+		}
+		if log := n.log(); t.Failed() {
+			t.Logf("the node at %s, %v:\n%s", n.host, n.command, log[max(0, len(log)-3000):])
+		}
+		check(t, os.RemoveAll(root))
+	})
+	return n
+}
+
+func (n *node) args() []string {
+	return append([]string{n.command[0], "--dir", n.dir, "--listen", n.host, "--cpus=0", "--gpus=0", "--store-bytes=64MiB"}, n.command[1:]...)
+}
+
+// launch starts the next life of the node.
+func (n *node) launch() {
+	log, err := os.Create(n.dir + ".log")
+	check(n.t, err)
+	cmd := exec.Command(n.binary, n.args()...)
+	cmd.Stdout, cmd.Stderr = log, log
+	check(n.t, errors.Join(cmd.Start(), log.Close()))
+	ended := make(chan struct{})
+	n.process, n.ended = cmd.Process, ended
+	go func() {
+		_ = cmd.Wait() // its log tells
+		close(ended)
+	}()
+}
+
+// start does so and waits until it is ready.
+func (n *node) start() *node {
+	n.t.Helper()
+	n.launch()
+	n.says("Mobula is ready")
+	return n
+}
+
+func (n *node) log() string {
+	text, _ := os.ReadFile(n.dir + ".log") // none before its first life
+	return string(text)
+}
+
+// says waits until this life has printed some words.
+func (n *node) says(words string) {
+	n.t.Helper()
+	eventually(n.t, "the node says "+words, func() bool { return !n.runs() || strings.Contains(n.log(), words) })
+	if !strings.Contains(n.log(), words) {
+		n.t.Fatalf("the node at %s has ended, and does not say %q", n.host, words)
+	}
+}
+
+func (n *node) runs() bool {
+	select {
+	case <-n.ended:
+		return false
+	default:
+		return true
+	}
+}
+
+// ends waits until the node has ended by itself, with some words.
+func (n *node) ends(words string) {
+	n.t.Helper()
+	eventually(n.t, "the node ends", func() bool { return !n.runs() })
+	n.says(words)
+}
+
+func (n *node) kill() {
+	_ = n.process.Kill() // it may have ended
+	<-n.ended
+}
+
+func (n *node) signal(s syscall.Signal) { check(n.t, n.process.Signal(s)) }
+
+// at is the flag with which a command asks this node.
+func (n *node) at() string { return "--address=" + n.dir }
+
+// ask runs a command at a node and reads its JSON.
+func ask[T any](n *node, args ...string) (answer T) {
+	n.t.Helper()
+	out := must(n.t, append(args, n.at(), "--json")...)
+	if err := json.Unmarshal([]byte(out), &answer); err != nil {
+		n.t.Fatalf("mobula %v: %v\n%s", args, err, out)
+	}
+	return answer
+}
+
+func (n *node) id() string {
+	text, err := os.ReadFile(filepath.Join(n.dir, "node"))
+	var who struct{ Node string }
+	check(n.t, errors.Join(err, json.Unmarshal(text, &who)))
+	return who.Node
+}
+
+// joinIn finds the command to join in what was printed.
+func joinIn(output string, flags ...string) []string {
+	return append(strings.Fields(regexp.MustCompile(`join \S+ --token \w+`).FindString(output)), flags...)
+}
+
+// joiner prepares a node that joins at this server.
+func (n *node) joiner(flags ...string) *node { return newNode(n.t, joinIn(n.log(), flags...)...) }
+
+// startServers starts a cluster, of which each server joins at the one before.
+func startServers(t *testing.T, count int, flags ...string) []*node {
+	t.Helper()
+	all := []*node{newNode(t, append([]string{"up"}, flags...)...).start()}
+	for len(all) < count {
+		all = append(all, all[len(all)-1].joiner("--control").start())
+	}
+	return all
+}
+
+// serverList is what "mobula controlplane servers" prints.
+type serverList struct {
+	Shards   int
+	Majority bool
+	Servers  []struct {
+		Node           string `json:"node_id"`
+		State, Trouble string
+		Leads          []int
+	}
+}
+
+// healthy waits until exactly these are the servers, and all see all vote. It returns the one that leads shard 0.
+func healthy(all ...*node) (leader *node) {
+	all[0].t.Helper()
+	for _, n := range all {
+		eventually(n.t, "all servers vote", func() bool {
+			var list serverList
+			out, err := run(n.t, "controlplane", "servers", "--json", n.at())
+			well := err == nil && json.Unmarshal([]byte(out), &list) == nil && list.Majority && len(list.Servers) == len(all)
+			leader = nil
+			for _, s := range list.Servers {
+				i := slices.IndexFunc(all, func(n *node) bool { return n.id() == s.Node })
+				if well = well && i >= 0 && s.State == "voting" && s.Trouble == ""; well && slices.Contains(s.Leads, 0) {
+					leader = all[i]
+				}
+			}
+			return well && leader != nil
+		})
+	}
+	return leader
+}
+
+// open makes this process a driver at the node.
+func (n *node) open() context.Context {
+	n.t.Helper()
+	ctx, stop, err := mobula.Init(context.Background(), mobula.WithAddress(n.dir), mobula.WithNamespace("tests"))
+	check(n.t, err)
+	n.t.Cleanup(stop)
+	return ctx
+}
+
+func put(ctx context.Context, t *testing.T, key string) {
+	t.Helper()
+	_, err := mobula.PutKeyIfAbsent(ctx, key, []byte(key))
+	check(t, err)
+}
+
+// has checks that the cluster of a node has exactly these keys.
+func (n *node) has(want ...string) {
+	n.t.Helper()
+	entries, err := mobula.ListKeys(n.open(), "")
+	check(n.t, err)
+	var got []string
+	for _, e := range entries {
+		got = append(got, e.Key)
+	}
+	if !slices.Equal(got, want) {
+		n.t.Errorf("the keys are %q, want %q", got, want)
+	}
+}
+
+// copyOf copies the files of a node's directory to another place.
+func copyOf(n *node, to string) {
+	n.t.Helper()
+	if out, err := exec.Command("cp", "-a", n.dir, to).CombinedOutput(); err != nil {
+		n.t.Fatalf("%v: %s", err, out)
+	}
+}
