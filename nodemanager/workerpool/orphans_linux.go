@@ -61,7 +61,7 @@ func (o *orphans) look() {
 
 // sweep reaps and kills what is due, and returns how many orphans it has seen.
 func (o *orphans) sweep() int {
-	procs, err := guard.Scan()
+	procs, err := guard.Children()
 	if err != nil {
 		return 0 // Without /proc orphans are left to the kernel, which reaps them when this process ends.
 	}

@@ -28,7 +28,17 @@ type Process struct {
 }
 
 // Scan lists the processes of this machine. Processes that end meanwhile may be missing.
-func Scan() ([]Process, error) {
+func Scan() ([]Process, error) { return scan(func(int) bool { return true }) }
+
+// Children lists the children of this process. One system call, which reaps nothing, tells them from the others; reading the state of each would take ten.
+func Children() ([]Process, error) {
+	var info unix.Siginfo
+	return scan(func(pid int) bool {
+		return !errors.Is(unix.Waitid(unix.P_PID, pid, &info, unix.WEXITED|unix.WNOHANG|unix.WNOWAIT|unix.WALL, nil), unix.ECHILD)
+	})
+}
+
+func scan(wanted func(pid int) bool) ([]Process, error) {
 	dir, err := os.Open("/proc")
 	if err != nil {
 		return nil, fmt.Errorf("list processes: %w", err)
@@ -40,7 +50,7 @@ func Scan() ([]Process, error) {
 	procs := make([]Process, 0, len(names))
 	for _, name := range names {
 		pid, err := strconv.Atoi(name)
-		if err != nil {
+		if err != nil || !wanted(pid) {
 			continue
 		}
 		if p, ok := Lookup(pid); ok {
