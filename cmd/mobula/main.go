@@ -117,7 +117,7 @@ func newRoot() *cobra.Command {
 	add("state", newStatus(), newList(), newLogs(), newExplain(), newTimeline())
 	add("call", newDescribe(), newCall())
 	add("care", newControlPlane(), newToken(), newBackup(), newRestore())
-	root.AddCommand(newVersion())
+	root.AddCommand(newTune(), newVersion())
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return &usageError{err: err, command: cmd.CommandPath()} })
 	markUsage(root)
 	return root
