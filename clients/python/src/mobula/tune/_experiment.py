@@ -57,6 +57,7 @@ def conduct(plan: Plan, resume: Resume | None = None) -> ExperimentAnalysis:
             journal.begin(past)
         for callback in plan.callbacks:
             callback.setup(stop=plan.run.stop, num_samples=plan.tune.num_samples, total_num_samples=supply.total)
+        snapshots.save(runner.get_live_trials())
         with display.showing(runner.trials), _catching_interrupt() as interrupted:
             while runner.turn():
                 if interrupted:
@@ -114,6 +115,10 @@ def _revive(trial: Trial, plan: Plan, resume: Resume, journal: _journal.Journal)
     if trial.status == Trial.TERMINATED or (failed and not (resume.errored or resume.restart_errored)):
         return
     trial.checkpoints.config = plan.run.checkpoint_config
+    saved = trial.checkpoints.kept[-1][1] if trial.checkpoint else {}
+    if saved.get("training_iteration", 0) > trial.last_result.get("training_iteration", 0):  # the driver ended between journal and logs
+        with contextlib.closing(_files.Logs(trial)) as logs:
+            logs.add({**saved, "config": trial.config})
     if failed:
         trial.status, trial.error, trial.num_failures = Trial.PENDING, None, 0
         if not resume.errored:

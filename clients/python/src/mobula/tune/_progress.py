@@ -30,6 +30,11 @@ def _date(timestamp: int) -> str:
     return time.strftime("%Y-%m-%d_%H-%M-%S", time.localtime(timestamp))
 
 
+def _rounded(seconds: float) -> float:
+    """Returns whole microseconds, and at least one: more digits say nothing, and are slow to write."""
+    return (round(seconds * 1e6) or 1) / 1e6
+
+
 @dataclass(slots=True)
 class Progress:
     """Counts the iterations and the seconds of a trainable, from its start or from a checkpoint."""
@@ -52,11 +57,11 @@ class Progress:
 
     def stamp(self, metrics: Metrics, seconds: float, trial_id: str) -> Metrics:
         """Counts an iteration that took so long, and returns its metrics with the added columns."""
-        seconds = metrics.get("time_this_iter_s") or seconds
+        seconds = metrics.get("time_this_iter_s") or _rounded(seconds)
         self.iteration += 1
         self.iterations_since_restore += 1
-        self.seconds += seconds
-        self.seconds_since_restore += seconds
+        self.seconds = _rounded(self.seconds + seconds)
+        self.seconds_since_restore = _rounded(self.seconds_since_restore + seconds)
         result = dict(metrics)
         for step, total in _SUMS.items():
             if result.get(step) is not None:

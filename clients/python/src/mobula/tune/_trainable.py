@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import json
 import os
 import tempfile
@@ -54,7 +55,11 @@ class Trainable:
         self._logdir = self._trial_context.trial_dir
         self._trial_progress = Progress()
         self._last_result: Metrics = {}
-        self.setup(self.config)
+        setup: Any = self.setup
+        if inspect.signature(setup).parameters:
+            setup(self.config)
+        else:
+            setup()  # of the first generation
 
     def setup(self, config: Any) -> None:
         """Prepares the training. It is called once, before any step or checkpoint."""

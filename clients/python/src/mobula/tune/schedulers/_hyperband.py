@@ -56,6 +56,12 @@ class HyperBandScheduler(Ranking):
         bracket.room -= 1
         bracket.members.append(trial)
 
+    def on_trial_remove(self, tune_controller: Controller, trial: Trial) -> None:
+        """Frees the place of a trial that never ran, as one does not when the experiment is interrupted."""
+        if not trial.last_result and self._brackets and trial in self._brackets[-1].members:
+            self._brackets[-1].members.remove(trial)
+            self._brackets[-1].room += 1
+
     def on_trial_result(self, tune_controller: Controller, trial: Trial, result: Metrics) -> str:
         """Pauses a trial that has reached its milestone."""
         if (read := self._read(result)) is None:
