@@ -51,6 +51,8 @@ def used() -> str:
             compiled.add(top)
     compiled.discard("mobula")  # every worker has it
     large = [name for name, size in sizes.items() if size >= _MODULES_MIN and name in compiled and _is_installed(sys.modules.get(name))]
+    if "torch" in large and churn():
+        large.insert(large.index("torch") + 1, "torch._dynamo")  # the first optimizer of a process imports it, which takes as long as torch
     return ",".join(large[:_NAMES_MAX])
 
 
