@@ -29,6 +29,8 @@ def reseed() -> None:
         random.seed()
     if (numpy_random := sys.modules.get("numpy.random")) is not None:
         numpy_random.seed()
+    if (generator := getattr(sys.modules.get("torch"), "default_generator", None)) is not None:
+        generator.seed()  # those of GPUs are made when they are first used
 
 
 def _set_path() -> None:
