@@ -223,9 +223,9 @@ def prepare() -> None:
     import mobula._values.errors
     import mobula._worker_process  # noqa: F401
 
-    if modules := os.environ.pop("MOBULA_CHURN", ""):  # see mobula._worker.preload
-        for name in modules.split(","):
-            __import__(name)
+    os.environ.pop("MOBULA_CHURN", None)  # mobula._worker.preload tells of both variables
+    for name in filter(None, os.environ.pop("MOBULA_WARM", "").split(",")):
+        __import__(name)
 
 
 def receive(request: Request) -> takeover.Role:

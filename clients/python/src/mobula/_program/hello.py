@@ -30,8 +30,7 @@ def make_hello(namespace: str | None, logs: bool, *, whole_environment: bool) ->
         if name.startswith(("OTEL_", "PYTHON")) or name in _PASSED_ON or (whole_environment and _is_ordinary(name, value)):
             hello.worker_env[name] = value
     hello.worker_env[preload.VARIABLE] = preload.used()
-    if modules := preload.churn():
-        hello.worker_env[preload.CHURN_VARIABLE] = modules
+    hello.worker_env.update(preload.for_libraries())
     hello.worker_env["MOBULA_DRIVER_PATH"] = os.pathsep.join(_import_path())
     home = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
     if os.path.basename(home) not in ("site-packages", "dist-packages"):  # workers must find this package before they know that path

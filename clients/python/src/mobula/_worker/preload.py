@@ -17,11 +17,10 @@ from typing import Any, NoReturn
 VARIABLE = "MOBULA_PRELOAD"
 """Names of packages, separated by commas. In the environment of a driver it replaces those that are found; empty means none."""
 
+WARM_VARIABLE = "MOBULA_WARM"
+"""Modules of Mobula that every fork server imports, because each trial of Tune is a fresh worker that needs them."""
 CHURN_VARIABLE = "MOBULA_CHURN"
-"""Set by a driver that will start one fresh worker after another, to the modules of Mobula that each of them needs.
-
-Every fork server imports those. And the second does not wait for idle time: there would be none, since each worker would do its imports itself.
-"""
+"""Set where workers come and go. The second fork server then does not wait for idle time: their own imports would leave none."""
 
 _MODULES_MIN = 20
 """How many modules of a package are loaded when it is large. NumPy has 100, pandas 300."""
@@ -51,17 +50,19 @@ def used() -> str:
             compiled.add(top)
     compiled.discard("mobula")  # every worker has it
     large = [name for name, size in sizes.items() if size >= _MODULES_MIN and name in compiled and _is_installed(sys.modules.get(name))]
-    if "torch" in large and churn():
+    if "torch" in large and CHURN_VARIABLE in for_libraries():
         large.insert(large.index("torch") + 1, "torch._dynamo")  # the first optimizer of a process imports it, which takes as long as torch
     return ",".join(large[:_NAMES_MAX])
 
 
-def churn() -> str:
-    """Returns the value of CHURN_VARIABLE for the workers of this driver. Reinforcement learning imports Tune, but keeps its workers."""
+def for_libraries() -> dict[str, str]:
+    """Returns the variables for the workers of a driver that has imported Tune, or uses Ray's own libraries."""
     if "mobula.ray._bridge" in sys.modules:  # Ray's own libraries start many actors, and each imports pandas and torch
-        return "mobula.ray._bridge.finder"
-    tunes = "mobula.tune" in sys.modules and "mobula.rl" not in sys.modules
-    return ",".join(name for name in ("mobula.tune", "mobula.ray.tune") if tunes and name in sys.modules)
+        return {WARM_VARIABLE: "mobula.ray._bridge.finder", CHURN_VARIABLE: "1"}
+    if "mobula.tune" not in sys.modules:
+        return {}
+    warm = {WARM_VARIABLE: ",".join(name for name in ("mobula.tune", "mobula.ray.tune") if name in sys.modules)}
+    return warm if "mobula.rl" in sys.modules else {**warm, CHURN_VARIABLE: "1"}  # reinforcement learning keeps its workers
 
 
 def _is_installed(module: object) -> bool:
