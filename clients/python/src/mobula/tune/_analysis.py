@@ -42,7 +42,7 @@ def _value(trial: Trial, metric: str, statistic: str) -> float:
     if (last is None or statistic != "last") and (analysis := trial.metric_analysis.get(metric)):
         return analysis[statistic]
     try:
-        return float(last)
+        return math.nan if last is None else float(last)
     except (TypeError, ValueError, OverflowError):
         return math.nan
 

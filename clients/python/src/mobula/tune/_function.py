@@ -14,7 +14,7 @@ import shutil
 import tempfile
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 from mobula.air import Checkpoint, _session, report
@@ -164,7 +164,8 @@ class FunctionRun:
             import asyncio
 
             returned = asyncio.run(returned)
-        for metrics in returned if inspect.isgenerator(returned) else (returned,):
+        given: Iterable[Any] = returned if inspect.isgenerator(returned) else (returned,)
+        for metrics in given:
             if metrics is not None:
                 report(metrics)
 

@@ -67,10 +67,9 @@ class TrialHost:
         self._surroundings.enter_context(_session.using(_ClassSession(assignment)))
         if self._instance is not None and not self._instance.reset(assignment.config):
             self._clean_up()
-        if self._instance is None:
-            self._instance = trainable(config=assignment.config)
+        instance = self._instance = trainable(config=assignment.config) if self._instance is None else self._instance
         if assignment.checkpoint is not None:
-            self._instance.restore(assignment.checkpoint.path)
+            instance.restore(assignment.checkpoint.path)
 
     def advance(self) -> tuple[list[Metrics], bool]:
         """Returns the next results, and whether the trial has come to its end after them."""

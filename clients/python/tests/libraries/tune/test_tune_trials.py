@@ -1,5 +1,6 @@
 """The forms of a trial, what it holds, and how it ends."""
 
+import dataclasses
 import functools
 import os
 import sys
@@ -15,6 +16,7 @@ from tuning import Counting, counting, last, logged, run
 
 import mobula
 from mobula import tune
+from mobula.tune._plan import Plan
 
 pytestmark = pytest.mark.usefixtures("node")
 
@@ -157,6 +159,23 @@ def test_a_trial_knows_where_it_is_and_its_files_stay_with_its_results(tmp_path)
     assert last(analysis, "name") == ["x1", "x2"] and last(analysis, "before") == [os.getcwd()] * 2
     assert [Path(trial.checkpoint.path, "stderr").read_text() for trial in analysis.trials] == ["to the file\n"] * 2
     assert not list(tmp_path.glob("e/*/checkpoint_*/checkpoint_*"))
+
+
+def test_a_node_that_does_not_see_the_storage_reports_metrics_and_refuses_checkpoints(tmp_path, monkeypatch):
+    def train(config):
+        tune.report(score=1)
+        counting(config)
+
+    assignment = Plan.assignment
+    monkeypatch.setattr(Plan, "assignment", lambda *args: dataclasses.replace(assignment(*args), directory=str(tmp_path / "not mounted")))
+    (trial,) = run(tmp_path, train, raise_on_failed_trial=False).trials
+    assert logged(trial, "score") == [1] and "a storage_path that all nodes share" in str(trial.error)
+
+
+def test_experiments_of_the_first_generation_repeat_and_draw_by_lambdas(tmp_path):
+    spec = {"run": Counting, "repeat": 2, "config": {"a": 3, "x": lambda spec: spec.config.a * 2}, "local_dir": tmp_path}
+    trials = tune.run_experiments({"short": {**spec, "stop": {"step": 1}}, "long": {**spec, "stop": {"step": 2}}}, verbose=0)
+    assert [trial.last_result["score"] for trial in trials] == [6, 6, 12, 12]
 
 
 def test_callbacks_hear_of_everything_in_order(tmp_path):
