@@ -8,6 +8,7 @@ from mobula.data._blocks.schema import Schema
 from mobula.data._dataset import Dataset, MaterializedDataset
 from mobula.data._engine.compute import ActorPoolStrategy, TaskPoolStrategy
 from mobula.data._grouped import GroupedData
+from mobula.data._io.custom import BlockBasedFileDatasink, FileBasedDatasource, RowBasedFileDatasink
 from mobula.data._io.sink import SaveMode
 from mobula.data._iteration import ArrowBatchCollateFn, NumpyBatchCollateFn, PandasBatchCollateFn
 from mobula.data._iterator import DataIterator
@@ -43,6 +44,7 @@ from mobula.data.preprocessors import Preprocessor
 __all__ = [
     "ActorPoolStrategy",
     "ArrowBatchCollateFn",
+    "BlockBasedFileDatasink",
     "DataContext",
     "DataIterator",
     "Dataset",
@@ -50,6 +52,7 @@ __all__ = [
     "Datasource",
     "ExecutionOptions",
     "ExecutionResources",
+    "FileBasedDatasource",
     "FileShuffleConfig",
     "GroupedData",
     "MaterializedDataset",
@@ -58,6 +61,7 @@ __all__ = [
     "Partitioning",
     "Preprocessor",
     "ReadTask",
+    "RowBasedFileDatasink",
     "SaveMode",
     "Schema",
     "TaskPoolStrategy",

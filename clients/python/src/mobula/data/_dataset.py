@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial, reduce
 from itertools import accumulate, pairwise
 from typing import Literal, NoReturn, Unpack, get_args
@@ -13,13 +13,14 @@ from mobula.data._blocks.formats import BatchFormat, check_format
 from mobula.data._blocks.keys import Order
 from mobula.data._blocks.tables import Block
 from mobula.data._engine import functions
+from mobula.data._engine.chance import Sample, Shuffle, ShuffleBlocks
 from mobula.data._engine.compute import Compute, ComputeOptions
-from mobula.data._engine.exchange import ByKey, Repartition, Shuffle, ShuffleBlocks
+from mobula.data._engine.exchange import ByKey, Repartition
 from mobula.data._engine.functions import Function, FunctionOptions
 from mobula.data._engine.parts import Cutter
-from mobula.data._engine.plan import RESIZE, Limit, Map, Node, Recut, Stored, Union, Zip, then
+from mobula.data._engine.plan import RESIZE, Limit, Node, Recut, Stored, Union, Zip, then
 from mobula.data._engine.relational import Join, JoinType
-from mobula.data._engine.task import Step, TaskContext
+from mobula.data._engine.task import Step
 from mobula.data._grouped import GroupedData
 from mobula.data._iterator import DataIterator, shares
 from mobula.data._lazy import np
@@ -142,8 +143,7 @@ class Dataset(Writing):
         """Keeps each row with a probability."""
         if not 0 <= fraction <= 1:
             raise ValueError(f"fraction must be between 0 and 1, not {fraction}")
-        # The blocks are stored first: which rows a seed chooses must not depend on what else the tasks do.
-        return self._derive(Map(Union([self._plan]), [Step("RandomSample", partial(_sample, fraction, seed), light=True)]))
+        return self._derive(Sample(self._plan, seed, fraction))
 
     def random_shuffle(self, *, seed: int | None = None) -> Dataset:
         """Puts all rows in random order: without a seed, another in each run."""
@@ -323,12 +323,6 @@ def _plans(operator: str, *datasets: Dataset) -> list[Node]:
         if not isinstance(dataset, Dataset):
             raise TypeError(f"{operator} needs datasets, not {type(dataset).__name__}")
     return [dataset._plan for dataset in datasets]
-
-
-def _sample(fraction: float, seed: int | None, blocks: Iterable[Block], context: TaskContext) -> Iterator[Block]:
-    random = np.random.default_rng([context.seed if seed is None else seed, context.task_idx])
-    for block in blocks:
-        yield block.take(columns.to_arrow(np.flatnonzero(random.random(len(block)) < fraction)))
 
 
 def _mark_test_rows(fraction: float, group: Block) -> Block:

@@ -25,6 +25,7 @@ from mobula.data._iteration import Iteration
 from mobula.data._lazy import np, pd
 from mobula.data.aggregate import Aggregation, Max, Mean, Min, Std, Sum
 from mobula.data.context import DataContext
+from mobula.exceptions import RayTaskError
 
 Columns: TypeAlias = str | Sequence[str] | None
 """One column, several, or with None all."""
@@ -50,7 +51,10 @@ class Results(Iteration):
         if plan.inputs or isinstance(plan, Read):  # to read stored blocks leaves the figures of the run that made them
             self._stats = run.stats
         with closing(run):
-            yield from plan.parts(run)
+            try:
+                yield from plan.parts(run)
+            except RayTaskError as error:
+                raise error.with_traceback(None) from None  # its text has the program's lines; the engine's would bury them
 
     def _parts(self) -> Generator[Part, None, None]:
         return self._run(self._plan)
@@ -94,6 +98,8 @@ class Results(Iteration):
     def to_arrow_refs(self) -> list[mobula.ObjectRef[Batch]]:
         """Returns the ref of an Arrow table for each block."""
         return [part.ref if part.start is None else _converted.remote(part, "pyarrow", None) for part in self._parts()]
+
+    get_internal_block_refs = to_arrow_refs
 
     def to_pandas_refs(self) -> list[mobula.ObjectRef[Batch]]:
         """Returns the ref of a DataFrame for each block."""

@@ -33,7 +33,9 @@ class Writing(Results):
         """Writes to a sink of the program's own."""
         name = f"Write{datasink.get_name()}"
         compute = Compute.of(name, options)
-        step = Step(name, partial(_write, datasink), datasink.min_rows_per_write or 0, light=isinstance(datasink, FileSink))
+        step = Step(name, partial(_write, datasink), datasink.min_rows_per_write or 0, light=type(datasink) is FileSink)
+        if isinstance(datasink, FileSink) and not datasink.begin():
+            return
         datasink.on_write_start()
         try:
             tasks = [row["task"] for row in formats.to_rows(self._collect(then(self._plan, [step], compute)))]
@@ -45,10 +47,8 @@ class Writing(Results):
 
     def _write_files(self, path: Path, extension: str, encoder: encoders.Encoder, options: WriteOptions, partition_by: Sequence[str] = ()) -> None:
         check_known(f"the writer of {extension} files", options, WriteOptions.__annotations__)
-        sink = FileSink(path, extension, encoder, options, partition_by)
-        if sink.is_wanted():
-            compute: dict[str, Any] = {name: value for name, value in options.items() if name in ComputeOptions.__annotations__}
-            self.write_datasink(sink, **compute)
+        compute: dict[str, Any] = {name: value for name, value in options.items() if name in ComputeOptions.__annotations__}
+        self.write_datasink(FileSink(path, extension, encoder, options, partition_by), **compute)
 
     def write_parquet(
         self,

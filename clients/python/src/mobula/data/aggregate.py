@@ -9,6 +9,8 @@ merges the rows of state that belong to the same group.
 from __future__ import annotations
 
 import functools
+import re
+import reprlib
 from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Any, ClassVar, Generic, TypeVar
@@ -69,11 +71,17 @@ class _OnColumn(Aggregation):
         if values.null_count == len(values):
             return pa.nulls(len(values), pa.int64())
         if not any(test(values.type) for test in (pa.types.is_integer, pa.types.is_floating, pa.types.is_decimal, pa.types.is_boolean)):
-            raise TypeError(f"{self.name} needs numbers, but column {self._on!r} is of type {values.type}")
+            raise TypeError(f"{self.name} needs numbers, but column {self._on!r} is of type {values.type} and has {_no_number(values)}")
         return values.cast(pa.float32()) if pa.types.is_float16(values.type) else values
 
     def _reduce(self, groups: Groups, values: Column, function: str) -> Column:
         return groups.reduce(values, function, skip_nulls=self._ignore_nulls)
+
+
+def _no_number(values: Column) -> str:
+    """Shows the value, such as "$5", for which a column of a file was read as text."""
+    some = columns.to_list(values.drop_null().slice(0, 100_000))
+    return reprlib.repr(next((value for value in some if not re.fullmatch(r"[-+]?[0-9.]*", str(value))), some[0]))
 
 
 def _floats(values: Column) -> Column:

@@ -75,6 +75,7 @@ def _logical(kernel: str, *values: Column) -> Column:
 
 
 def _is_in(values: Column, members: Column) -> Column:
+    members = members.cast(values.type) if pa.types.is_null(members.type) else members
     return pc.is_in(values.cast(members.type) if pa.types.is_null(values.type) else values, members)
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import math
 import pickle
 from collections.abc import Sequence
@@ -25,6 +26,19 @@ def special(kind: pa.DataType) -> str | None:
     """Returns TENSOR, RAGGED or OBJECT for those types, and None for the plain ones of Arrow."""
     name = getattr(kind, "extension_name", None)
     return name if name in (TENSOR, RAGGED, OBJECT) else None
+
+
+def is_list(kind: pa.DataType) -> bool:
+    """Reports whether a type is one of Arrow's lists."""
+    return bool(pa.types.is_list(kind) or pa.types.is_large_list(kind) or pa.types.is_fixed_size_list(kind))
+
+
+def to_lists(values: Any) -> Column:
+    """Is `to_arrow`, but makes lists and not tensors of an array of vectors, which is what a column of lists is in a batch."""
+    if getattr(values, "dtype", None) == np.dtype(object):
+        with contextlib.suppress(pa.ArrowException, OverflowError):
+            return pa.array(values)
+    return to_arrow(values)
 
 
 def to_arrow(values: Any) -> Column:
@@ -118,6 +132,8 @@ def to_numpy(column: Column, *, writable: bool = False) -> Array:
             array = array.transpose(0, *(axis + 1 for axis in kind.permutation))
     elif special(kind) or pa.types.is_struct(kind):
         array = object_array(to_list(column))
+    elif is_list(kind) and pa.types.is_struct(kind.value_type):  # Arrow would make floats of the integers in them
+        array = object_array([None if items is None else object_array(items) for items in to_list(column)])
     elif (pa.types.is_integer(kind) or pa.types.is_floating(kind)) and len(column) and not column.null_count:
         return _numbers(column, writable)
     else:

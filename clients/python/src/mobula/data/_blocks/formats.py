@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence, Sized
+from collections.abc import Container, Iterator, Mapping, Sequence, Sized
 from typing import Any, Literal, TypeAlias
 
 from mobula.data._blocks import columns, tables
@@ -41,8 +41,8 @@ def to_frame(block: Block) -> pd.DataFrame:
     return frame
 
 
-def from_batch(batch: Batch) -> Block:
-    """Returns the block of a batch in any format. Raises ValueError for what is none."""
+def from_batch(batch: Batch, lists: Container[str] = ()) -> Block:
+    """Returns the block of a batch in any format; ``lists`` names the columns that were lists before. Raises ValueError for what is none."""
     if isinstance(batch, pa.Table):
         return batch
     if isinstance(batch, pa.RecordBatch):
@@ -55,7 +55,7 @@ def from_batch(batch: Batch) -> Block:
             raise ValueError(f"column {name!r} of a batch must be a list or an array with a value for each row, not {type(values).__name__}")
         if str(name) in named:
             raise ValueError(f"a batch has two columns named {name!r}")
-        named[str(name)] = columns.to_arrow(values)
+        named[str(name)] = columns.to_lists(values) if name in lists else columns.to_arrow(values)
     lengths = {name: len(values) for name, values in named.items()}
     if len(set(lengths.values())) > 1:
         raise ValueError(f"the columns of a batch must have one length, not {lengths}")

@@ -16,7 +16,6 @@ from itertools import pairwise
 from typing import TypeAlias
 
 from mobula.data._blocks import columns, tables
-from mobula.data._blocks.columns import Array
 from mobula.data._blocks.keys import Order
 from mobula.data._blocks.tables import Block
 from mobula.data._engine.parts import Cutter, Part, Work, common_schema, count_rows, gather
@@ -24,25 +23,25 @@ from mobula.data._engine.plan import Node, Producer, loading
 from mobula.data._engine.run import Run
 from mobula.data._engine.stage import run_stage
 from mobula.data._engine.stats import StageStats
-from mobula.data._engine.task import Step, TaskContext
+from mobula.data._engine.task import Step
 from mobula.data._lazy import np
 
-Assign: TypeAlias = Callable[[Block, TaskContext], list["Array"]]
-"""Returns for each partition the numbers of the rows of a block that go there."""
+Assign: TypeAlias = Callable[[Block, int], Iterable[Block]]
+"""Gives the rows of a block for each partition in turn. It is told the number of the block's first row in the input."""
 
 _PARTITION_BYTES = 32 << 20
 _SHARD_BYTES = 256 << 10
 _SAMPLES_PER_PARTITION = 100
 
 
-class _Exchange:
+class Exchange:
     """The rows that a node holds during a run: for each of its inputs, the parts that have not moved on yet."""
 
     def __init__(self, run: Run, node: Node) -> None:
         self._run, self._name = run, node.name
         self._stats = StageStats(f"{node.name}: input")
         self.sides = [deque(self._holding(source.parts(run))) for source in node.inputs]
-        self.schemas = [common_schema(side) for side in self.sides]
+        self.empty = [tables.empty(common_schema(side)) for side in self.sides]
         self._stats.blocks, self._stats.rows = sum(map(len, self.sides)), sum(map(count_rows, self.sides))
         self._stats.output_bytes = self._stats.held_bytes
         run.stats.stages.append(self._stats)
@@ -85,6 +84,12 @@ class _Exchange:
         chosen = columns.to_arrow(np.arange(1, partitions) * len(keys) // partitions)
         return keys.take(orders[0].indices(keys).take(chosen))
 
+    def _cuts(self, parts: deque[Part], assign: Assign) -> Iterator[list[Work]]:
+        first_row = 0
+        for bundle in self._bundles(parts):
+            yield [Work(partial(_cut, assign, self.handed_on(bundle), first_row, self._run.block_bytes), near=bundle[0].ref)]
+            first_row += count_rows(bundle)
+
     def scatter(self, assigns: Sequence[Assign], partitions: int) -> Iterator[list[list[Part]]]:
         """Yields for each partition the shards of each input."""
         shards: deque[list[list[Part]]] = deque([[] for _ in self.sides] for _ in range(partitions))
@@ -92,11 +97,14 @@ class _Exchange:
             if partitions == 1:
                 shards[0][at] = list(side)
                 continue
-            work = ([loading(self.handed_on(bundle))] for bundle in self._bundles(side))
-            for part in self._holding(run_stage(self._run, f"{self._name}: partition", work, [Step("", partial(_cut, assign))])):
+            for part in self._holding(run_stage(self._run, f"{self._name}: partition", self._cuts(side, assign), ())):
                 shards[part.partition][at].append(replace(part, partition=0))
         while shards:
             yield [self.handed_on(parts) for parts in shards.popleft()]
+
+    def finish(self, combine: Callable[..., Block], sides: Sequence[Sequence[Part]], rows: int | None = None, *, one_block: bool = False) -> Work:
+        """Returns the work that calls a function with a partition's block of each input."""
+        return Work(partial(_finish, combine, sides, self.empty, None if one_block else self._run.block_bytes), rows)
 
 
 def _sample(order: Order, fraction: float, parts: Sequence[Part]) -> Iterator[Block]:
@@ -105,32 +113,19 @@ def _sample(order: Order, fraction: float, parts: Sequence[Part]) -> Iterator[Bl
     yield tables.concat([order.keys(part.load()).take(rows) for part, rows in zip(parts, chosen, strict=True)])
 
 
-def _cut(assign: Assign, blocks: Iterable[Block], context: TaskContext) -> Iterator[tuple[int, Block]]:
-    for block in blocks:
-        block = block.combine_chunks()
-        for partition, rows in enumerate(assign(block, context)):
-            if len(rows):
-                for shard in tables.split_bytes(block.take(columns.to_arrow(rows)), context.block_bytes):
-                    yield partition, shard
+def _cut(assign: Assign, parts: Sequence[Part], first_row: int, block_bytes: int) -> Iterator[tuple[int, Block]]:
+    for partition, rows in enumerate(assign(gather(parts).combine_chunks(), first_row)):
+        for shard in filter(len, tables.split_bytes(rows, block_bytes)):
+            yield partition, shard
 
 
-def _by_range(order: Order, bounds: Block, block: Block, context: TaskContext) -> list[Array]:
-    return order.partition(block, bounds)
-
-
-def _by_chance(seed: int, partitions: int, block: Block, context: TaskContext) -> list[Array]:
-    random = np.random.default_rng([seed, 0, context.task_idx])
-    sizes = random.multinomial(len(block), [1 / partitions] * partitions)
-    return np.split(random.permutation(len(block)), np.cumsum(sizes)[:-1])
+def _by_range(order: Order, bounds: Block, block: Block, first_row: int) -> Iterator[Block]:
+    return (block.take(columns.to_arrow(rows)) for rows in order.partition(block, bounds))
 
 
 def _finish(combine: Callable[..., Block], sides: Sequence[Sequence[Part]], empty: Sequence[Block], block_bytes: int | None) -> list[Block]:
     block = combine(*(gather(parts) if count_rows(parts) else blank for parts, blank in zip(sides, empty, strict=True)))
     return [block] if block_bytes is None else tables.split_bytes(block, block_bytes)
-
-
-def _empty(exchange: _Exchange) -> list[Block]:
-    return [tables.empty(schema) for schema in exchange.schemas]
 
 
 class ByKey(Producer):
@@ -159,67 +154,29 @@ class ByKey(Producer):
         return None if any(step.batch_rows for step in steps) else self.work(run)  # how many rows a partition gives is not known
 
     def work(self, run: Run) -> Iterator[Work]:
-        exchange = _Exchange(run, self)
+        exchange = Exchange(run, self)
         count = self._partitions or 2 * run.widest
         if not self._exact:
             count = exchange.partitions(count) if self._orders[0].names else 1
         bounds = exchange.bounds(self._orders, count) if self._bounds is None else self._bounds
         for sides in exchange.scatter([partial(_by_range, order, bounds) for order in self._orders], count):
             if any(sides) or self._exact:
-                yield Work(partial(_finish, self._combine, sides, _empty(exchange), None if self._exact else run.block_bytes))
+                yield exchange.finish(self._combine, sides, one_block=self._exact)
 
 
-class _Rearranged(Node):
-    """A node that has the rows of its input."""
-
-    def rows(self) -> int | None:
-        return self.inputs[0].rows()
-
-
-class Shuffle(_Rearranged, Producer):
-    """The rows in random order, which without a seed is another in each run."""
-
-    name = "RandomShuffle"
-
-    def __init__(self, source: Node, seed: int | None) -> None:
-        self.inputs, self._seed = (source,), seed
-
-    def work(self, run: Run) -> Iterator[Work]:
-        exchange = _Exchange(run, self)
-        seed = int(np.random.default_rng(self._seed).integers(1 << 63))
-        count = exchange.partitions(min(len(exchange.sides[0]), 2 * run.cpus))
-        for at, sides in enumerate(exchange.scatter([partial(_by_chance, seed, count)], count)):
-            yield Work(partial(_finish, partial(_permuted, [seed, 1, at]), sides, _empty(exchange), run.block_bytes), count_rows(sides[0]))
-
-
-def _permuted(seed: list[int], block: Block) -> Block:
-    return block.take(columns.to_arrow(np.random.default_rng(seed).permutation(len(block))))
-
-
-class ShuffleBlocks(_Rearranged):
-    """The blocks in random order."""
-
-    name = "RandomizeBlockOrder"
-
-    def __init__(self, source: Node, seed: int | None) -> None:
-        self.inputs, self._seed = (source,), seed
-
-    def parts(self, run: Run) -> Iterator[Part]:
-        parts = list(_Exchange(run, self).sides[0])
-        for at in np.random.default_rng(self._seed).permutation(len(parts)):
-            yield parts[at]
-
-
-class Repartition(_Rearranged, Producer):
+class Repartition(Producer):
     """The same rows in a given number of blocks."""
 
     def __init__(self, source: Node, blocks: int) -> None:
         self.name, self.inputs, self._blocks = f"Repartition({blocks})", (source,), blocks
 
+    def rows(self) -> int | None:
+        return self.inputs[0].rows()
+
     def work(self, run: Run) -> Iterator[Work]:
-        exchange = _Exchange(run, self)
+        exchange = Exchange(run, self)
         parts = exchange.sides[0]
         bounds = tables.even_bounds(count_rows(parts), self._blocks)
         cutter = Cutter(parts.popleft() for _ in range(len(parts)))
         for start, stop in pairwise(bounds):
-            yield loading(exchange.handed_on(cutter.take(stop - start))) if stop > start else Work(partial(list, _empty(exchange)), 0)
+            yield loading(exchange.handed_on(cutter.take(stop - start))) if stop > start else Work(partial(list, exchange.empty), 0)

@@ -93,11 +93,11 @@ def _awaited(calls: Iterator[Any]) -> Iterator[Any]:
             loop.run_until_complete(asyncio.gather(*pending, return_exceptions=True))
 
 
-def _blocks_of_batches(function: Function, batches: Iterable[object]) -> Iterator[Block]:
+def _blocks_of_batches(function: Function, batches: Iterable[object], lists: set[str]) -> Iterator[Block]:
     for result in function.results(batches):
         for batch in result if isinstance(result, Iterator) else [result]:
             try:
-                block = formats.from_batch(batch)
+                block = formats.from_batch(batch, lists)
             except ValueError as error:
                 raise ValueError(f"{function.name} returned what is no batch: {error}") from None
             yield block
@@ -107,8 +107,14 @@ def map_batches(
     function: Function, size: int | None, batch_format: BatchFormat, writable: bool, blocks: Iterable[Block], context: TaskContext
 ) -> Iterator[Block]:
     """Calls a function for each batch."""
-    batches = map(partial(formats.to_batch, batch_format=batch_format, writable=writable), tables.by_rows(blocks, size))
-    for block in _blocks_of_batches(function, batches):
+    lists: set[str] = set()
+
+    def noted(block: Block) -> Block:
+        lists.update(field.name for field in block.schema if columns.is_list(field.type))
+        return block
+
+    batches = map(partial(formats.to_batch, batch_format=batch_format, writable=writable), tables.by_rows(map(noted, blocks), size))
+    for block in _blocks_of_batches(function, batches, lists):
         # A small block waits for others, and by then a function that fills the same array each time has overwritten it.
         yield tables.detached(block) if block.nbytes < context.block_bytes // 2 else block
 

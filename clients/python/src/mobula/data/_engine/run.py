@@ -18,7 +18,7 @@ from mobula.data._engine.stats import RunStats
 from mobula.data._engine.task import Step
 from mobula.data._engine.workers import Pool, Tasks, Workers
 from mobula.data.context import DataContext
-from mobula.exceptions import SessionClosedError
+from mobula.exceptions import RayError
 
 if TYPE_CHECKING:
     from mobula.data._engine.stage import Stage
@@ -90,7 +90,8 @@ class Run:
         strategy, needs = compute.strategy, compute.needs()
         asked = strategy.size if isinstance(strategy, TaskPoolStrategy) else strategy.max_size
         fitting = [int(self._room(compute, resource) / amount + 1e-9) for resource, amount in needs.items()]
-        return max(1, min([*fitting, *([asked] if asked else [])], default=self.cpus))
+        limits = [*fitting, asked] if asked else fitting or [self.cpus]
+        return max(1, min(limits))
 
     def _room(self, compute: Compute, resource: str) -> float:
         """Returns how much of a resource a stage may use. Actors keep what they have, so pools share what is left once all can run."""
@@ -142,7 +143,7 @@ class Run:
     def release(self, workers: Workers, at_once: bool) -> None:
         """Ends what workers still run. An iterator may be dropped after its session has ended, and they with it."""
         if process.session is self._session:
-            with contextlib.suppress(SessionClosedError):
+            with contextlib.suppress(RayError):
                 workers.close(at_once)
 
     def close(self) -> None:

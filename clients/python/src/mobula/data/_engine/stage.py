@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
@@ -23,7 +22,7 @@ _AHEAD_OF_READER, _AHEAD_OF_STRAGGLER = 1.5, 32
 
 @dataclass(slots=True)
 class _Task:
-    stream: Stream | None  # None when it has ended
+    has_ended: bool = False
     unlabelled: mobula.ObjectRef[Block] | None = None
     parts: deque[Part] = field(default_factory=deque)
 
@@ -47,8 +46,10 @@ class Stage:
         self.stats = StageStats(name)
         self.needs = compute.needs()
         self._run = run
-        self._seed = int.from_bytes(os.urandom(8))
         self._tasks: deque[_Task] = deque()  # in order, until all their parts are handed on
+        self._running: dict[Stream, _Task] = {}  # those that have not ended
+        # A task that pauses lends its CPU but keeps a GPU, say, for which a task of the next stage may wait.
+        self._may_pause = bool(compute.pool) or self.needs.keys() <= {"CPU"}
         self._workers = run.workers(name, steps, compute)
         run.stages.append(self)
 
@@ -64,8 +65,9 @@ class Stage:
                 following = next(work, None)  # which may wait for the stages before this one
                 exhausted = following is None
             elif wants_task and following is not None and self._workers.has_room():
-                context = TaskContext(self.stats.tasks, self._run.block_bytes, self._seed)
-                self._tasks.append(_Task(self._workers.start(following, context)))
+                context = TaskContext(self.stats.tasks, self._run.block_bytes)
+                self._tasks.append(_Task())
+                self._running[self._workers.start(following, context)] = self._tasks[-1]
                 self.stats.tasks += 1
                 following = None
             elif self._tasks and self._tasks[0].parts:
@@ -86,29 +88,32 @@ class Stage:
         return len(self._tasks) < ahead * self._workers.width and self._within_share()
 
     def _takes_from(self, task: _Task) -> bool:
-        return (task is self._tasks[0] and not task.parts) or self._within_share()
+        return (task is self._tasks[0] and not task.parts) or not self._may_pause or self._within_share()
 
     def awaited(self) -> list[Stream]:
         """Returns the streams whose next item the stage would take."""
-        return [task.stream for task in self._tasks if task.stream is not None and self._takes_from(task)]
+        return [stream for stream, task in self._running.items() if self._takes_from(task)]
 
     def collect(self) -> None:
         """Takes what has come and what there is room for. Raises the error of a task that failed."""
-        for task in self._tasks:
-            while task.stream is not None and self._takes_from(task) and task.stream.next_ready():
+        awaited = self.awaited()
+        for stream in mobula.wait(awaited, num_returns=len(awaited), timeout=0)[0]:
+            task = self._running[stream]
+            while stream._ready() and self._takes_from(task):
                 try:
-                    self._take(task, task.stream)
+                    self._take(task, stream)
                 except RayTaskError as error:
                     if not self._run.tolerates(self.stats.name, error):
                         raise
-        while self._tasks and self._tasks[0].stream is None and not self._tasks[0].parts:
+        while self._tasks and self._tasks[0].has_ended and not self._tasks[0].parts:
             self._tasks.popleft()
 
     def _take(self, task: _Task, stream: Stream) -> None:
         ref = next(stream, None)
         block, task.unlabelled = task.unlabelled, None
         if ref is None or ref is stream._generator_ref:
-            task.stream = None
+            task.has_ended = True
+            del self._running[stream]
             self._workers.ended(stream)
             if ref is not None:
                 mobula.get(ref)  # which raises the task's error
@@ -127,6 +132,7 @@ class Stage:
         """Ends the stage's tasks and actors, and drops its blocks."""
         if self in self._run.stages:
             self._run.stages.remove(self)
+            self._running.clear()
             self._run.release(self._workers, at_once)
             self._tasks.clear()
             self.stats.held_bytes = 0

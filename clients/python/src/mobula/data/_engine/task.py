@@ -20,12 +20,10 @@ class TaskContext:
     Attributes:
         task_idx: its number among the tasks of its stage.
         block_bytes: the size of the blocks that it should give.
-        seed: a random number of its stage in this run.
     """
 
     task_idx: int
     block_bytes: int
-    seed: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,7 +31,7 @@ class Step:
     """An operator as a task applies it to its blocks.
 
     Attributes:
-        apply: gives blocks for blocks. The last step of an exchange's stage gives pairs of a partition and a block.
+        apply: gives blocks for blocks.
         batch_rows: how many rows a task should have at least.
         keeps_rows: it gives one row for each, so a limit after it can as well stand before it.
         light: it runs none of the program's code, and is not worth a task of its own.
@@ -74,7 +72,7 @@ def run_steps(steps: Sequence[Step], makers: Sequence[Callable[[], Iterable[Bloc
     for step in steps:
         blocks = step.apply(blocks, context)
     for output in blocks:
-        partition, block = output if isinstance(output, tuple) else (0, output)
+        partition, block = output if isinstance(output, tuple) else (0, output)  # an exchange says where each block goes
         yield block
         now = time.process_time()
         yield Label(len(block), block.nbytes, block.schema, partition, now - began)

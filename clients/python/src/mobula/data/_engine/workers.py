@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import threading
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Protocol, TypeAlias
 
@@ -13,7 +13,7 @@ import mobula
 from mobula.data._engine.compute import ActorPoolStrategy
 from mobula.data._engine.parts import Work
 from mobula.data._engine.task import MapWorker, Step, TaskContext, run_steps
-from mobula.exceptions import RaySystemError
+from mobula.exceptions import RayError
 
 Stream: TypeAlias = mobula.ObjectRefGenerator[Any]
 
@@ -85,6 +85,7 @@ class Tasks:
 
     def close(self, at_once: bool) -> None:
         ends = [stream._generator_ref for stream in self._running]
+        _silence(ends)
         self._running.clear()  # a task whose stream is dropped is held back no more
         if ends and at_once:
             _end(ends, 0)
@@ -92,10 +93,16 @@ class Tasks:
             threading.Thread(target=_end, args=(ends, _GRACE_S), name="mobula-data-cancel", daemon=True).start()
 
 
+def _silence(results: Iterable[mobula.ObjectRef[Any]]) -> None:
+    """Keeps the errors of calls that are given up from being printed: most would repeat the one that ended the run."""
+    for result in results:
+        result._session.failures.handled([result._id])
+
+
 def _end(tasks: Sequence[mobula.ObjectRef[int]], grace_s: float) -> None:
     """Kills the tasks that do not end in time. To interrupt them could leave half an import of pandas in a worker that others use next."""
     session, ids = tasks[0]._session, [task._id for task in tasks]  # not mobula.wait, which would begin a session if this one has ended
-    with contextlib.suppress(RaySystemError):
+    with contextlib.suppress(RayError):
         for task, has_ended in zip(ids, session.waits.wait(ids, len(ids), grace_s), strict=True):
             if not has_ended:
                 session.cancel(task, force=True, recursive=True)
@@ -155,7 +162,9 @@ class Pool:
         return [member.preparing for member in self._members if member.preparing is not None]
 
     def close(self, at_once: bool) -> None:
+        _silence(self.awaited())
         while self._members:
             member = self._members.pop()
-            if member.running or member.preparing is not None:
+            _silence(stream._generator_ref for stream in member.running)
+            if at_once or member.running or member.preparing is not None:
                 mobula.kill(member.handle)  # the others end in good order when their handles are dropped

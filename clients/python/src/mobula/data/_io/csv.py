@@ -46,6 +46,7 @@ class _CsvFile:
         from pyarrow import csv
 
         self._open = open_file
+        self._ending = b""  # Arrow does not read a file of one line that lacks its end
         self._read = copy.copy(given.read_options) or csv.ReadOptions(block_size=CHUNK)
         self._parse = copy.copy(given.parse_options) or csv.ParseOptions()
         self._convert = copy.copy(given.convert_options) or csv.ConvertOptions()
@@ -90,9 +91,9 @@ class _CsvFile:
         from pyarrow import csv
 
         with self._open() as stream:
-            head = stream.read_buffer(_WHOLE_BYTES)
+            head = stream.read(_WHOLE_BYTES)
         if len(head) < _WHOLE_BYTES:
-            yield csv.read_csv(pa.BufferReader(head), self._read, self._parse, self._convert)
+            yield csv.read_csv(pa.BufferReader(head + self._ending), self._read, self._parse, self._convert)
             return
         del head
         # Arrow's reader owns the stream: it may still be reading ahead when this generator is closed.
@@ -103,6 +104,8 @@ class _CsvFile:
         """Changes the options so that an error does not come again, or raises it with its remedy. Each change can be made only a few times."""
         if misfit := _MISFIT.match(error):
             self._widen(self._names[int(misfit[1])], misfit[2], misfit[3], error)
+        elif "Empty CSV" in error and not self._ending:
+            self._ending = "\n".encode(self._read.encoding)[len("".encode(self._read.encoding)) :]
         elif "straddl" in error and self._read.block_size < _ROW_BYTES_MAX:
             self._read.block_size = min(8 * self._read.block_size, _ROW_BYTES_MAX)
         elif "Expected" in error and self._parse.invalid_row_handler is None:

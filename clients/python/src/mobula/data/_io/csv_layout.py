@@ -11,9 +11,9 @@ from typing import NamedTuple
 
 _DELIMITERS = ",;\t|"
 _TITLE_ROWS_MAX = 20
-_COMMA_NUMBER = re.compile(r"[-+]?\d+,\d+([eE][-+]?\d+)?")
+_COMMA_NUMBER = re.compile(r"[-+]?\d+([. \xa0\u202f]\d{3})*,\d+([eE][-+]?\d+)?")
 _POINT_NUMBER = re.compile(r"[-+]?\d*\.\d+([eE][-+]?\d+)?")
-_THOUSANDS = re.compile(r"[-+]?[1-9]\d{0,2},\d{3}")
+_THOUSANDS = re.compile(r"[-+]?[1-9]\d{0,2}[.,]\d{3}")
 
 
 class Record(NamedTuple):
@@ -80,9 +80,9 @@ def delimiter(lines: Sequence[str]) -> str:
 
 
 def has_decimal_commas(rows: Sequence[Record]) -> bool:
-    """Reports whether numbers are written as 1,5. Where all could be thousands (1,500), or others have a point, they are not taken to be."""
-    cells = [cell.strip() for row in rows for cell in row.cells]
-    return any(_COMMA_NUMBER.fullmatch(cell) and not _THOUSANDS.fullmatch(cell) for cell in cells) and not any(map(_POINT_NUMBER.fullmatch, cells))
+    """Reports whether some numbers are written as 1,5 and none as 1.5. Those like 1,500 and 1.500 say nothing."""
+    cells = [cell.strip() for row in rows for cell in row.cells if not _THOUSANDS.fullmatch(cell.strip())]
+    return any(map(_COMMA_NUMBER.fullmatch, cells)) and not any(map(_POINT_NUMBER.fullmatch, cells))
 
 
 def distinct(names: Sequence[str]) -> list[str]:

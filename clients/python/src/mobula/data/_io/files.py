@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, Any, Literal, TypeAlias
+from typing import TYPE_CHECKING, Literal, TypeAlias
 
 from mobula.data._blocks import tables
 from mobula.data._blocks.tables import Block
@@ -20,8 +20,19 @@ from mobula.data._lazy import pa
 if TYPE_CHECKING:
     from pyarrow.fs import FileSystem
 
-Opener: TypeAlias = Callable[[], "pa.NativeFile"]
-"""Opens a file at its beginning, and decompresses it."""
+
+@dataclass(frozen=True, slots=True)
+class Opener:
+    """Opens a file at its beginning each time it is called, and decompresses it."""
+
+    file: File
+    stream_args: Mapping[str, object]
+
+    def __call__(self) -> pa.NativeFile:
+        compression = next((name for name, ending in COMPRESSIONS.items() if self.file.path.lower().endswith(ending)), None)
+        return self.file.filesystem.open_input_stream(self.file.path, **{"compression": compression, **self.stream_args})
+
+
 Decoder: TypeAlias = Callable[[Opener], Iterable[Block]]
 
 
@@ -138,8 +149,7 @@ class FileSource(Source):
         return [file.path for file in self._files.found]
 
 
-def _read(decode: Decoder, stream_args: Mapping[str, Any], file: File, constants: Mapping[str, object]) -> Iterator[Block]:
-    compression = next((name for name, ending in COMPRESSIONS.items() if file.path.lower().endswith(ending)), None)
+def _read(decode: Decoder, stream_args: Mapping[str, object], file: File, constants: Mapping[str, object]) -> Iterator[Block]:
     with reading(file.path):
-        for block in decode(partial(file.filesystem.open_input_stream, file.path, **{"compression": compression, **stream_args})):
+        for block in decode(Opener(file, stream_args)):
             yield with_constants(block, constants)

@@ -72,7 +72,7 @@ def _with_tensors(block: Block) -> Block:
         shape = metadata.get(b"ARROW:extension:metadata", b"")
         if metadata.get(b"ARROW:extension:name", b"").startswith(b"ray.data.arrow_tensor") and shape.startswith(b"["):
             kind = pa.fixed_shape_tensor(field.type.value_type, json.loads(shape))
-            block = block.set_column(at, field.name, kind.wrap_array(block.column(at).cast(kind.storage_type)))
+            block = block.set_column(at, field.name, kind.wrap_array(columns.whole(block.column(at)).cast(kind.storage_type)))
     return block
 
 

@@ -41,11 +41,11 @@ def resolve(path: Path, filesystem: FileSystem | None) -> tuple[FileSystem, str]
         if text.startswith(("http://", "https://", "example://")):
             raise ValueError(f"{text} is in no file system: download it, and give its path")
         filesystem, text = fs.FileSystem.from_uri(text)
-    filesystem = fs.LocalFileSystem() if filesystem is None else filesystem
-    if not isinstance(filesystem, fs.FileSystem):
-        filesystem = fs.PyFileSystem(fs.FSSpecHandler(filesystem))
+    system = fs.LocalFileSystem() if filesystem is None else filesystem
+    if not isinstance(system, fs.FileSystem):
+        system = fs.PyFileSystem(fs.FSSpecHandler(system))
     text = text.split("://", 1)[-1]
-    return filesystem, os.path.abspath(os.path.expanduser(text)) if filesystem.type_name == "local" else text.rstrip("/")
+    return system, os.path.abspath(os.path.expanduser(text)) if system.type_name == "local" else text.rstrip("/")
 
 
 def files_below(filesystem: FileSystem, folder: str) -> list[File]:

@@ -32,6 +32,8 @@ if TYPE_CHECKING:
     from pyarrow.fs import FileSystem
 
 _OPEN_FILES_MAX = 64
+_UNFINISHED = ".writing-"
+"""Begins the name of the hidden folder, which stays if the program is killed."""
 
 
 class SaveMode(enum.StrEnum):
@@ -73,7 +75,7 @@ class _OpenFile:
 
 
 class FileSink(Datasink[list[str]]):
-    """One write. Each task returns the paths of its files within the folder; their order is that of the rows."""
+    """A folder to write to. Each task returns the paths of its files within the folder; their order is that of the rows."""
 
     def __init__(self, path: Path, extension: str, encoder: Encoder, options: WriteOptions, partition_by: Sequence[str] = ()) -> None:
         self._filesystem, self._folder = resolve(path, options.get("filesystem"))
@@ -84,9 +86,8 @@ class FileSink(Datasink[list[str]]):
         check_count("max_rows_per_file", self._rows_max, self._rows_min or 1)
         self._stream_args = options.get("arrow_open_stream_args") or {}
         self._extension = extension + COMPRESSIONS.get(str(self._stream_args.get("compression")), "")
-        self._id = f"{time.time_ns():x}{os.urandom(2).hex()}"  # so that the files of a later write come after these
         self._is_local = self._filesystem.type_name == "local"
-        self._target = f"{self._folder}/.writing-{self._id}" if self._is_local else self._folder
+        self._id = self._target = ""  # of the write that has begun: how its files' names start, and where tasks put them
 
     def get_name(self) -> str:
         return f"({self._extension})"
@@ -95,19 +96,22 @@ class FileSink(Datasink[list[str]]):
     def min_rows_per_write(self) -> int | None:
         return self._rows_min
 
-    def is_wanted(self) -> bool:
-        """Reports whether the mode lets the write take place."""
+    def begin(self) -> bool:
+        """Begins a write, unless the mode forbids it; reports whether it has."""
         if self._filesystem.get_file_info(self._folder).is_file:
             raise ValueError(f"{self._folder} is a file, but a dataset is written as a folder of files")
-        if self._mode in (SaveMode.APPEND, SaveMode.OVERWRITE) or not files_below(self._filesystem, self._folder):
-            return True
-        if self._mode == SaveMode.ERROR:
-            raise ValueError(f'{self._folder} already has files, and the mode is "error"')
-        return False
-
-    def on_write_start(self) -> None:
+        if self._mode in (SaveMode.IGNORE, SaveMode.ERROR) and self._has_files():
+            if self._mode == SaveMode.ERROR:
+                raise ValueError(f'{self._folder} already has files, and the mode is "error"')
+            return False
+        self._id = f"{time.time_ns():x}{os.urandom(2).hex()}"  # so that the files of a later write come after these
+        self._target = f"{self._folder}/{_UNFINISHED}{self._id}" if self._is_local else self._folder
         if self._is_local or (self._create and self._filesystem.type_name != "s3"):
             self._filesystem.create_dir(self._target, recursive=self._create)
+        return True
+
+    def _has_files(self) -> bool:
+        return any(not file.path.startswith(f"{self._folder}/{_UNFINISHED}") for file in files_below(self._filesystem, self._folder))
 
     def write(self, blocks: Iterable[Block], ctx: TaskContext) -> list[str]:
         names: list[str] = []
@@ -121,7 +125,7 @@ class FileSink(Datasink[list[str]]):
                         if len(files) == _OPEN_FILES_MAX:
                             files.pop(next(iter(files))).closer.close()
                         names.append(f"{folder}{self._id}_{ctx.task_idx:06}_{len(names):06}.{self._extension}")
-                        files[folder] = self._open(names[-1], block.schema, closer.enter_context(contextlib.ExitStack()))
+                        files[folder] = self._open(names[-1], block, closer.enter_context(contextlib.ExitStack()))
                     file = files[folder]
                     rows = len(block) if self._rows_max is None else min(len(block), self._rows_max - file.rows)
                     file.append(block.slice(0, rows))
@@ -139,14 +143,14 @@ class FileSink(Datasink[list[str]]):
         for keys, rows in zip(formats.to_rows(tables.table(groups.keys())), groups.each(rest), strict=True):
             yield "".join(f"{quote(name, '')}={NULL_FOLDER if key is None else quote(str(key), '')}/" for name, key in keys.items()), rows
 
-    def _open(self, name: str, schema: pa.Schema, closer: contextlib.ExitStack) -> _OpenFile:
+    def _open(self, name: str, first: Block, closer: contextlib.ExitStack) -> _OpenFile:
         if self._is_local and not os.path.isdir(self._target):
             raise FileNotFoundError(f"{self._folder} is not the same folder on this node: in a cluster, write to storage that all nodes share")
         path = f"{self._target}/{name}"
         if self._partition_by and self._filesystem.type_name != "s3":
             self._filesystem.create_dir(posixpath.dirname(path))
         stream = closer.enter_context(self._filesystem.open_output_stream(path, **self._stream_args))
-        return _OpenFile(closer, closer.enter_context(self._encoder(stream, schema)), schema)
+        return _OpenFile(closer, closer.enter_context(self._encoder(stream, first)), first.schema)
 
     def on_write_complete(self, write_result: WriteResult[list[str]]) -> None:
         if self._is_local:

@@ -9,7 +9,6 @@ from functools import partial
 from mobula.data._blocks import columns, tables
 from mobula.data._blocks.tables import Block
 from mobula.data._dataset import Dataset
-from mobula.data._lazy import pa
 from mobula.data._results import Value
 from mobula.data.aggregate import Aggregation, ValueCounter
 from mobula.data.preprocessors._base import present
@@ -30,7 +29,7 @@ def _present(names: Sequence[str], block: Block) -> Block:
 
 def is_list(values: columns.Column) -> bool:
     """Reports whether each row of a column has several values."""
-    return bool(pa.types.is_list(values.type) or pa.types.is_large_list(values.type) or columns.special(values.type))
+    return bool(columns.is_list(values.type) or columns.special(values.type))
 
 
 class _Frequencies(ValueCounter):

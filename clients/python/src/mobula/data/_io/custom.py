@@ -1,0 +1,75 @@
+"""Bases for file formats of a program's own."""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from typing import Unpack
+
+from mobula.data._arguments import check_known
+from mobula.data._blocks import formats, tables
+from mobula.data._blocks.formats import Batch, Row
+from mobula.data._blocks.tables import Block
+from mobula.data._engine.compute import ComputeOptions
+from mobula.data._io.encoders import Append
+from mobula.data._io.files import FileOptions, Files, FileSource, Opener, ReadOptions
+from mobula.data._io.paths import Path, Paths
+from mobula.data._io.sink import FileSink, WriteOptions
+from mobula.data._lazy import pa
+from mobula.data.datasource import BlockAccessor, BlockMetadata, Datasource, ReadTask
+
+
+class FileBasedDatasource(Datasource):
+    """The base of a reader of files: define ``_read_stream``. Where it runs is said to `read_datasource`."""
+
+    def __init__(self, paths: Paths, **options: Unpack[FileOptions]) -> None:
+        check_known(type(self).__name__, options, FileOptions.__annotations__.keys() - ReadOptions.__annotations__.keys())
+        self._found_files = Files(paths, options)
+
+    def _read_stream(self, f: pa.NativeFile, path: str) -> Iterable[Batch]:
+        """Yields the rows of an open file, as batches of any format."""
+        raise NotImplementedError
+
+    def _decode_file(self, open_file: Opener) -> Iterator[Block]:
+        with open_file() as stream:
+            yield from map(formats.from_batch, self._read_stream(stream, open_file.file.path))
+
+    def get_read_tasks(self, parallelism: int) -> list[ReadTask]:
+        reader = copy.copy(self)
+        del reader._found_files  # or each task would carry the list of all files
+        pieces = FileSource(self.get_name(), self._found_files, reader._decode_file).pieces(parallelism, 0)
+        return [ReadTask(work.make, BlockMetadata(size_bytes=size)) for work, size in pieces]
+
+
+class BlockBasedFileDatasink(FileSink):
+    """The base of a writer of files: define `write_block_to_file`. Where it runs is said to `Dataset.write_datasink`."""
+
+    def __init__(self, path: Path, *, file_format: str = "bin", **options: Unpack[WriteOptions]) -> None:
+        check_known(type(self).__name__, options, WriteOptions.__annotations__.keys() - ComputeOptions.__annotations__.keys())
+        super().__init__(path, file_format, self._encode_file, options)
+
+    def write_block_to_file(self, block: BlockAccessor, file: pa.NativeFile) -> None:
+        """Writes all the rows of one file."""
+        raise NotImplementedError
+
+    @contextmanager
+    def _encode_file(self, stream: pa.NativeFile, first: Block) -> Iterator[Append]:
+        blocks: list[Block] = []
+        yield lambda block: blocks.append(tables.detached(block))
+        self.write_block_to_file(BlockAccessor(tables.concat(blocks)), stream)
+
+
+class RowBasedFileDatasink(BlockBasedFileDatasink):
+    """The base of a writer of one file for each row: define `write_row_to_file`."""
+
+    def __init__(self, path: Path, *, file_format: str = "bin", **options: Unpack[WriteOptions]) -> None:
+        options["max_rows_per_file"] = 1
+        super().__init__(path, file_format=file_format, **options)
+
+    def write_row_to_file(self, row: Row, file: pa.NativeFile) -> None:
+        """Writes one file."""
+        raise NotImplementedError
+
+    def write_block_to_file(self, block: BlockAccessor, file: pa.NativeFile) -> None:
+        self.write_row_to_file(next(block.iter_rows()), file)
