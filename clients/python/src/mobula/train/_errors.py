@@ -33,7 +33,7 @@ def of_workers(failures: Mapping[int, BaseException]) -> WorkerGroupError:
         alike.setdefault(_summary(failures[rank]), []).append(rank)
     lines = [f"rank{'s' * (len(same) > 1)} {', '.join(map(str, sorted(same)))} {summary}" for summary, same in alike.items()]
     error = WorkerGroupError("\n".join(lines), {rank: e.cause if isinstance(e, RayTaskError) else e for rank, e in failures.items()})
-    error.__cause__ = failures[ranks[0]]
+    error.__cause__ = failures[ranks[0]].with_traceback(None)  # its text has the frames of the worker
     return error
 
 

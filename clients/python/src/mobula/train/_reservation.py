@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import time
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import NamedTuple
 
 import mobula
@@ -48,17 +48,6 @@ class Demand:
         if scaling.use_gpu != ("GPU" in each):
             raise ValueError(f"use_gpu={scaling.use_gpu} contradicts resources_per_worker={scaling.resources_per_worker}")
         return cls(int(sizes[0]), int(sizes[1]), each or _NOTHING, scaling.placement_strategy)
-
-    def sparing_a_cpu(self) -> Demand:
-        """Returns the demand of workers that read datasets. If they held every CPU, the tasks that feed them could never run."""
-        size, cpus = min(self.most, self.capacity()), mobula.cluster_resources().get("CPU", 0)
-        if size < self.least or "CPU" not in self.each or self.each["CPU"] * size <= cpus - 1:
-            return self
-        # The workers of the largest node give up one CPU between them.
-        together = max(self._fit([node]) for node in total_resources_per_node().values())
-        left = self.each["CPU"] - 1 / min(size, together)
-        each = {**self.each, "CPU": int(left) if left > 1 else int(left * 100) / 100}
-        return replace(self, most=size, each={name: amount for name, amount in each.items() if amount > 0} or _NOTHING)
 
     def _fit(self, nodes: Iterable[Mapping[str, float]]) -> int:
         counts = [min(int(node.get(name, 0) / amount + 1e-9) for name, amount in self.each.items()) for node in nodes]

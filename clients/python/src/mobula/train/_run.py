@@ -33,9 +33,11 @@ class Record(Protocol):
 
     def resume(self) -> Checkpoint | None:
         """Returns the checkpoint from which a new group goes on."""
+        ...
 
     def add(self, metrics: Metrics, merged: str | None, name: str | None) -> tuple[Metrics, Checkpoint | None]:
         """Takes a report, with the files of all ranks. Returns the metrics as recorded, and the checkpoint as stored."""
+        ...
 
 
 def _call(function: Callable[..., object], config: Metrics | None, backend: BackendConfig) -> object:

@@ -84,7 +84,7 @@ class DataParallelTrainer:
         demand = Demand.of(self.scaling_config)
         session()  # starts a node if the program has not
         demand.check()
-        return demand.sparing_a_cpu() if self.datasets else demand
+        return demand
 
     def as_trainable(self) -> Callable[[Metrics], object]:
         """Returns this training for Tune. A trial's config may have ``train_loop_config``, ``scaling_config`` and ``datasets``."""

@@ -14,13 +14,15 @@ from mobula.train._session import broadcast_from_rank_zero, report
 from mobula.train.torch import get_device
 
 if TYPE_CHECKING:
-    import lightning.pytorch as pl
     import torch
+
 # Lightning is published under two names, whose classes do not mix: the one that the program has imported counts.
-elif "lightning" in sys.modules or ("pytorch_lightning" not in sys.modules and find_spec("lightning")):
+if TYPE_CHECKING or "lightning" in sys.modules or ("pytorch_lightning" not in sys.modules and find_spec("lightning")):
     import lightning.pytorch as pl
+    from lightning.pytorch.plugins.environments import LightningEnvironment
 else:
     import pytorch_lightning as pl
+    from pytorch_lightning.plugins.environments import LightningEnvironment
 
 __all__ = ["RayDDPStrategy", "RayDeepSpeedStrategy", "RayFSDPStrategy", "RayLightningEnvironment", "RayTrainReportCallback", "prepare_trainer"]
 
@@ -49,7 +51,7 @@ class RayDeepSpeedStrategy(_OnWorker, pl.strategies.DeepSpeedStrategy):
     """DeepSpeedStrategy over the workers."""
 
 
-class RayLightningEnvironment(pl.plugins.environments.LightningEnvironment):
+class RayLightningEnvironment(LightningEnvironment):
     """Tells Lightning the ranks, which it would otherwise derive from its counts of devices and nodes."""
 
     def world_size(self) -> int:

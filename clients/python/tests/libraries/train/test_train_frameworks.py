@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from mobula import train, tune
+from mobula import data, train, tune
 from mobula.train import sgd
 from mobula.train.torch import TorchTrainer, enable_reproducibility
 
@@ -65,7 +65,7 @@ def test_transformers_trains_one_model(tmp_path):
         from mobula.train.transformers import RayTrainReportCallback, prepare_trainer
 
         sizes = transformers.BertConfig(vocab_size=4, hidden_size=8, num_hidden_layers=1, num_attention_heads=1, intermediate_size=8)
-        for dataset in (rows,):
+        for dataset in (rows, train.get_dataset_shard().iter_torch_batches(batch_size=4)):
             model = transformers.BertForSequenceClassification(sizes)
             arguments = transformers.TrainingArguments(
                 str(tmp_path / "out"), max_steps=4, save_steps=4, logging_steps=4, eval_strategy="steps", report_to="none"
@@ -74,7 +74,7 @@ def test_transformers_trains_one_model(tmp_path):
             prepare_trainer(trainer).train()
             assert_same_on_all_ranks(model)
 
-    result = fit(loop, tmp_path)
+    result = fit(loop, tmp_path, datasets={"train": data.from_items(rows)})
     assert result.metrics_dataframe["epoch"][0] == 2  # of 32 rows in batches of 8 on each of two ranks
     assert {"loss", "eval_loss"} <= result.metrics.keys()
     assert Path(result.checkpoint, "checkpoint", "model.safetensors").is_file()

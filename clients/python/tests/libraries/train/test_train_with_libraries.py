@@ -2,7 +2,7 @@
 
 import pytest
 
-from mobula import train, tune
+from mobula import data, train, tune
 
 pytestmark = pytest.mark.usefixtures("node")
 
@@ -31,3 +31,23 @@ def test_a_trial_can_call_fit(tmp_path):
 
     grid = tune.Tuner(trial, param_space={"x": tune.grid_search([1, 2])}, run_config=train.RunConfig("tune", tmp_path)).fit()
     assert train.Checkpoint(grid.get_best_result("x", "max").metrics["checkpoint_path"]).to_dict() == {"x": 2}
+
+
+@pytest.mark.parametrize("tuned", [False, True])
+def test_workers_that_hold_every_cpu_are_fed_equal_parts(tmp_path, tuned):
+    def loop():
+        for _ in range(2):
+            part, whole = ([int(row["id"]) for row in train.get_dataset_shard(name).iter_rows()] for name in ("train", "test"))
+            first = train.broadcast_from_rank_zero(part)
+            assert train.get_context().get_world_rank() == 0 or (len(part) == len(first) and not set(part) & set(first))
+            train.report({"part": len(part), "whole": len(whole)})
+
+    trainer = train.DataParallelTrainer(
+        loop,
+        scaling_config=train.ScalingConfig(2, resources_per_worker={"CPU": 2}),
+        run_config=train.RunConfig("run", tmp_path),
+        datasets={"train": data.range(101).map(lambda row: row), "test": lambda: data.range(7)},
+        dataset_config=train.DataConfig(["train"]),
+    )
+    result = tune.Tuner(trainer).fit()[0] if tuned else trainer.fit()
+    assert result.metrics_dataframe[["part", "whole"]].values.tolist() == [[50, 7]] * 2

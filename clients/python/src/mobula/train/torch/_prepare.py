@@ -31,7 +31,7 @@ def prepare_model(
 
     if parallel_strategy not in ("ddp", "fsdp", None):
         raise ValueError(f'parallel_strategy is "ddp", "fsdp" or None, not {parallel_strategy!r}')
-    device = move_to_device if isinstance(move_to_device, torch.device) else get_device()
+    device = get_device() if isinstance(move_to_device, bool) else torch.device(move_to_device)
     if move_to_device:
         model = model.to(device)
     options: dict[str, Any] = dict(parallel_strategy_kwargs or {})
