@@ -251,6 +251,10 @@ def main() -> NoReturn:
         from mobula._worker import preload
 
         gc.disable()  # it would look at all that is imported, again and again
+        if "ray.tune" in os.environ["MOBULA_PRELOAD"].split(","):  # which must not find the wheel's own core
+            from mobula.ray import _hook
+
+            _hook.install_if_asked()
         preload.load()
         if not preload.idly(prepare):
             sys.exit("mobula: what workers need could not be imported in time")

@@ -52,6 +52,8 @@ def used() -> str:
     large = [name for name, size in sizes.items() if size >= _MODULES_MIN and name in compiled and _is_installed(sys.modules.get(name))]
     if "torch" in large and CHURN_VARIABLE in for_libraries():
         large.insert(large.index("torch") + 1, "torch._dynamo")  # the first optimizer of a process imports it, which takes as long as torch
+    if "mobula.ray._bridge" in sys.modules and "ray.tune" in sys.modules:  # Ray's own, whose import each trial would repeat
+        large = [*large[: _NAMES_MAX - 1], "ray.tune"]
     return ",".join(large[:_NAMES_MAX])
 
 

@@ -95,4 +95,6 @@ class _Source(SourceFileLoader):
             if (error.name or "").startswith("mobula") and not hasattr(error, "__notes__"):  # Python's own "cannot import name"
                 error.add_note(wheel.installed().lacks("That name"))
             raise
-        vars(module).update(names.CHANGED.get(self.name, {}))
+        for path, value in names.CHANGED.get(self.name, {}).items():
+            owner, _, name = path.rpartition(".")
+            setattr(getattr(module, owner) if owner else module, name, value)

@@ -14,12 +14,19 @@ def server(options: object = None, asynchronous: bool = True) -> Any:
     """Returns a server for asyncio without a port."""
     if not asynchronous:
         raise NotImplementedError("on Mobula, Ray's libraries have gRPC servers for asyncio only")
-    return importlib.import_module("grpc.aio").server(options=options)
+    made = importlib.import_module("grpc.aio").server(options=options)
+    add = made.add_insecure_port
+    made.add_insecure_port = lambda address: add(_local(address))  # in case a release does not go through add_port
+    return made
+
+
+def _local(address: str) -> str:
+    return f"{HOST}:{address.rpartition(':')[2]}"
 
 
 def add_port(server: Any, address: str) -> int:
     """Has a server listen on loopback, whichever host the address names. Returns the port."""
-    return int(server.add_insecure_port(f"{HOST}:{address.rpartition(':')[2]}"))
+    return int(server.add_insecure_port(_local(address)))
 
 
 def channel(address: str, options: object = None, asynchronous: bool = False) -> Any:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import importlib
 from collections.abc import Callable, Mapping, Sequence
 from types import SimpleNamespace
-from typing import NoReturn
+from typing import Any, NoReturn
 
 import cloudpickle
 
@@ -52,6 +52,12 @@ def _fits(resources: Mapping[str, float], bundles: Sequence[Mapping[str, float]]
     return any(all(bundle.get(name, 0) >= amount for name, amount in resources.items()) for bundle in bundles)
 
 
+def _refuse_replica_limit(config: Any) -> None:
+    # Serve would wait for ever for a resource that Ray's nodes make up when they are asked for it.
+    if config.max_replicas_per_node is not None:
+        raise ValueError("max_replicas_per_node is not supported on Mobula: give each node a custom resource, and each replica a part of it")
+
+
 def _public_api(*args: object, **kwargs: object) -> object:
     return importlib.import_module("ray.util.annotations").PublicAPI(*args, **kwargs)
 
@@ -74,9 +80,10 @@ REPLACED: dict[str, Names] = {
 CHANGED: dict[str, Names] = {
     "ray._common.tls_utils": {"add_port_to_grpc_server": loopback.add_port},
     "ray._private.accelerators.tpu": {"_get_tpu_metadata": _always(None)},  # it would ask a cloud's metadata address
+    "ray.serve._private.config": {"ReplicaConfig._validate_max_replicas_per_node": _refuse_replica_limit},
     "ray.serve._private.default_impl": {"add_grpc_address": loopback.add_port},
 }
-"""Names that are replaced in modules of the wheel, so that nothing reaches beyond this machine unasked."""
+"""Names that are replaced when a module of the wheel has been loaded, so that nothing hangs, or reaches beyond this machine unasked."""
 
 _NO_DEBUGGER = {"_is_ray_debugger_post_mortem_enabled": _always(False)}
 _ADDED: dict[str, Names] = {

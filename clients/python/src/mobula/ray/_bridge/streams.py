@@ -12,6 +12,8 @@ from typing import Any, cast
 import mobula
 from mobula import ObjectRef, ObjectRefGenerator
 from mobula._calls.strategies import NodeAffinitySchedulingStrategy
+from mobula._gen import session_pb2
+from mobula._session.ask import ask
 from mobula._session.parts import U32
 from mobula._worker import run
 from mobula.exceptions import GetTimeoutError
@@ -114,11 +116,13 @@ async def _ready(ref: ObjectRef[Any]) -> ObjectRef[Any]:
 
 
 def get(object_refs: Any, *, timeout: float | None = None, **options: Any) -> Any:
-    """Is ``mobula.get``, but spares a LastItem its task."""
+    """Is ``mobula.get``, but spares a LastItem its task, and has a call of a dead actor fail at once, which is how Serve tests for death."""
     if isinstance(object_refs, LastItem):
         if not mobula.wait([object_refs._generator.completed()], timeout=timeout)[0]:
             raise GetTimeoutError(f"Get timed out: some object(s) not ready after {timeout} seconds.")
         return mobula.get(object_refs._ref())
+    if timeout == 0 and isinstance(object_refs, ObjectRef) and object_refs._method and not mobula.wait([object_refs], timeout=0)[0]:
+        ask(resources=session_pb2.ResourcesQuery())  # any answer of the node comes after its refusal of an earlier call
     return mobula.get(object_refs, timeout=timeout, **options)
 
 

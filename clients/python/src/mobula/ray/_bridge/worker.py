@@ -8,7 +8,7 @@ import weakref
 from collections.abc import Callable
 from functools import partial
 from types import CodeType, SimpleNamespace
-from typing import Any
+from typing import Any, cast
 
 import cloudpickle
 
@@ -20,15 +20,17 @@ from mobula._values.pickling import reduce_bytecode
 from mobula.ray._bridge.wheel import Partial
 from mobula.ray._private import state
 
+_reducers = cast(dict[type, object], cloudpickle.Pickler.dispatch_table)
+
 
 class SerializationContext(Partial):
     """Changes how ``ray.cloudpickle`` treats a class, and measures values."""
 
     def _register_cloudpickle_reducer(self, cls: type, reducer: Callable[[Any], object]) -> None:
-        cloudpickle.Pickler.dispatch_table[cls] = reducer
+        _reducers[cls] = reducer
 
     def _unregister_cloudpickle_reducer(self, cls: type) -> None:
-        cloudpickle.Pickler.dispatch_table.pop(cls, None)
+        _reducers.pop(cls, None)
 
     def _register_cloudpickle_serializer(self, cls: type, custom_serializer: Callable[[Any], Any], custom_deserializer: Callable[[Any], Any]) -> None:
         self._register_cloudpickle_reducer(cls, lambda value: (custom_deserializer, (custom_serializer(value),)))
@@ -107,8 +109,17 @@ def _state_of(actor: mobula.ActorHandle[Any]) -> int | None:
     return None if name is None else int(getattr(importlib.import_module("ray.core.generated.gcs_pb2").ActorTableData, name))
 
 
+_on_completed = mobula.ObjectRef._on_completed
+
+
+def _on_completed_in_session(ref: mobula.ObjectRef[Any], callback: Callable[[Any], None]) -> None:
+    """Keeps the end of the session from a callback, as Ray does. Serve would take that error for a value."""
+    _on_completed(ref, lambda value: None if ref._session.closed else callback(value))
+
+
 def install() -> None:
-    """Lets Data ask a handle whether its actor is being restarted, and keeps the names of files in what the libraries pickle."""
-    cloudpickle.Pickler.dispatch_table[CodeType] = reduce_bytecode
+    """Adds all this to the classes of this process."""
+    _reducers[CodeType] = reduce_bytecode  # so that tracebacks of what the libraries pickle name files
     os.environ.setdefault("RAY_WARN_BLOCKING_GET_INSIDE_ASYNC", "0")  # the libraries' own actors do that
     mobula.ActorHandle._get_local_state = _state_of  # type: ignore[attr-defined]
+    mobula.ObjectRef._on_completed = _on_completed_in_session  # type: ignore[method-assign,assignment]

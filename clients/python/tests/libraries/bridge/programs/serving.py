@@ -52,6 +52,7 @@ def raises(kind, call):
     return False
 
 
+assert raises(ValueError, lambda: Divider.options(max_replicas_per_node=1))
 with socket.create_server(("127.0.0.1", 0)) as free:
     port = free.getsockname()[1]
 ray.init(num_cpus=4)
@@ -83,3 +84,4 @@ actors = [psutil.Process(actor.pid) for actor in ray.util.state.list_actors(filt
 hosts = {c.laddr.ip.removeprefix("::ffff:") for actor in actors for c in actor.net_connections() if c.status == psutil.CONN_LISTEN}
 assert hosts == {"127.0.0.1"}, hosts
 serve.shutdown()
+wait_for_condition(lambda: not ray.util.list_named_actors(all_namespaces=True), timeout=60)
