@@ -12,6 +12,9 @@ import (
 
 // Apply applies a batch, with the outcome of applying its commands in order. Each shard remembers the results of its own commands, so
 // a batch that got through in part can be repeated whole. Lineage that lies in several shards is taken or refused by each for itself.
+//
+// One refusal is not remembered: a command that came before the named or detached actor it is about goes to another shard when it is repeated
+// after that, and is applied there.
 func (r *Router) Apply(ctx context.Context, batch *mobulav1.Batch) (*mobulav1.BatchResult, error) {
 	if shards := r.shards(); len(shards) == 1 || !slices.ContainsFunc(batch.GetCommands(), state.Spread) {
 		result, err := shards[0].Apply(ctx, batch)

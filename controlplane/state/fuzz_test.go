@@ -59,6 +59,48 @@ func FuzzApply(f *testing.F) {
 	})
 }
 
+// FuzzAdoptAndMirror gives a new shard any commands of the control plane's own. Its state can be saved and read back after them.
+func FuzzAdoptAndMirror(f *testing.F) {
+	zero := Empty(0)
+	entry := func(c *mobulav1.Command) *mobulav1.LogEntry {
+		return &mobulav1.LogEntry{Version: EntryVersion, Batches: []*mobulav1.Batch{OwnBatch(c)}}
+	}
+	after := func(commands ...*mobulav1.Command) *View {
+		for _, c := range commands {
+			if _, err := zero.Apply(entry(c)); err != nil {
+				f.Fatal(err)
+			}
+		}
+		return zero.View()
+	}
+	split := after(register(1, 1), startJob(10, 1, 1), create(createActor(20, 10, 1, 1, "")), create(createActor(21, 10, 1, 1, "")), putLineage(10, 1, 2, 3),
+		&mobulav1.Command{Kind: &mobulav1.Command_Split{Split: &mobulav1.Split{Child: 1}}})
+	seed, err := (&mobulav1.Batch{Commands: []*mobulav1.Command{
+		{Kind: &mobulav1.Command_Adopt{Adopt: Adoption(split, 1, 7)[0]}},
+		{Kind: &mobulav1.Command_Mirror{Mirror: MirrorOf(after(drain(1), nodeDead(1, 1)), split)}},
+		{Kind: &mobulav1.Command_Split{Split: &mobulav1.Split{Child: 3, Adopted: true}}},
+	}}).MarshalVT()
+	if err != nil {
+		f.Fatal(err)
+	}
+	f.Add(seed)
+	f.Fuzz(func(t *testing.T, data []byte) {
+		b, r := new(mobulav1.Batch), newRig(t)
+		if b.UnmarshalVT(data) != nil {
+			return
+		}
+		r.s = Empty(1)
+		for _, c := range b.GetCommands() {
+			if _, err := r.s.Apply(entry(c)); err != nil && !errors.Is(err, ErrHalt) {
+				t.Fatal(err)
+			}
+		}
+		if r.restore().s.View().Hash() != r.s.View().Hash() {
+			t.Fatal("the restored state differs")
+		}
+	})
+}
+
 // FuzzRestore reads any bytes as a snapshot: it is refused with ErrSnapshot, or read and usable.
 func FuzzRestore(f *testing.F) {
 	s := New(0, AllSlots())

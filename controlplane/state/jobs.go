@@ -100,7 +100,7 @@ func (s *State) forgetJob(key string) {
 
 func (s *State) putJob(j *mobulav1.JobRecord) {
 	s.put(&mobulav1.Record{Kind: &mobulav1.Record_Job{Job: j}})
-	s.clusterChanged()
+	s.keepForMirrors()
 }
 
 // putFunctions records functions of a running job, all or none.

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"slices"
 
-	"google.golang.org/protobuf/proto"
-
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
@@ -14,24 +12,61 @@ import (
 // Whoever uses such a shard first sees to it that its cluster revision has reached that of shard 0.
 //
 // A node or job only moves forward (alive, draining, dead, next epoch), and a record that is not ahead of the copy is passed over. So any
-// server may send a Mirror, twice or late. A copy that has skipped several changes meets the ends of lives in their order, but no life that
-// began and ended in between, and knows that a dead node was drained only by the reason given for that.
+// server may send a Mirror, twice or late.
+//
+// Shard 0 keeps a journal of the last changes, so that the others meet them one by one, with the same consequences. A copy that is further behind
+// gets the difference of the tables instead. The same lives end then, but a node may not be known to have been drained first, which costs its actors a restart.
 
-// partBytes is about how much a Mirror or an Adopt holds.
-const partBytes = 1 << 20
+const (
+	// partBytes is about how much a Mirror or an Adopt holds.
+	partBytes = 1 << 20
+	// journalLength is how many changes the journal holds.
+	journalLength = 1024
+)
 
 // ClusterRevision returns the revision of shard 0 at which nodes, jobs or limits changed last, as far as this shard knows.
 func (v *View) ClusterRevision() uint64 { return v.clusterRevision }
 
-// clusterChanged notes in shard 0 that other shards, if there are any, have something to learn.
+// mirrored reports whether this is shard 0, and there are others.
+func (s *State) mirrored() bool { return s.slots.Has(clusterSlot) && s.slots != AllSlots() }
+
+// clusterChanged notes that other shards have something to learn.
 func (s *State) clusterChanged() {
-	if s.slots.Has(clusterSlot) && s.slots != AllSlots() {
+	if s.mirrored() {
 		s.clusterRevision = s.revision
+	}
+}
+
+// keepForMirrors puts the last change, which is of a node or a job, into the journal.
+func (s *State) keepForMirrors() {
+	if s.mirrored() {
+		s.clusterChanged()
+		s.setJournal(s.changes[len(s.changes)-1].Event)
+	}
+}
+
+func (s *State) setJournal(e *mobulav1.RecordEvent) {
+	s.journal.set(ordinal(e.GetRevision())+ordinal(uint64(e.GetKey().GetTable()))+string(e.GetKey().GetId()), e)
+	if s.journal.len() > journalLength {
+		s.journal.delete(s.journal.first())
 	}
 }
 
 // MirrorOf returns what a shard has to be told to know what shard 0 does.
 func MirrorOf(zero, shard *View) *mobulav1.Mirror {
+	from := ordinal(shard.clusterRevision + 1)
+	m := &mobulav1.Mirror{Revision: zero.clusterRevision, Limits: zero.limits}
+	for _, e := range zero.journal.from(from) {
+		m.Records = append(m.Records, e.GetRecord())
+	}
+	if len(m.GetRecords()) == journalLength || m.SizeVT() > partBytes {
+		m.Records, m.Partial = difference(zero, shard)
+	}
+	return m
+}
+
+// difference returns the first of the records in which shard 0 is ahead, what has ended last and in order, and whether there are more.
+func difference(zero, shard *View) ([]*mobulav1.Record, bool) {
 	records := append(changedNodes(zero, shard), changedJobs(zero, shard)...)
 	ended := func(r *mobulav1.Record) uint64 { return r.GetNode().GetEndedRevision() + r.GetJob().GetEndedRevision() }
 	slices.SortStableFunc(records, func(a, b *mobulav1.Record) int { return cmp.Compare(ended(a), ended(b)) })
@@ -39,7 +74,7 @@ func MirrorOf(zero, shard *View) *mobulav1.Mirror {
 	for size := 0; n < len(records) && size < partBytes; n++ {
 		size += records[n].SizeVT()
 	}
-	return &mobulav1.Mirror{Revision: zero.clusterRevision, Records: records[:n], Partial: n < len(records), Limits: zero.limits}
+	return records[:n], n < len(records)
 }
 
 func changedNodes(zero, shard *View) (records []*mobulav1.Record) {
@@ -114,10 +149,6 @@ func (s *State) mirrorNode(node *mobulav1.NodeRecord) {
 	case life(old.GetRef()) != life(node.GetRef()):
 		s.supersede(old, node.GetRef())
 	case dead(node):
-		if node.GetDrainReason() != "" {
-			old = proto.CloneOf(old)
-			old.Status = mobulav1.NodeStatus_NODE_STATUS_DRAINING
-		}
 		s.endLife(old, node.GetCause().GetKind(), node.GetCause().GetMessage())
 	}
 }

@@ -148,7 +148,7 @@ func dead(n *mobulav1.NodeRecord) bool { return n.GetStatus() == mobulav1.NodeSt
 
 func (s *State) putNode(n *mobulav1.NodeRecord) {
 	s.put(&mobulav1.Record{Kind: &mobulav1.Record_Node{Node: n}})
-	s.clusterChanged()
+	s.keepForMirrors()
 }
 
 // prune forgets the oldest of what has ended, as far as the limits want. It runs after each command, so that at most a few records are

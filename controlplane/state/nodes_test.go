@@ -57,3 +57,17 @@ func TestRestartOfANodeReportsWhatDiedWithIt(t *testing.T) {
 		}
 	}
 }
+
+func TestLivingNodesAndJobsAreBounded(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	for i := range MaxLiveNodes {
+		r.s.setNode(&mobulav1.NodeRecord{Ref: ref(i, 1), Status: mobulav1.NodeStatus_NODE_STATUS_ALIVE})
+	}
+	for i := range MaxLiveJobs {
+		r.s.setJob(&mobulav1.JobRecord{JobId: id16(i), Node: ref(0, 1), Status: mobulav1.JobStatus_JOB_STATUS_RUNNING})
+	}
+	r.want(mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED, register(MaxLiveNodes, 1))
+	r.want(mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED, startJob(MaxLiveJobs, 1, 1))
+	r.ok(register(1, 2))
+}

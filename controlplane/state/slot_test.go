@@ -37,3 +37,15 @@ func TestSlotsAreEven(t *testing.T) {
 		}
 	}
 }
+
+func TestNewShardTakesSlotsOfItsParentOnly(t *testing.T) {
+	t.Parallel()
+	for child := 1; child < MaxShards; child++ {
+		for slot := range SlotCount {
+			before, after := ShardOf(uint8(slot), child), ShardOf(uint8(slot), child+1)
+			if before != after && (before != ParentOf(child) || after != child || slot == clusterSlot) {
+				t.Errorf("with shard %d, slot %d moves from shard %d to %d", child, slot, before, after)
+			}
+		}
+	}
+}

@@ -84,6 +84,9 @@ func (f *frames) writeAll(v *View) {
 	for _, e := range v.outbox.from("") {
 		f.write(&mobulav1.SnapshotRecord{Kind: &mobulav1.SnapshotRecord_Effect{Effect: e}})
 	}
+	for _, e := range v.journal.from("") {
+		f.write(&mobulav1.SnapshotRecord{Kind: &mobulav1.SnapshotRecord_Journal{Journal: e}})
+	}
 }
 
 func (f *frames) write(r *mobulav1.SnapshotRecord) {
@@ -223,6 +226,9 @@ func (s *State) load(record *mobulav1.SnapshotRecord) error {
 			return err
 		}
 		s.outbox.set(string(k.Effect.GetNode().GetNodeId())+ordinal(k.Effect.GetId()), k.Effect)
+		return nil
+	case *mobulav1.SnapshotRecord_Journal:
+		s.setJournal(k.Journal)
 		return nil
 	default:
 		return errors.New("unknown kind of record")

@@ -75,6 +75,7 @@ type tables struct {
 	clients   tree[*mobulav1.ClientRecord]
 	results   tree[*mobulav1.ResultRecord]
 	outbox    tree[*mobulav1.Effect]
+	journal   tree[*mobulav1.RecordEvent] // revision, table, id; see mirror.go.
 }
 
 // New returns the empty state of a shard that owns the given slots.

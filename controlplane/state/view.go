@@ -28,7 +28,7 @@ func (s *State) View() *View {
 		limits: s.limits, sweeping: s.sweeping, sharding: s.sharding,
 		nodes: s.nodes.clone(), jobs: s.jobs.clone(), actors: s.actors.clone(), names: s.names.clone(),
 		functions: s.functions.clone(), keys: s.keys.clone(), lineage: s.lineage.clone(),
-		clients: s.clients.clone(), results: s.results.clone(), outbox: s.outbox.clone(),
+		clients: s.clients.clone(), results: s.results.clone(), outbox: s.outbox.clone(), journal: s.journal.clone(),
 	}}
 	return v
 }

@@ -3250,7 +3250,7 @@ func (x *DeleteKey) GetVersion() uint64 {
 // PutLineage records lineage. A record that exists is left as it is: a task's lineage never changes.
 type PutLineage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The records; at most 4,096. Their jobs must be running.
+	// The records; at most 4,096. Their jobs must be running. Each shard takes all of its records or none.
 	Records       []*LineageRecord `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3948,7 +3948,7 @@ type Mirror struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The cluster revision of shard 0 at which the records were read.
 	Revision uint64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
-	// Nodes and jobs: those that live, then those that have ended in the order of their ends.
+	// Nodes and jobs, in the order in which they changed.
 	Records []*Record `protobuf:"bytes,2,rep,name=records,proto3" json:"records,omitempty"`
 	// Whether more has changed than fits into one command.
 	Partial bool `protobuf:"varint,3,opt,name=partial,proto3" json:"partial,omitempty"`
@@ -4863,6 +4863,7 @@ type SnapshotRecord struct {
 	//	*SnapshotRecord_Result
 	//	*SnapshotRecord_Effect
 	//	*SnapshotRecord_Trailer
+	//	*SnapshotRecord_Journal
 	Kind          isSnapshotRecord_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4959,6 +4960,15 @@ func (x *SnapshotRecord) GetTrailer() *SnapshotTrailer {
 	return nil
 }
 
+func (x *SnapshotRecord) GetJournal() *RecordEvent {
+	if x != nil {
+		if x, ok := x.Kind.(*SnapshotRecord_Journal); ok {
+			return x.Journal
+		}
+	}
+	return nil
+}
+
 type isSnapshotRecord_Kind interface {
 	isSnapshotRecord_Kind()
 }
@@ -4993,6 +5003,11 @@ type SnapshotRecord_Trailer struct {
 	Trailer *SnapshotTrailer `protobuf:"bytes,6,opt,name=trailer,proto3,oneof"`
 }
 
+type SnapshotRecord_Journal struct {
+	// One of the last changes of nodes and jobs, which shard 0 keeps for the other shards.
+	Journal *RecordEvent `protobuf:"bytes,7,opt,name=journal,proto3,oneof"`
+}
+
 func (*SnapshotRecord_Header) isSnapshotRecord_Kind() {}
 
 func (*SnapshotRecord_Record) isSnapshotRecord_Kind() {}
@@ -5004,6 +5019,8 @@ func (*SnapshotRecord_Result) isSnapshotRecord_Kind() {}
 func (*SnapshotRecord_Effect) isSnapshotRecord_Kind() {}
 
 func (*SnapshotRecord_Trailer) isSnapshotRecord_Kind() {}
+
+func (*SnapshotRecord_Journal) isSnapshotRecord_Kind() {}
 
 // SnapshotTrailer ends a snapshot.
 type SnapshotTrailer struct {
@@ -7158,14 +7175,15 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\radopt_attempt\x18\n" +
 	" \x01(\x04R\fadoptAttempt\x12\x1f\n" +
 	"\vadopt_parts\x18\v \x01(\x04R\n" +
-	"adoptParts\"\xc2\x02\n" +
+	"adoptParts\"\xf6\x02\n" +
 	"\x0eSnapshotRecord\x120\n" +
 	"\x06header\x18\x01 \x01(\v2\x16.mobula.v1.StateHeaderH\x00R\x06header\x12+\n" +
 	"\x06record\x18\x02 \x01(\v2\x11.mobula.v1.RecordH\x00R\x06record\x121\n" +
 	"\x06client\x18\x03 \x01(\v2\x17.mobula.v1.ClientRecordH\x00R\x06client\x121\n" +
 	"\x06result\x18\x04 \x01(\v2\x17.mobula.v1.ResultRecordH\x00R\x06result\x12+\n" +
 	"\x06effect\x18\x05 \x01(\v2\x11.mobula.v1.EffectH\x00R\x06effect\x126\n" +
-	"\atrailer\x18\x06 \x01(\v2\x1a.mobula.v1.SnapshotTrailerH\x00R\atrailerB\x06\n" +
+	"\atrailer\x18\x06 \x01(\v2\x1a.mobula.v1.SnapshotTrailerH\x00R\atrailer\x122\n" +
+	"\ajournal\x18\a \x01(\v2\x16.mobula.v1.RecordEventH\x00R\ajournalB\x06\n" +
 	"\x04kind\"=\n" +
 	"\x0fSnapshotTrailer\x12\x16\n" +
 	"\x06frames\x18\x01 \x01(\x04R\x06frames\x12\x12\n" +
@@ -7562,67 +7580,68 @@ var file_mobula_v1_controlplane_proto_depIdxs = []int32{
 	57,  // 84: mobula.v1.SnapshotRecord.result:type_name -> mobula.v1.ResultRecord
 	52,  // 85: mobula.v1.SnapshotRecord.effect:type_name -> mobula.v1.Effect
 	60,  // 86: mobula.v1.SnapshotRecord.trailer:type_name -> mobula.v1.SnapshotTrailer
-	49,  // 87: mobula.v1.ApplyCommandsRequest.batch:type_name -> mobula.v1.Batch
-	50,  // 88: mobula.v1.ApplyCommandsResponse.result:type_name -> mobula.v1.BatchResult
-	7,   // 89: mobula.v1.GetRecordsRequest.consistency:type_name -> mobula.v1.Consistency
-	10,  // 90: mobula.v1.GetRecordsRequest.keys:type_name -> mobula.v1.RecordKey
-	11,  // 91: mobula.v1.GetRecordsResponse.records:type_name -> mobula.v1.Record
-	7,   // 92: mobula.v1.ListRecordsRequest.consistency:type_name -> mobula.v1.Consistency
-	10,  // 93: mobula.v1.ListRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
-	11,  // 94: mobula.v1.ListRecordsResponse.records:type_name -> mobula.v1.Record
-	10,  // 95: mobula.v1.WatchRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
-	69,  // 96: mobula.v1.WatchRecordsResponse.events:type_name -> mobula.v1.RecordEvent
-	8,   // 97: mobula.v1.RecordEvent.type:type_name -> mobula.v1.EventType
-	10,  // 98: mobula.v1.RecordEvent.key:type_name -> mobula.v1.RecordKey
-	11,  // 99: mobula.v1.RecordEvent.record:type_name -> mobula.v1.Record
-	12,  // 100: mobula.v1.WatchEffectsRequest.node:type_name -> mobula.v1.NodeRef
-	52,  // 101: mobula.v1.WatchEffectsResponse.effects:type_name -> mobula.v1.Effect
-	39,  // 102: mobula.v1.GetShardResponse.limits:type_name -> mobula.v1.StateLimits
-	12,  // 103: mobula.v1.BeatRequest.ref:type_name -> mobula.v1.NodeRef
-	14,  // 104: mobula.v1.BeatRequest.free:type_name -> mobula.v1.Quantity
-	12,  // 105: mobula.v1.FindRoomRequest.from:type_name -> mobula.v1.NodeRef
-	14,  // 106: mobula.v1.FindRoomRequest.demand:type_name -> mobula.v1.Quantity
-	15,  // 107: mobula.v1.FindRoomRequest.labels:type_name -> mobula.v1.NodeLabel
-	78,  // 108: mobula.v1.FindRoomResponse.rooms:type_name -> mobula.v1.Room
-	12,  // 109: mobula.v1.Room.ref:type_name -> mobula.v1.NodeRef
-	12,  // 110: mobula.v1.PlaceBundlesRequest.from:type_name -> mobula.v1.NodeRef
-	80,  // 111: mobula.v1.PlaceBundlesRequest.bundles:type_name -> mobula.v1.BundleDemand
-	90,  // 112: mobula.v1.PlaceBundlesRequest.strategy:type_name -> mobula.v1.PlacementGroupStrategy
-	14,  // 113: mobula.v1.BundleDemand.demand:type_name -> mobula.v1.Quantity
-	78,  // 114: mobula.v1.PlaceBundlesResponse.rooms:type_name -> mobula.v1.Room
-	84,  // 115: mobula.v1.GetLoadsResponse.loads:type_name -> mobula.v1.NodeLoad
-	12,  // 116: mobula.v1.NodeLoad.ref:type_name -> mobula.v1.NodeRef
-	14,  // 117: mobula.v1.NodeLoad.free:type_name -> mobula.v1.Quantity
-	12,  // 118: mobula.v1.JoinRequest.ref:type_name -> mobula.v1.NodeRef
-	61,  // 119: mobula.v1.ControlPlaneService.ApplyCommands:input_type -> mobula.v1.ApplyCommandsRequest
-	63,  // 120: mobula.v1.ControlPlaneService.GetRecords:input_type -> mobula.v1.GetRecordsRequest
-	65,  // 121: mobula.v1.ControlPlaneService.ListRecords:input_type -> mobula.v1.ListRecordsRequest
-	67,  // 122: mobula.v1.ControlPlaneService.WatchRecords:input_type -> mobula.v1.WatchRecordsRequest
-	70,  // 123: mobula.v1.ControlPlaneService.WatchEffects:input_type -> mobula.v1.WatchEffectsRequest
-	72,  // 124: mobula.v1.ControlPlaneService.GetShard:input_type -> mobula.v1.GetShardRequest
-	74,  // 125: mobula.v1.ControlPlaneService.Beat:input_type -> mobula.v1.BeatRequest
-	76,  // 126: mobula.v1.ControlPlaneService.FindRoom:input_type -> mobula.v1.FindRoomRequest
-	79,  // 127: mobula.v1.ControlPlaneService.PlaceBundles:input_type -> mobula.v1.PlaceBundlesRequest
-	82,  // 128: mobula.v1.ControlPlaneService.GetLoads:input_type -> mobula.v1.GetLoadsRequest
-	85,  // 129: mobula.v1.ClusterService.Join:input_type -> mobula.v1.JoinRequest
-	87,  // 130: mobula.v1.ClusterService.Renew:input_type -> mobula.v1.RenewRequest
-	62,  // 131: mobula.v1.ControlPlaneService.ApplyCommands:output_type -> mobula.v1.ApplyCommandsResponse
-	64,  // 132: mobula.v1.ControlPlaneService.GetRecords:output_type -> mobula.v1.GetRecordsResponse
-	66,  // 133: mobula.v1.ControlPlaneService.ListRecords:output_type -> mobula.v1.ListRecordsResponse
-	68,  // 134: mobula.v1.ControlPlaneService.WatchRecords:output_type -> mobula.v1.WatchRecordsResponse
-	71,  // 135: mobula.v1.ControlPlaneService.WatchEffects:output_type -> mobula.v1.WatchEffectsResponse
-	73,  // 136: mobula.v1.ControlPlaneService.GetShard:output_type -> mobula.v1.GetShardResponse
-	75,  // 137: mobula.v1.ControlPlaneService.Beat:output_type -> mobula.v1.BeatResponse
-	77,  // 138: mobula.v1.ControlPlaneService.FindRoom:output_type -> mobula.v1.FindRoomResponse
-	81,  // 139: mobula.v1.ControlPlaneService.PlaceBundles:output_type -> mobula.v1.PlaceBundlesResponse
-	83,  // 140: mobula.v1.ControlPlaneService.GetLoads:output_type -> mobula.v1.GetLoadsResponse
-	86,  // 141: mobula.v1.ClusterService.Join:output_type -> mobula.v1.JoinResponse
-	88,  // 142: mobula.v1.ClusterService.Renew:output_type -> mobula.v1.RenewResponse
-	131, // [131:143] is the sub-list for method output_type
-	119, // [119:131] is the sub-list for method input_type
-	119, // [119:119] is the sub-list for extension type_name
-	119, // [119:119] is the sub-list for extension extendee
-	0,   // [0:119] is the sub-list for field type_name
+	69,  // 87: mobula.v1.SnapshotRecord.journal:type_name -> mobula.v1.RecordEvent
+	49,  // 88: mobula.v1.ApplyCommandsRequest.batch:type_name -> mobula.v1.Batch
+	50,  // 89: mobula.v1.ApplyCommandsResponse.result:type_name -> mobula.v1.BatchResult
+	7,   // 90: mobula.v1.GetRecordsRequest.consistency:type_name -> mobula.v1.Consistency
+	10,  // 91: mobula.v1.GetRecordsRequest.keys:type_name -> mobula.v1.RecordKey
+	11,  // 92: mobula.v1.GetRecordsResponse.records:type_name -> mobula.v1.Record
+	7,   // 93: mobula.v1.ListRecordsRequest.consistency:type_name -> mobula.v1.Consistency
+	10,  // 94: mobula.v1.ListRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
+	11,  // 95: mobula.v1.ListRecordsResponse.records:type_name -> mobula.v1.Record
+	10,  // 96: mobula.v1.WatchRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
+	69,  // 97: mobula.v1.WatchRecordsResponse.events:type_name -> mobula.v1.RecordEvent
+	8,   // 98: mobula.v1.RecordEvent.type:type_name -> mobula.v1.EventType
+	10,  // 99: mobula.v1.RecordEvent.key:type_name -> mobula.v1.RecordKey
+	11,  // 100: mobula.v1.RecordEvent.record:type_name -> mobula.v1.Record
+	12,  // 101: mobula.v1.WatchEffectsRequest.node:type_name -> mobula.v1.NodeRef
+	52,  // 102: mobula.v1.WatchEffectsResponse.effects:type_name -> mobula.v1.Effect
+	39,  // 103: mobula.v1.GetShardResponse.limits:type_name -> mobula.v1.StateLimits
+	12,  // 104: mobula.v1.BeatRequest.ref:type_name -> mobula.v1.NodeRef
+	14,  // 105: mobula.v1.BeatRequest.free:type_name -> mobula.v1.Quantity
+	12,  // 106: mobula.v1.FindRoomRequest.from:type_name -> mobula.v1.NodeRef
+	14,  // 107: mobula.v1.FindRoomRequest.demand:type_name -> mobula.v1.Quantity
+	15,  // 108: mobula.v1.FindRoomRequest.labels:type_name -> mobula.v1.NodeLabel
+	78,  // 109: mobula.v1.FindRoomResponse.rooms:type_name -> mobula.v1.Room
+	12,  // 110: mobula.v1.Room.ref:type_name -> mobula.v1.NodeRef
+	12,  // 111: mobula.v1.PlaceBundlesRequest.from:type_name -> mobula.v1.NodeRef
+	80,  // 112: mobula.v1.PlaceBundlesRequest.bundles:type_name -> mobula.v1.BundleDemand
+	90,  // 113: mobula.v1.PlaceBundlesRequest.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	14,  // 114: mobula.v1.BundleDemand.demand:type_name -> mobula.v1.Quantity
+	78,  // 115: mobula.v1.PlaceBundlesResponse.rooms:type_name -> mobula.v1.Room
+	84,  // 116: mobula.v1.GetLoadsResponse.loads:type_name -> mobula.v1.NodeLoad
+	12,  // 117: mobula.v1.NodeLoad.ref:type_name -> mobula.v1.NodeRef
+	14,  // 118: mobula.v1.NodeLoad.free:type_name -> mobula.v1.Quantity
+	12,  // 119: mobula.v1.JoinRequest.ref:type_name -> mobula.v1.NodeRef
+	61,  // 120: mobula.v1.ControlPlaneService.ApplyCommands:input_type -> mobula.v1.ApplyCommandsRequest
+	63,  // 121: mobula.v1.ControlPlaneService.GetRecords:input_type -> mobula.v1.GetRecordsRequest
+	65,  // 122: mobula.v1.ControlPlaneService.ListRecords:input_type -> mobula.v1.ListRecordsRequest
+	67,  // 123: mobula.v1.ControlPlaneService.WatchRecords:input_type -> mobula.v1.WatchRecordsRequest
+	70,  // 124: mobula.v1.ControlPlaneService.WatchEffects:input_type -> mobula.v1.WatchEffectsRequest
+	72,  // 125: mobula.v1.ControlPlaneService.GetShard:input_type -> mobula.v1.GetShardRequest
+	74,  // 126: mobula.v1.ControlPlaneService.Beat:input_type -> mobula.v1.BeatRequest
+	76,  // 127: mobula.v1.ControlPlaneService.FindRoom:input_type -> mobula.v1.FindRoomRequest
+	79,  // 128: mobula.v1.ControlPlaneService.PlaceBundles:input_type -> mobula.v1.PlaceBundlesRequest
+	82,  // 129: mobula.v1.ControlPlaneService.GetLoads:input_type -> mobula.v1.GetLoadsRequest
+	85,  // 130: mobula.v1.ClusterService.Join:input_type -> mobula.v1.JoinRequest
+	87,  // 131: mobula.v1.ClusterService.Renew:input_type -> mobula.v1.RenewRequest
+	62,  // 132: mobula.v1.ControlPlaneService.ApplyCommands:output_type -> mobula.v1.ApplyCommandsResponse
+	64,  // 133: mobula.v1.ControlPlaneService.GetRecords:output_type -> mobula.v1.GetRecordsResponse
+	66,  // 134: mobula.v1.ControlPlaneService.ListRecords:output_type -> mobula.v1.ListRecordsResponse
+	68,  // 135: mobula.v1.ControlPlaneService.WatchRecords:output_type -> mobula.v1.WatchRecordsResponse
+	71,  // 136: mobula.v1.ControlPlaneService.WatchEffects:output_type -> mobula.v1.WatchEffectsResponse
+	73,  // 137: mobula.v1.ControlPlaneService.GetShard:output_type -> mobula.v1.GetShardResponse
+	75,  // 138: mobula.v1.ControlPlaneService.Beat:output_type -> mobula.v1.BeatResponse
+	77,  // 139: mobula.v1.ControlPlaneService.FindRoom:output_type -> mobula.v1.FindRoomResponse
+	81,  // 140: mobula.v1.ControlPlaneService.PlaceBundles:output_type -> mobula.v1.PlaceBundlesResponse
+	83,  // 141: mobula.v1.ControlPlaneService.GetLoads:output_type -> mobula.v1.GetLoadsResponse
+	86,  // 142: mobula.v1.ClusterService.Join:output_type -> mobula.v1.JoinResponse
+	88,  // 143: mobula.v1.ClusterService.Renew:output_type -> mobula.v1.RenewResponse
+	132, // [132:144] is the sub-list for method output_type
+	120, // [120:132] is the sub-list for method input_type
+	120, // [120:120] is the sub-list for extension type_name
+	120, // [120:120] is the sub-list for extension extendee
+	0,   // [0:120] is the sub-list for field type_name
 }
 
 func init() { file_mobula_v1_controlplane_proto_init() }
@@ -7675,6 +7694,7 @@ func file_mobula_v1_controlplane_proto_init() {
 		(*SnapshotRecord_Result)(nil),
 		(*SnapshotRecord_Effect)(nil),
 		(*SnapshotRecord_Trailer)(nil),
+		(*SnapshotRecord_Journal)(nil),
 	}
 	file_mobula_v1_controlplane_proto_msgTypes[57].OneofWrappers = []any{}
 	type x struct{}

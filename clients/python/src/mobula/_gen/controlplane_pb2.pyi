@@ -810,20 +810,22 @@ class StateHeader(_message.Message):
     def __init__(self, shard: _Optional[int] = ..., slots: _Optional[bytes] = ..., revision: _Optional[int] = ..., last_effect: _Optional[int] = ..., batches: _Optional[int] = ..., limits: _Optional[_Union[StateLimits, _Mapping]] = ..., sweeping_jobs: _Optional[bytes] = ..., layout: _Optional[_Union[Layout, _Mapping]] = ..., cluster_revision: _Optional[int] = ..., adopt_attempt: _Optional[int] = ..., adopt_parts: _Optional[int] = ...) -> None: ...
 
 class SnapshotRecord(_message.Message):
-    __slots__ = ("header", "record", "client", "result", "effect", "trailer")
+    __slots__ = ("header", "record", "client", "result", "effect", "trailer", "journal")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     RECORD_FIELD_NUMBER: _ClassVar[int]
     CLIENT_FIELD_NUMBER: _ClassVar[int]
     RESULT_FIELD_NUMBER: _ClassVar[int]
     EFFECT_FIELD_NUMBER: _ClassVar[int]
     TRAILER_FIELD_NUMBER: _ClassVar[int]
+    JOURNAL_FIELD_NUMBER: _ClassVar[int]
     header: StateHeader
     record: Record
     client: ClientRecord
     result: ResultRecord
     effect: Effect
     trailer: SnapshotTrailer
-    def __init__(self, header: _Optional[_Union[StateHeader, _Mapping]] = ..., record: _Optional[_Union[Record, _Mapping]] = ..., client: _Optional[_Union[ClientRecord, _Mapping]] = ..., result: _Optional[_Union[ResultRecord, _Mapping]] = ..., effect: _Optional[_Union[Effect, _Mapping]] = ..., trailer: _Optional[_Union[SnapshotTrailer, _Mapping]] = ...) -> None: ...
+    journal: RecordEvent
+    def __init__(self, header: _Optional[_Union[StateHeader, _Mapping]] = ..., record: _Optional[_Union[Record, _Mapping]] = ..., client: _Optional[_Union[ClientRecord, _Mapping]] = ..., result: _Optional[_Union[ResultRecord, _Mapping]] = ..., effect: _Optional[_Union[Effect, _Mapping]] = ..., trailer: _Optional[_Union[SnapshotTrailer, _Mapping]] = ..., journal: _Optional[_Union[RecordEvent, _Mapping]] = ...) -> None: ...
 
 class SnapshotTrailer(_message.Message):
     __slots__ = ("frames", "hash")
