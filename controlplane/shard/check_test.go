@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -153,4 +154,59 @@ func TestFirstStartThatWasCutOffIsRepeated(t *testing.T) {
 	}
 	s = open(t, Config{Dir: fresh})
 	mustPut(t, s, 1, 1, "k", "v")
+}
+
+func TestSealCoversTheWholeEntry(t *testing.T) {
+	t.Parallel()
+	for i, damage := range []func(*raft.Log){
+		func(*raft.Log) {},
+		func(l *raft.Log) { l.Type = raft.LogNoop },
+		func(l *raft.Log) { l.Term++ },
+		func(l *raft.Log) { l.Index++ },
+		func(l *raft.Log) { l.Data[0]++ },
+	} {
+		l := sealed([]*raft.Log{{Index: 7, Term: 3, Type: raft.LogCommand, Data: []byte("data")}})[0]
+		if damage(l); (unseal(l) == nil) != (i == 0) {
+			t.Errorf("case %d is misjudged", i)
+		}
+	}
+}
+
+// FuzzDirectory writes any bytes over a part of one file of a directory. Reading that gives an error or a state, and never a panic.
+func FuzzDirectory(f *testing.F) {
+	dir := f.TempDir()
+	s := open(f, Config{Dir: dir})
+	mustPut(f, s, 1, 1, "in the snapshot", "v")
+	if err := s.raft.Snapshot().Error(); err != nil {
+		f.Fatal(err)
+	}
+	mustPut(f, s, 1, 2, "in the log", "v")
+	closeShard(f, s)
+	files, err := fs.Glob(os.DirFS(dir), snapshotDir+"/*/*")
+	if err := errors.Join(err, os.Truncate(filepath.Join(dir, logFile), 32*int64(os.Getpagesize()))); err != nil { // The rest is a hole.
+		f.Fatal(err)
+	}
+	files = append(files, logFile, identityFile)
+	for i := range files {
+		f.Add(uint8(i), uint16(20), []byte("9"))
+	}
+	for page := range uint16(6) {
+		f.Add(uint8(2), (2+page)<<12+10, []byte{0xff})
+	}
+	f.Fuzz(func(t *testing.T, file uint8, at uint16, data []byte) {
+		damaged := t.TempDir()
+		err := os.CopyFS(damaged, os.DirFS(dir))
+		path := filepath.Join(damaged, files[int(file)%len(files)])
+		content, readErr := os.ReadFile(path)
+		if err := errors.Join(err, readErr); err != nil {
+			t.Fatal(err)
+		}
+		copy(content[int(at)%len(content):], data)
+		if err := os.WriteFile(path, content, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if r, err := Inspect(damaged, 0); err == nil && get(t, r.View, "in the snapshot") != "v" {
+			t.Error("a key has gone without an error")
+		}
+	})
 }

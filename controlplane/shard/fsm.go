@@ -108,7 +108,6 @@ func (f *fsm) Apply(l *raft.Log) any {
 	f.index, f.view = l.Index, nil
 	f.history.append(out.Changes, f.state.Revision())
 	if f.unsnapped += len(l.Data); f.unsnapped >= f.snapshotBytes && len(f.due) == 0 {
-		f.unsnapped = 0
 		f.due <- struct{}{} // It has room, and no other sender.
 	}
 	return &applied{results: out.Results}
@@ -120,6 +119,14 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	defer f.mu.Unlock()
 	if f.halted != nil {
 		return nil, f.halted // A snapshot would claim entries that were not applied.
+	}
+	if f.unsnapped == 0 { // The library would write the same again, and within a millisecond under the same name.
+		return nil, raft.ErrNothingNewToSnapshot
+	}
+	f.unsnapped = 0
+	select {
+	case <-f.due:
+	default:
 	}
 	return &snapshot{view: f.state.View()}, nil
 }
