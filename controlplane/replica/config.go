@@ -22,7 +22,7 @@ type Config struct {
 	controlplane.Config
 	// Network connects the server to others; nil is one that stays alone.
 	Network *Network
-	// Shards raises the number of shards; 0 leaves it, and it is 1 at first. Fewer than there are is an error.
+	// Shards is the least number of shards. There may be more, so that a server starts as before when the number has been raised.
 	Shards int
 	// DiskFault is called around each write of the logs, as shard.Config.Fault is. It may block or fail, to try out a bad disk.
 	DiskFault func(op string) error
@@ -66,6 +66,8 @@ func (c Config) withDefaults() (Config, Network, error) {
 		return c, n, fmt.Errorf("%d shards are asked for; there are 1 to %d", c.Shards, MaxShards)
 	case c.Network != nil && (n.Address == "" || n.Dial == nil):
 		return c, n, errors.New("a network needs Address and Dial")
+	case c.InMemory && len(n.Join) > 0:
+		return c, n, errors.New("one of several servers needs a directory: a voter must not forget")
 	case len(n.Name) > state.MaxName || len(n.Address) > state.MaxName:
 		return c, n, fmt.Errorf("the name and the address of a server have at most %d bytes", state.MaxName)
 	case n.ElectionTimeout < leastElection:

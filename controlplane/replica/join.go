@@ -109,6 +109,9 @@ func (s *Server) record(as mobulav1.ServerStatus) *mobulav1.ServerRecord {
 
 // takeIn puts a new server into the layout, in the place of those that had its name or its address.
 func (s *Server) takeIn(ctx context.Context, next *mobulav1.ServerRecord) error {
+	if s.cfg.InMemory {
+		return status.Error(codes.FailedPrecondition, "that control plane is kept in memory, and cannot have other servers")
+	}
 	defer s.wake.Fire()
 	return s.router.Edit(ctx, func(l *mobulav1.Layout) error {
 		if recordOf(l, next.GetId()) != nil || slices.Contains(l.GetRemoved(), next.GetId()) {
@@ -147,7 +150,7 @@ func (s *Server) settle(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := s.setShards(ctx, s.cfg.Shards); err != nil {
+	if err := s.raiseShards(ctx, s.cfg.Shards); err != nil {
 		return err
 	}
 	_, err := s.router.Read(ctx, true)

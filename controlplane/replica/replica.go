@@ -47,6 +47,9 @@ var (
 	ErrDamaged = shard.ErrDamaged
 )
 
+// closeTimeout bounds Close; a shard gives up after six seconds.
+const closeTimeout = 10 * time.Second
+
 // Server is a running server. Its methods may be called from any goroutine.
 type Server struct {
 	cfg     Config
@@ -203,7 +206,16 @@ func (s *Server) giveUp(why error) {
 
 // Close hands the server's leads over and stops it. It may be called more than once, and gives up after some seconds if the disk hangs.
 func (s *Server) Close() error {
-	s.closeOnce.Do(func() { s.closeErr = s.shutdown() })
+	s.closeOnce.Do(func() {
+		done := make(chan error, 1)
+		go func() { done <- s.shutdown() }() // It ends when the disk answers.
+		select {
+		case s.closeErr = <-done:
+		case <-time.After(closeTimeout + s.net.ElectionTimeout):
+			s.mesh.Stop()
+			s.closeErr = fmt.Errorf("close control plane: %w", shard.ErrDiskStalled)
+		}
+	})
 	return s.closeErr
 }
 

@@ -30,6 +30,7 @@ const codeOK = mobulav1.ResultCode_RESULT_CODE_OK
 type rig struct {
 	world
 	t        *testing.T
+	ctx      context.Context // Ends before the servers do.
 	root     string
 	lease    time.Duration
 	machines []*machine
@@ -53,9 +54,11 @@ func simulate(t *testing.T, test func(t *testing.T, r *rig)) {
 	t.Helper()
 	root := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		r := &rig{t: t, root: root}
+		ctx, cancel := context.WithCancel(t.Context())
+		r := &rig{t: t, ctx: ctx, root: root}
 		r.listening, r.cut, r.deaf, r.latency = map[string]*process{}, map[[2]string]bool{}, map[string]bool{}, 200*time.Microsecond
 		defer func() {
+			cancel()
 			r.kill(r.machines...)
 			r.wg.Wait()
 			time.Sleep(time.Minute) // What the Raft library has left waiting for a timer ends.
@@ -86,7 +89,6 @@ func (r *rig) cluster(servers, shards int) []*machine {
 		m := r.machine()
 		m.shards, shards = shards, 0
 		r.start(m)
-		m.shards = 0
 	}
 	return slices.Clone(r.machines)
 }

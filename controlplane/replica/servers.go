@@ -139,19 +139,19 @@ func (v serversService) SetShards(ctx context.Context, r *serversv1.SetShardsReq
 	if n := r.GetShards(); n == 0 || n > MaxShards {
 		return nil, status.Errorf(codes.InvalidArgument, "%d shards are asked for; there are 1 to %d", n, MaxShards)
 	}
-	if err := v.s.setShards(ctx, int(r.GetShards())); err != nil {
+	if err := v.s.raiseShards(ctx, int(r.GetShards())); err != nil {
 		return nil, service.Status(err)
+	}
+	if have := v.s.zero().Stale().Shards(); have > int(r.GetShards()) {
+		return nil, status.Errorf(codes.FailedPrecondition, "the control plane has %d shards, and their number cannot be lowered to %d", have, r.GetShards())
 	}
 	return new(serversv1.SetShardsResponse), nil
 }
 
-// setShards raises the number of shards, unless it is 0, and waits until all serve.
-func (s *Server) setShards(ctx context.Context, shards int) error {
+// raiseShards sees to it that there are at least so many shards, and waits until all serve.
+func (s *Server) raiseShards(ctx context.Context, shards int) error {
 	wanted := 0
 	err := s.router.Edit(ctx, func(l *mobulav1.Layout) error {
-		if have := 1 + len(l.GetShards()); shards != 0 && shards < have {
-			return status.Errorf(codes.FailedPrecondition, "the control plane has %d shards, and their number cannot be lowered to %d", have, shards)
-		}
 		founders := withStatus(l, voting)
 		if len(founders) == 0 {
 			founders = []string{s.mesh.Self()}

@@ -1,0 +1,193 @@
+package replica
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+)
+
+// beat has node 1 beat as a node does: each second, and at the next server when one does not answer. It must never be given up.
+func (r *rig) beat(ctx context.Context) {
+	machines := r.machines
+	r.wg.Go(func() {
+		for at := 0; ctx.Err() == nil; {
+			try, cancel := context.WithTimeout(ctx, time.Second)
+			_, err := machines[at%len(machines)].control().Beat(try, &mobulav1.BeatRequest{Ref: ref(1, 1)})
+			cancel()
+			switch status.Code(err) {
+			case codes.OK:
+				time.Sleep(time.Second)
+			case codes.FailedPrecondition:
+				r.t.Errorf("beat: %v", err)
+				return
+			default:
+				at++
+				time.Sleep(50 * time.Millisecond)
+			}
+		}
+	})
+}
+
+// TestFailoverIsAPause strikes the leader, and times a write at another server. The times are virtual: those of the protocol, without the machine's.
+// They depend on Raft's random timeouts, so they are judged only over many rounds.
+func TestFailoverIsAPause(t *testing.T) {
+	t.Parallel()
+	rounds := 200
+	if testing.Short() {
+		rounds = 3
+	}
+	for name, strike := range map[string]func(*rig, *machine){
+		"killed":           func(r *rig, m *machine) { r.kill(m) },
+		"paused":           func(_ *rig, m *machine) { m.process().paused.Store(true) },
+		"cannot send":      func(r *rig, m *machine) { r.sever(m, false, true) },
+		"cannot receive":   func(r *rig, m *machine) { r.sever(m, true, false) },
+		"cannot be called": func(r *rig, m *machine) { r.set(func() { r.deaf[m.address] = true }) },
+		"hanging disk":     func(_ *rig, m *machine) { m.process().hanging.Store(true) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			simulate(t, func(t *testing.T, r *rig) {
+				r.lease = 6 * time.Second
+				r.apply(r.cluster(3, 1)[0], work(3)...)
+				r.beat(r.ctx)
+				var pauses []time.Duration
+				for round := range rounds {
+					time.Sleep(3*time.Second + time.Duration(round)*time.Millisecond)
+					leader, followers := r.roles()
+					r.apply(leader, put("before", fmt.Sprint(round)))
+					began, write := time.Now(), r.batch(put("after", fmt.Sprint(round)))
+					strike(r, leader)
+					r.eventually("a write", func() bool {
+						_, err := followers[0].control().ApplyCommands(t.Context(), write)
+						return err == nil
+					})
+					pauses = append(pauses, time.Since(began).Round(time.Millisecond))
+					r.wantKey(followers[1], "before", fmt.Sprint(round))
+					if round < 3 {
+						time.Sleep(2 * r.lease)
+					}
+					if r.heal(); leader.process().dead.Load() {
+						r.must(r.open(leader))
+					}
+					r.must(r.ready(leader))
+					r.wantKey(leader, "after", fmt.Sprint(round))
+				}
+				r.wantLive(r.machines[0], mobulav1.Table_TABLE_ACTORS, 3)
+				slices.Sort(pauses)
+				p99 := pauses[(rounds-1)*99/100]
+				t.Logf("%d rounds: median %v, p99 %v, longest %v", rounds, pauses[rounds/2], p99, pauses[rounds-1])
+				if !testing.Short() && p99 >= 3*time.Second {
+					t.Error("p99 is not below 3 s")
+				}
+			})
+		})
+	}
+}
+
+// stream is the server's end of a stream.
+type stream[M any] struct {
+	grpc.ServerStream
+	ctx  context.Context
+	sent chan *M
+}
+
+func newStream[M any](ctx context.Context) stream[M] {
+	return stream[M]{ctx: ctx, sent: make(chan *M, 1000)}
+}
+
+func (s stream[M]) Context() context.Context { return s.ctx }
+
+func (s stream[M]) Send(m *M) error {
+	s.sent <- m
+	return nil
+}
+
+func TestLostMajorityIsToldWithinSeconds(t *testing.T) {
+	t.Parallel()
+	simulate(t, func(t *testing.T, r *rig) {
+		r.lease = 6 * time.Second
+		all := r.cluster(3, 2)
+		r.apply(all[0], append(work(3), put("k", "v"))...)
+		r.beat(r.ctx)
+		c, ctx := all[0].control(), t.Context()
+		watch, watched := newStream[mobulav1.WatchRecordsResponse](ctx), make(chan error, 1)
+		go func() { watched <- c.WatchRecords(&mobulav1.WatchRecordsRequest{Prefix: keyOf("")}, watch) }()
+		<-watch.sent
+		r.kill(all[1:]...)
+		began := time.Now()
+		failure := func(_ any, err error) error { return err }
+		for i, err := range []error{
+			failure(c.ApplyCommands(ctx, r.batch(put("other", "v")))), failure(c.ApplyCommands(ctx, r.batch(createActor(7, 2)))), failure(get(ctx, all[0], keyOf("k"))),
+			failure(c.Beat(ctx, &mobulav1.BeatRequest{Ref: ref(1, 1)})), failure(c.FindRoom(ctx, &mobulav1.FindRoomRequest{})), r.remove(all[0], "b"), <-watched,
+		} {
+			if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "no majority of its servers answers (missing: b:1, c:1). Running tasks") {
+				t.Errorf("call %d: %v", i, err)
+			}
+		}
+		if took := time.Since(began); took > 6*time.Second {
+			t.Errorf("all calls together took %v", took)
+		}
+		stale, err := c.GetRecords(ctx, &mobulav1.GetRecordsRequest{Consistency: mobulav1.Consistency_CONSISTENCY_STALE, Keys: []*mobulav1.RecordKey{keyOf("k")}})
+		if err != nil || stale.GetRecords()[0].GetKey() == nil {
+			t.Errorf("stale read: %v, %v", stale, err)
+		}
+		if list := r.servers(all[0]); list.GetMajority() || list.GetServers()[1].GetReachable() || all[0].process().Led() {
+			t.Errorf("servers: %v", list)
+		}
+		time.Sleep(time.Minute)
+		r.start(all[1])
+		time.Sleep(2 * r.lease)
+		r.wantLive(all[1], mobulav1.Table_TABLE_ACTORS, 3)
+	})
+}
+
+// TestLeasesIgnoreTheWallClock also shows that a leader which was not the first does give a silent node up, in all shards.
+func TestLeasesIgnoreTheWallClock(t *testing.T) {
+	t.Parallel()
+	simulate(t, func(_ *testing.T, r *rig) {
+		r.lease = 6 * time.Second
+		all := r.cluster(3, 2)
+		r.apply(all[0], work(20)...)
+		ctx, hush := context.WithCancel(r.ctx)
+		r.beat(ctx)
+		r.kill(all[0])
+		for _, jump := range []time.Duration{1000 * time.Hour, -1000 * time.Hour} {
+			leader, _ := r.roles()
+			leader.process().skew.Store(int64(jump))
+			r.apply(leader, put("k", "v"))
+			time.Sleep(2 * r.lease)
+			r.wantLive(leader, mobulav1.Table_TABLE_ACTORS, 20)
+		}
+		hush()
+		time.Sleep(r.lease + time.Second)
+		r.wantLive(all[1], mobulav1.Table_TABLE_ACTORS, 0)
+	})
+}
+
+func TestServerThatWasLongAwayCountsAtOnce(t *testing.T) {
+	t.Parallel()
+	simulate(t, func(t *testing.T, r *rig) {
+		all := r.cluster(3, 1)
+		r.kill(all[2])
+		for i := range 120 {
+			r.apply(all[0], put("k", fmt.Sprint(i)))
+			time.Sleep(250 * time.Millisecond)
+		}
+		began := time.Now()
+		r.start(all[2])
+		r.kill(all[1])
+		r.apply(all[0], put("k", "v"))
+		if took := time.Since(began); took > time.Second {
+			t.Errorf("it took %v", took)
+		}
+	})
+}

@@ -1,0 +1,162 @@
+package replica
+
+import (
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"sync"
+	"testing"
+	"time"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+)
+
+var (
+	firstSeed = flag.Uint64("seed", 1, "the first seed of the simulation")
+	seeds     = flag.Uint64("seeds", 4, "how many seeds the simulation runs")
+)
+
+// TestSimulation runs clusters with clients through faults, heals them, and checks that everybody is answered, that the history is
+// linearizable and that all replicas are equal. A seed decides the cluster, the faults and what the clients want. It does not decide the
+// order of goroutines, nor Raft's timeouts: replay a seed many times.
+func TestSimulation(t *testing.T) {
+	t.Parallel()
+	var mu sync.Mutex
+	ops, fired := 0, make(map[string]int)
+	t.Cleanup(func() { t.Logf("%d seeds from %d: %d operations, faults %v", *seeds, *firstSeed, ops, fired) })
+	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel()
+			n := &nemesis{random: rand.New(rand.NewPCG(seed, 0))}
+			defer func() {
+				if t.Failed() {
+					t.Logf("faults: %q\nreplay: go test ./controlplane/replica -run TestSimulation -count 50 -failfast -seed %d -seeds 1 -logs", n.fired, seed)
+				}
+			}()
+			var h *history
+			simulate(t, func(_ *testing.T, r *rig) {
+				n.rig = r
+				h = n.run(seed)
+			})
+			checked, violation := h.check()
+			if violation != "" {
+				t.Errorf("not linearizable:\n%s", violation)
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			ops += checked
+			for _, fault := range n.fired {
+				fired[fault]++
+			}
+		})
+	}
+}
+
+// nemesis makes faults.
+type nemesis struct {
+	*rig
+	random *rand.Rand
+	fired  []string
+	wiped  bool
+}
+
+func (n *nemesis) run(seed uint64) *history {
+	all := n.cluster([]int{3, 3, 3, 5}[n.random.IntN(4)], 1+n.random.IntN(2))
+	finish := n.traffic(seed, mobulav1.Consistency_CONSISTENCY_LINEARIZABLE)
+	for range 12 {
+		time.Sleep(time.Duration(n.random.IntN(8))*250*time.Millisecond + time.Duration(n.random.IntN(3000))*time.Microsecond)
+		if n.random.IntN(2) == 0 {
+			n.mend()
+		}
+		victim, leader := all[n.random.IntN(len(all))], n.random.IntN(2) == 0
+		for _, m := range n.running() {
+			if leader && m.process().zero().Leads() {
+				victim = m
+			}
+		}
+		n.fired = append(n.fired, n.strike(victim))
+	}
+	time.Sleep(time.Second)
+	n.mend()
+	for _, m := range all {
+		n.must(n.ready(m))
+	}
+	time.Sleep(2 * time.Second) // The clients read what has survived.
+	h := finish()
+	n.eventually("the layout has come true", func() bool { return settled(all[0].process().layout()) })
+	n.converge()
+	if len(n.running()) != len(all) {
+		n.t.Error("a server has given up")
+	}
+	return h
+}
+
+func (n *nemesis) strike(m *machine) string {
+	p, kind, amount := m.process(), n.random.IntN(14), time.Duration(1+n.random.IntN(100))
+	switch kind {
+	case 0:
+		n.kill(m)
+		return "crash"
+	case 1:
+		n.kill(n.machines...)
+		return "crash of all"
+	case 2:
+		p.tearing.Store(true)
+		time.Sleep(300 * time.Millisecond)
+		defer n.kill(m)
+		if p.torn.Load() == nil {
+			return "crash"
+		}
+		return "torn write"
+	case 3:
+		n.sever(m, true, true)
+		return "partition"
+	case 4:
+		n.sever(m, amount%2 == 0, amount%2 != 0)
+		return "one way"
+	case 5:
+		n.set(func() { n.cut[[2]string{m.address, n.machines[int(amount)%len(n.machines)].address}] = true })
+		return "one link"
+	case 6:
+		n.set(func() { n.deaf[m.address] = true })
+		return "deaf"
+	case 7:
+		p.paused.Store(true)
+		return "pause"
+	case 8:
+		p.hanging.Store(true)
+		return "hanging disk"
+	case 9:
+		p.slow.Store(int64(amount * 4 * time.Millisecond))
+		return "slow disk"
+	case 10:
+		p.skew.Store(int64((amount - 50) * time.Hour))
+		return "clock jump"
+	case 11:
+		shards := len(p.groups()) + 1
+		n.wg.Go(func() { _ = p.raiseShards(n.ctx, shards) }) // It may fail at any step.
+		return "split"
+	case 12:
+		if !n.wiped { // A second one could be the majority.
+			n.kill(m)
+			n.must(os.RemoveAll(m.dir))
+			n.wiped, m.join = true, n.addresses()
+			return "lost disk"
+		}
+	}
+	n.set(func() { n.latency = amount * 200 * time.Microsecond })
+	return "slow network"
+}
+
+// mend ends all faults, and starts the servers that are dead.
+func (n *nemesis) mend() {
+	n.heal()
+	for _, m := range n.machines {
+		if m.process().dead.Load() {
+			n.must(n.open(m))
+			p := m.process()
+			n.wg.Go(func() { _ = p.Ready(n.ctx) }) // The next fault does not wait for it.
+		}
+	}
+}
