@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -15,7 +16,8 @@ import (
 
 func TestDirectoryOfFormat1GetsServersAndShards(t *testing.T) {
 	t.Parallel()
-	simulate(t, func(_ *testing.T, r *rig) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
 		stored, err := zip.OpenReader("testdata/format-1.zip")
 		r.must(err)
 		r.must(errors.Join(os.CopyFS(filepath.Join(r.root, "a"), stored), stored.Close()))
@@ -63,7 +65,8 @@ func (r *rig) rejoin(m *machine) {
 // TestOldDirectoryGetsNoVote sets up the one majority that could lose a write: a server that missed it, and one that has forgotten it.
 func TestOldDirectoryGetsNoVote(t *testing.T) {
 	t.Parallel()
-	simulate(t, func(_ *testing.T, r *rig) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
 		all := r.cluster(3, 1)
 		old := r.copyOf(all[2])
 		all[1].process().hanging.Store(true)
@@ -81,7 +84,8 @@ func TestOldDirectoryGetsNoVote(t *testing.T) {
 
 func TestSecondServerWithOneIdentityIsRefused(t *testing.T) {
 	t.Parallel()
-	simulate(t, func(_ *testing.T, r *rig) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
 		all := r.cluster(3, 1)
 		twin := r.machine()
 		twin.dir = r.copyOf(all[2])
@@ -93,7 +97,8 @@ func TestSecondServerWithOneIdentityIsRefused(t *testing.T) {
 
 func TestDirectoryOfAnotherClusterIsRefused(t *testing.T) {
 	t.Parallel()
-	simulate(t, func(_ *testing.T, r *rig) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
 		ours, theirs := r.machine(), r.machine()
 		theirs.join = nil
 		r.start(ours, theirs)
@@ -133,7 +138,8 @@ func TestDamagedServerRefusesToStartAndHealsFromTheOthers(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			simulate(t, func(_ *testing.T, r *rig) {
+			synctest.Test(t, func(t *testing.T) {
+				r := newRig(t)
 				all := r.cluster(3, 2)
 				r.apply(all[0], put("k", "precious"))
 				r.kill(all[0])
@@ -151,7 +157,8 @@ func TestLeaderPassesNoDamageOn(t *testing.T) {
 	for file, writes := range map[string]int{"raft.db": 12, "snapshots/*/state.bin": 150} {
 		t.Run(filepath.Base(file), func(t *testing.T) {
 			t.Parallel()
-			simulate(t, func(_ *testing.T, r *rig) {
+			synctest.Test(t, func(t *testing.T) {
+				r := newRig(t)
 				all := r.cluster(3, 1)
 				r.kill(all[2])
 				time.Sleep(time.Second) // What the leader keeps trying to send is from before.

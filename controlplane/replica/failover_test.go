@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -55,7 +56,8 @@ func TestFailoverIsAPause(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			simulate(t, func(t *testing.T, r *rig) {
+			synctest.Test(t, func(t *testing.T) {
+				r := newRig(t)
 				r.lease = 6 * time.Second
 				r.apply(r.cluster(3, 1)[0], work(3)...)
 				r.beat(r.ctx)
@@ -113,7 +115,8 @@ func (s stream[M]) Send(m *M) error {
 
 func TestLostMajorityIsToldWithinSeconds(t *testing.T) {
 	t.Parallel()
-	simulate(t, func(t *testing.T, r *rig) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
 		r.lease = 6 * time.Second
 		all := r.cluster(3, 2)
 		r.apply(all[0], append(work(3), put("k", "v"))...)
@@ -153,7 +156,8 @@ func TestLostMajorityIsToldWithinSeconds(t *testing.T) {
 // TestLeasesIgnoreTheWallClock also shows that a leader which was not the first does give a silent node up, in all shards.
 func TestLeasesIgnoreTheWallClock(t *testing.T) {
 	t.Parallel()
-	simulate(t, func(_ *testing.T, r *rig) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
 		r.lease = 6 * time.Second
 		all := r.cluster(3, 2)
 		r.apply(all[0], work(20)...)
@@ -175,7 +179,8 @@ func TestLeasesIgnoreTheWallClock(t *testing.T) {
 
 func TestServerThatWasLongAwayCountsAtOnce(t *testing.T) {
 	t.Parallel()
-	simulate(t, func(t *testing.T, r *rig) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
 		all := r.cluster(3, 1)
 		r.kill(all[2])
 		for i := range 120 {
@@ -188,6 +193,46 @@ func TestServerThatWasLongAwayCountsAtOnce(t *testing.T) {
 		r.apply(all[0], put("k", "v"))
 		if took := time.Since(began); took > time.Second {
 			t.Errorf("it took %v", took)
+		}
+	})
+}
+
+// TestLeaderThatIsCutOffAnswersNothing asks before the leader can have noticed, as after a pause of its process.
+func TestLeaderThatIsCutOffAnswersNothing(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		leader := r.cluster(3, 1)[0]
+		r.apply(leader, register(1))
+		r.sever(leader, true, true)
+		beaten := make(chan error, 1)
+		go func() {
+			_, err := leader.control().Beat(t.Context(), &mobulav1.BeatRequest{Ref: ref(1, 1)})
+			beaten <- err
+		}()
+		if _, err := get(t.Context(), leader, keyOf("k")); status.Code(err) != codes.Unavailable {
+			t.Errorf("read: %v", err)
+		}
+		if err := <-beaten; status.Code(err) != codes.Unavailable {
+			t.Errorf("beat: %v", err)
+		}
+	})
+}
+
+func TestLeaderWhoseDiskIsFullHandsOver(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		all := r.cluster(3, 1)
+		full := all[1]
+		r.kill(full)
+		full.reserve = 1 << 62
+		r.start(full)
+		r.must(all[0].process().zero().HandOver(t.Context(), full.process().mesh.Self()))
+		time.Sleep(5 * time.Second)
+		r.apply(full, put("k", "v"))
+		if got := r.servers(all[2]).GetServers()[1]; got.GetTrouble() != "its disk is full" || len(got.GetLeads()) > 0 {
+			t.Errorf("server: %v", got)
 		}
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/anishathalye/porcupine"
@@ -315,7 +316,8 @@ func (r *rig) traffic(seed uint64, consistency mobulav1.Consistency) (finish fun
 // TestHistoryOfStaleReadsIsRefused shows that the check can fail.
 func TestHistoryOfStaleReadsIsRefused(t *testing.T) {
 	t.Parallel()
-	simulate(t, func(t *testing.T, r *rig) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
 		all := r.cluster(3, 1)
 		finish := r.traffic(1, mobulav1.Consistency_CONSISTENCY_STALE)
 		r.sever(all[2], true, true)

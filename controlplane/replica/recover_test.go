@@ -7,6 +7,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/mobula-dev/mobula/controlplane/shard"
@@ -16,7 +17,8 @@ import (
 
 func TestRecoveryReportsWhatIsLost(t *testing.T) {
 	t.Parallel()
-	simulate(t, func(t *testing.T, r *rig) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
 		all := r.cluster(3, 2)
 		survivor := all[2]
 		r.apply(all[0], append(work(20), put("k", "kept"))...)
@@ -61,7 +63,8 @@ func TestRecoveryReportsWhatIsLost(t *testing.T) {
 
 func TestRecoveryReportsWhatWasNeverAcknowledged(t *testing.T) {
 	t.Parallel()
-	simulate(t, func(t *testing.T, r *rig) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
 		all := r.cluster(3, 1)
 		r.apply(all[0], put("k", "acknowledged"))
 		r.kill(all[1:]...)
@@ -81,7 +84,8 @@ func TestRecoveryReportsWhatWasNeverAcknowledged(t *testing.T) {
 
 func TestBackupIsRestored(t *testing.T) {
 	t.Parallel()
-	simulate(t, func(t *testing.T, r *rig) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
 		all := r.cluster(2, 3)
 		r.apply(all[0], append(work(20), put("k", "v"))...)
 		pieces := newStream[serversv1.BackupResponse](t.Context())

@@ -42,6 +42,7 @@ type machine struct {
 	name, address, dir string
 	join               []string
 	shards             int
+	reserve            uint64
 	now                atomic.Pointer[process] // The last one that was started.
 }
 
@@ -49,22 +50,17 @@ func (m *machine) process() *process       { return m.now.Load() }
 func (m *machine) control() controlService { return m.process().controlService() }
 func (m *machine) admin() serversService   { return serversService{s: m.process().Server} }
 
-// simulate runs a test in virtual time.
-func simulate(t *testing.T, test func(t *testing.T, r *rig)) {
+// newRig returns a rig without machines. It needs the virtual time of synctest.
+func newRig(t *testing.T) *rig {
 	t.Helper()
-	root := t.TempDir()
-	synctest.Test(t, func(t *testing.T) {
-		ctx, cancel := context.WithCancel(t.Context())
-		r := &rig{t: t, ctx: ctx, root: root}
-		r.listening, r.cut, r.deaf, r.latency = map[string]*process{}, map[[2]string]bool{}, map[string]bool{}, 200*time.Microsecond
-		defer func() {
-			cancel()
-			r.kill(r.machines...)
-			r.wg.Wait()
-			time.Sleep(time.Minute) // What the Raft library has left waiting for a timer ends.
-		}()
-		test(t, r)
+	r := &rig{t: t, ctx: t.Context(), root: t.TempDir()}
+	r.listening, r.cut, r.deaf, r.latency = map[string]*process{}, map[[2]string]bool{}, map[string]bool{}, 200*time.Microsecond
+	t.Cleanup(func() {
+		r.kill(r.machines...)
+		r.wg.Wait()
+		time.Sleep(time.Minute) // What the Raft library has left waiting for a timer ends.
 	})
+	return r
 }
 
 // machine adds a machine that would join those before it.
@@ -96,7 +92,7 @@ func (r *rig) cluster(servers, shards int) []*machine {
 func (r *rig) open(m *machine) error {
 	p := &process{address: m.address}
 	cfg := Config{
-		Config:  controlplane.Config{Dir: m.dir, Lease: r.lease, SnapshotBytes: 4 << 10},
+		Config:  controlplane.Config{Dir: m.dir, Lease: r.lease, DiskReserve: m.reserve, SnapshotBytes: 4 << 10},
 		Network: &Network{Name: m.name, Address: m.address, Dial: r.dialer(p), Join: m.join},
 		Shards:  m.shards,
 		adjust: func(c *shard.Config) {

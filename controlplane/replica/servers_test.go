@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -20,7 +21,8 @@ import (
 
 func TestEveryServerAnswersEveryCall(t *testing.T) {
 	t.Parallel()
-	simulate(t, func(t *testing.T, r *rig) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
 		all := r.cluster(3, 2)
 		first := r.batch(work(20)...)
 		for i, m := range all {
@@ -61,7 +63,8 @@ func (r *rig) remove(at *machine, server string) error {
 
 func TestServersGrowToFiveAndShrinkToOne(t *testing.T) {
 	t.Parallel()
-	simulate(t, func(t *testing.T, r *rig) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
 		first := r.cluster(1, 3)[0]
 		r.apply(first, work(20)...)
 		for i := range 100 { // So that the others begin with a snapshot.
@@ -94,7 +97,8 @@ func TestServersGrowToFiveAndShrinkToOne(t *testing.T) {
 
 func TestServerThatTheMajorityNeedsIsNotRemoved(t *testing.T) {
 	t.Parallel()
-	simulate(t, func(t *testing.T, r *rig) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
 		all := r.cluster(3, 1)
 		r.kill(all[2])
 		if err := r.remove(all[0], "b"); status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "c:1") {
@@ -110,7 +114,8 @@ func TestServerThatTheMajorityNeedsIsNotRemoved(t *testing.T) {
 
 func TestServerThatHasLostItsDiskReplacesItself(t *testing.T) {
 	t.Parallel()
-	simulate(t, func(t *testing.T, r *rig) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
 		all := r.cluster(3, 2)
 		r.apply(all[0], work(20)...)
 		for _, m := range all {
@@ -132,7 +137,8 @@ func TestServerThatHasLostItsDiskReplacesItself(t *testing.T) {
 
 func TestAllServersStartAgainAtOtherAddresses(t *testing.T) {
 	t.Parallel()
-	simulate(t, func(t *testing.T, r *rig) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
 		all := r.cluster(3, 2)
 		r.apply(all[0], put("k", "v"))
 		r.kill(all...)
@@ -151,7 +157,8 @@ func TestAllServersStartAgainAtOtherAddresses(t *testing.T) {
 
 func TestLeaderThatClosesHandsOver(t *testing.T) {
 	t.Parallel()
-	simulate(t, func(t *testing.T, r *rig) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
 		r.cluster(3, 2)
 		for range 3 {
 			time.Sleep(time.Second)
@@ -169,7 +176,8 @@ func TestLeaderThatClosesHandsOver(t *testing.T) {
 
 func TestDirectoryOfSeveralIsNotOpenedAlone(t *testing.T) {
 	t.Parallel()
-	simulate(t, func(t *testing.T, r *rig) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
 		all := r.cluster(2, 1)
 		r.kill(all...)
 		cfg := controlplane.Config{Dir: all[0].dir}

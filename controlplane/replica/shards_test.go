@@ -3,6 +3,7 @@ package replica
 import (
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -15,7 +16,8 @@ import (
 
 func TestShardsAreRaisedWhileRunning(t *testing.T) {
 	t.Parallel()
-	simulate(t, func(t *testing.T, r *rig) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
 		all := r.cluster(3, 1)
 		before := r.batch(work(200)...)
 		r.send(all[1], before)
@@ -53,7 +55,8 @@ func TestShardsAreRaisedWhileRunning(t *testing.T) {
 
 func TestEffectsOfAllShardsComeUntilTheyAreAcknowledged(t *testing.T) {
 	t.Parallel()
-	simulate(t, func(t *testing.T, r *rig) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
 		all := r.cluster(2, 4)
 		r.apply(all[0], work(20)...)
 		for i := range 20 {
@@ -77,7 +80,8 @@ func TestEffectsOfAllShardsComeUntilTheyAreAcknowledged(t *testing.T) {
 
 func TestActorsAreWatchedShardByShard(t *testing.T) {
 	t.Parallel()
-	simulate(t, func(t *testing.T, r *rig) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
 		m := r.cluster(1, 2)[0]
 		r.apply(m, work(20)...)
 		watch, req := newStream[mobulav1.WatchRecordsResponse](r.ctx), &mobulav1.WatchRecordsRequest{Prefix: &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_ACTORS}}
@@ -98,7 +102,8 @@ func TestActorsAreWatchedShardByShard(t *testing.T) {
 
 func TestNodesCannotChangeTheLayout(t *testing.T) {
 	t.Parallel()
-	simulate(t, func(t *testing.T, r *rig) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
 		c := r.cluster(1, 1)[0].control()
 		for _, req := range []*mobulav1.ApplyCommandsRequest{
 			r.batch(&mobulav1.Command{Kind: &mobulav1.Command_Split{Split: &mobulav1.Split{Child: 1}}}),

@@ -7,6 +7,7 @@ import (
 	"os"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -35,8 +36,8 @@ func TestSimulation(t *testing.T) {
 				}
 			}()
 			var h *history
-			simulate(t, func(_ *testing.T, r *rig) {
-				n.rig = r
+			synctest.Test(t, func(t *testing.T) {
+				n.rig = newRig(t)
 				h = n.run(seed)
 			})
 			checked, violation := h.check()
@@ -93,7 +94,7 @@ func (n *nemesis) run(seed uint64) *history {
 }
 
 func (n *nemesis) strike(m *machine) string {
-	p, kind, amount := m.process(), n.random.IntN(14), time.Duration(1+n.random.IntN(100))
+	p, kind, amount := m.process(), n.random.IntN(14), 1+n.random.IntN(100)
 	switch kind {
 	case 0:
 		n.kill(m)
@@ -116,7 +117,7 @@ func (n *nemesis) strike(m *machine) string {
 		n.sever(m, amount%2 == 0, amount%2 != 0)
 		return "one way"
 	case 5:
-		n.set(func() { n.cut[[2]string{m.address, n.machines[int(amount)%len(n.machines)].address}] = true })
+		n.set(func() { n.cut[[2]string{m.address, n.machines[amount%len(n.machines)].address}] = true })
 		return "one link"
 	case 6:
 		n.set(func() { n.deaf[m.address] = true })
@@ -128,10 +129,10 @@ func (n *nemesis) strike(m *machine) string {
 		p.hanging.Store(true)
 		return "hanging disk"
 	case 9:
-		p.slow.Store(int64(amount * 4 * time.Millisecond))
+		p.slow.Store(int64(time.Duration(amount) * 4 * time.Millisecond))
 		return "slow disk"
 	case 10:
-		p.skew.Store(int64((amount - 50) * time.Hour))
+		p.skew.Store(int64(time.Duration(amount-50) * time.Hour))
 		return "clock jump"
 	case 11:
 		shards := len(p.groups()) + 1
@@ -145,7 +146,7 @@ func (n *nemesis) strike(m *machine) string {
 			return "lost disk"
 		}
 	}
-	n.set(func() { n.latency = amount * 200 * time.Microsecond })
+	n.set(func() { n.latency = time.Duration(amount) * 200 * time.Microsecond })
 	return "slow network"
 }
 
