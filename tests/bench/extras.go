@@ -37,6 +37,7 @@ func extras() []extra {
 		{"start to first result", startToResult, 1},
 		{"idle node", idleNode, 1},
 		{"queued tasks", queuedTasks, 1},
+		{"control plane commits", commits, 8},
 		{"stubs in three languages", generating, 2},
 		{"hello-world executable", executable, 1},
 	}
