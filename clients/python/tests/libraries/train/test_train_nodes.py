@@ -7,6 +7,8 @@ import pytest
 import mobula
 from mobula import train
 from mobula.cluster_utils import Cluster
+from mobula.ray._common.test_utils import wait_for_condition
+from mobula.ray._private import state
 from mobula.train.torch import TorchTrainer, get_device
 
 
@@ -17,7 +19,7 @@ def cluster(binary, monkeypatch):
     try:
         other = cluster.add_node(num_cpus=1, num_gpus=0)
         cluster.connect()
-        cluster.wait_for_nodes()
+        wait_for_condition(lambda: mobula.available_resources().get("CPU") == 3, timeout=60)
         yield cluster, other
     finally:
         mobula.shutdown()
@@ -73,3 +75,7 @@ def test_workers_see_the_gpus_of_their_node_and_use_their_own(cluster, tmp_path)
 
     scaling = train.ScalingConfig(2, use_gpu=True)
     train.DataParallelTrainer(loop, backend_config=Config(), scaling_config=scaling, run_config=train.RunConfig("run", tmp_path)).fit()
+
+
+def test_free_resources_are_told_node_by_node(cluster):
+    assert sorted(free["CPU"] for free in state.available_resources_per_node().values()) == [1, 2]
