@@ -1,4 +1,5 @@
 """PPO and A3C learn CartPole, and ES learns Pendulum. Each is saved and restored, and then plays as it did before."""
+# not on Ray: it has dropped A3C and ES
 
 import tempfile
 
