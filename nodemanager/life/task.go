@@ -211,6 +211,9 @@ func (l *Life) Arrived(t *Task, failed bool, now int64) {
 // meanwhile.
 func (l *Life) Dispatched(t *Task, x *Executor, lane *scheduler.Lane, now int64) bool {
 	l.now = now
+	if t.phase == done { // with its job, which has taken the lane along
+		return false
+	}
 	if t.actor != nil {
 		t.actor.lane = lane
 	}

@@ -168,3 +168,22 @@ func TestTheFamilyOfADetachedActorOutlivesItsDriver(t *testing.T) {
 	other.goodbye()
 	w.quiescent()
 }
+
+func TestAJobEndsWhileAnActorWaitsForWhatAnotherOfItHolds(t *testing.T) {
+	t.Parallel()
+	w := open(t, func(c *Config) { c.Resources.CPUs = unit })
+	d, wk := w.pythonDriver()
+	holding := d.template(anActor, inPython, func(m *mobulav1.Template) { m.Options.NumCpus = new(int64(unit)) })
+	first := d.submit(holding)
+	wk.done(wk.executes(first), "actor")
+	d.result(first, 0)
+	wk.executes(d.submit(d.template(aMethod, inPython), on(first))) // which keeps it when its handle is gone
+	free := d.submit(d.template(aFunction, inPython, func(m *mobulav1.Template) { m.Options.NumCpus = new(int64(0)) }))
+	idle := w.pythonWorker()
+	idle.done(idle.executes(free), "done")
+	d.result(free, 0)
+	second := d.submit(holding) // the end of the first gives it the idle worker, in the same event that ends it
+	d.submit(d.template(aMethod, inPython), on(second))
+	d.goodbye()
+	idle.order()
+}
