@@ -365,3 +365,10 @@ def mode():
 print(ray.get_runtime_context().worker.mode == ray.SCRIPT_MODE, ray.get(mode.remote()) == ray.WORKER_MODE)
 """
     assert on_mobula(program, tmp_path) == "True True\n"
+
+
+def test_annotations_of_a_program_are_evaluated(tmp_path: Path) -> None:
+    code = "x: int; assert __annotations__ == {'x': int}"
+    (tmp_path / "annotated.py").write_text(code)
+    for arguments in (["-c", code], ["annotated.py"]):
+        subprocess.run([sys.executable, "-m", "mobula.ray", *arguments], cwd=tmp_path, check=True)

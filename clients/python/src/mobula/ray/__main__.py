@@ -71,7 +71,7 @@ def _load(arguments: list[str], module: ModuleType) -> CodeType:
     if arguments[0] == "-c":
         sys.argv = ["-c", *arguments[2:]]
         sys.path[0] = ""
-        return compile(arguments[1], "<string>", "exec")
+        return compile(arguments[1], "<string>", "exec", dont_inherit=True)
     script = arguments[0]
     sys.argv = arguments
     try:
@@ -91,7 +91,7 @@ def _load(arguments: list[str], module: ModuleType) -> CodeType:
 
 def _compile(source: bytes, name: str) -> CodeType:
     try:
-        return compile(source, name, "exec")
+        return compile(source, name, "exec", dont_inherit=True)
     except SyntaxError as error:
         sys.excepthook(SyntaxError, error, None)
         sys.exit(1)
