@@ -112,6 +112,15 @@ func (p PythonClass) Remote(ctx context.Context, args ...any) Handle {
 	return HandleOf(&session.Actor{Object: o, Class: c.Class()}, nil)
 }
 
+// Get returns the handle of the living actor of this class that has the name.
+func (p PythonClass) Get(ctx context.Context, name string) (Handle, error) {
+	if p.f == nil || p.err != nil {
+		return Handle{}, public(errors.Join(p.err, unnamed(p.f)))
+	}
+	a, err := core.GetActor(ctx, p.f.Class, name, p.options)
+	return HandleOf(a, nil), public(err)
+}
+
 // pythonFunc returns what is called under a name.
 func pythonFunc(kind mobulav1.TemplateKind, module, name, class string) (*core.Func, error) {
 	if module == "" || name == "" {
