@@ -115,7 +115,7 @@ func newRoot() *cobra.Command {
 	}
 	add("node", newUp(), newJoin(), newDrain(), newDown())
 	add("state", newStatus(), newList(), newLogs(), newExplain(), newTimeline())
-	add("call", newDescribe(), newCall())
+	add("call", newDescribe(), newCall(), newServe())
 	add("care", newControlPlane(), newToken(), newBackup(), newRestore())
 	root.AddCommand(newTune(), newVersion())
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return &usageError{err: err, command: cmd.CommandPath()} })

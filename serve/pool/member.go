@@ -1,0 +1,178 @@
+package pool
+
+import (
+	"context"
+	"slices"
+	"time"
+)
+
+type phase uint8
+
+const (
+	starting phase = iota
+	running
+	stopping
+)
+
+// After a failed start the pool pauses, twice as long each time.
+const firstPause, longestPause = 25 * time.Millisecond, 10 * time.Second
+
+// surgeShare says which part of the replicas an update replaces at a time: a fifth.
+const surgeShare = 5
+
+// member is a replica from the decision to start it until it has stopped.
+type member[R Replica] struct {
+	version string
+	rank    int
+	cancel  context.CancelFunc // ends its start, or the watch over it
+	idle    chan struct{}      // closed when it is stopping and has no request
+
+	replica R
+	phase   phase
+	ongoing int
+}
+
+// reconcile starts and retires members so that the pool comes nearer to its spec. It needs mu.
+func (p *Pool[R]) reconcile() {
+	var current, old []*member[R]
+	for _, m := range p.members {
+		switch {
+		case m.phase == stopping:
+		case p.closed && p.queue.Len() == 0:
+			p.retire(m)
+		case m.version == p.spec.Version:
+			current = append(current, m)
+		case m.phase == starting:
+			p.retire(m)
+		default:
+			old = append(old, m)
+		}
+	}
+	slices.SortFunc(current, func(a, b *member[R]) int { return a.rank - b.rank })
+	current = p.keepFirst(current, p.target)
+	ready := 0
+	for _, m := range current {
+		if m.phase == running {
+			ready++
+		}
+	}
+	old = p.keepFirst(old, p.target-ready)
+	wanted := p.target
+	if len(old) > 0 {
+		wanted = min(wanted, ready+max(1, p.target/surgeShare))
+	}
+	for rank := 0; len(current) < wanted && p.retryAt.IsZero() && !p.closed && p.ctx.Err() == nil; rank++ {
+		if rank == len(current) || current[rank].rank != rank {
+			current = slices.Insert(current, rank, p.launch(rank))
+		}
+	}
+	p.running = slices.DeleteFunc(slices.Clone(p.members), func(m *member[R]) bool { return m.phase != running })
+	if err := p.refusal(); err != nil && len(p.running) == 0 {
+		p.refuseAll(err)
+	}
+	p.dispatch()
+	close(p.changed)
+	p.changed = make(chan struct{})
+}
+
+// keepFirst retires all members but the first n, and returns those.
+func (p *Pool[R]) keepFirst(members []*member[R], n int) []*member[R] {
+	n = min(n, len(members))
+	for _, m := range members[n:] {
+		p.retire(m)
+	}
+	return members[:n]
+}
+
+// retire has a member drained and stopped. It needs mu, and reconcile must follow.
+func (p *Pool[R]) retire(m *member[R]) {
+	m.phase = stopping
+	m.cancel()
+	if m.ongoing == 0 {
+		close(m.idle)
+	}
+}
+
+// lose replaces a member that has failed.
+func (p *Pool[R]) lose(m *member[R]) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if m.phase == running {
+		p.lost++
+		p.retire(m)
+		p.reconcile()
+	}
+}
+
+// makeRoom retires one member of an older version, unless another is about to give its resources back.
+func (p *Pool[R]) makeRoom() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if slices.ContainsFunc(p.members, func(m *member[R]) bool { return m.phase == stopping }) {
+		return
+	}
+	if i := slices.IndexFunc(p.running, func(m *member[R]) bool { return m.version != p.spec.Version }); i >= 0 {
+		p.retire(p.running[i])
+		p.reconcile()
+	}
+}
+
+// launch adds a member, with the goroutine that leads it through its life. It needs mu.
+func (p *Pool[R]) launch(rank int) *member[R] {
+	ctx, cancel := context.WithCancel(p.ctx)
+	m := &member[R]{version: p.spec.Version, rank: rank, cancel: cancel, idle: make(chan struct{})}
+	p.members = append(p.members, m)
+	start := p.spec.Start
+	p.lives.Go(func() {
+		defer cancel()
+		replica, err := start(ctx, Place{Rank: rank, Crowded: p.makeRoom})
+		if err == nil {
+			p.started(m, replica)
+			replica.Watch(ctx)
+			p.lose(m)
+			replica.Stop(p.ctx, p.drain(m))
+		}
+		p.ended(m, err)
+	})
+	return m
+}
+
+func (p *Pool[R]) started(m *member[R], replica R) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if m.phase == starting {
+		m.replica, m.phase = replica, running
+		p.failures, p.failure = 0, nil
+		p.reconcile()
+	}
+}
+
+// drain waits for the requests of a retired member, and returns how much of the time for that is left.
+func (p *Pool[R]) drain(m *member[R]) time.Duration {
+	p.mu.Lock()
+	deadline := time.Now().Add(p.spec.Drain)
+	p.mu.Unlock()
+	select {
+	case <-m.idle:
+	case <-time.After(time.Until(deadline)):
+	case <-p.ctx.Done():
+	}
+	return max(0, time.Until(deadline))
+}
+
+// ended forgets a member; err is why it did not start.
+func (p *Pool[R]) ended(m *member[R], err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.members = slices.DeleteFunc(p.members, func(other *member[R]) bool { return other == m })
+	if m.phase == starting {
+		p.retryAt = time.Now().Add(min(firstPause<<min(p.failures, 16), longestPause))
+		if p.failure == nil {
+			p.failedAt = time.Now()
+		}
+		if p.failures++; p.failures >= p.spec.StartAttempts {
+			p.failure = err
+		}
+	}
+	p.reconcile()
+}
