@@ -1,0 +1,63 @@
+package serve
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"strings"
+
+	"github.com/mobula-dev/mobula/serve/proxy"
+)
+
+// HTTPConfig holds the limits of the HTTP server. Its zero value is usable.
+type HTTPConfig = proxy.Config
+
+// StatusError is an error of a method that the client is to see. Any other is logged and answered with 500.
+type StatusError = proxy.StatusError
+
+// Endpoint is any Func.
+type Endpoint interface {
+	route() (proxy.Route, func() Counts)
+}
+
+// Routes are endpoints by their paths.
+type Routes map[string]Endpoint
+
+// HTTP serves routes until ctx ends, and closes l. An endpoint takes its input as JSON in a POST, and answers with JSON.
+// /-/healthz, /-/routes and /-/metrics are served too.
+func HTTP(ctx context.Context, l net.Listener, c HTTPConfig, routes Routes) error {
+	p, err := proxy.New(c)
+	if err != nil {
+		return errors.Join(err, l.Close())
+	}
+	table, pools := map[string]proxy.Route{}, map[string]func() Counts{}
+	for path, endpoint := range routes {
+		if !strings.HasPrefix(path, "/") || strings.HasPrefix(path, "/-/") {
+			return errors.Join(fmt.Errorf("route %q: a path begins with a slash, and those below /-/ are the server's", path), l.Close())
+		}
+		route, counts := endpoint.route()
+		table[path], pools[route.Name] = route, counts
+	}
+	p.SetRoutes(table, pools)
+	return p.Serve(ctx, l)
+}
+
+func (f Func[In, Out]) route() (proxy.Route, func() Counts) {
+	return proxy.Route{Name: f.name, Exact: true, Methods: []string{http.MethodPost}, Handler: f.answer}, f.counts
+}
+
+func (f Func[In, Out]) answer(w *proxy.Response, r *http.Request, body []byte) error {
+	var in In
+	if err := json.Unmarshal(body, &in); err != nil {
+		return &StatusError{Status: http.StatusBadRequest, Text: "The body is not the JSON that this route takes: " + err.Error()}
+	}
+	out, err := f.Call(r.Context(), in)
+	if err != nil {
+		return err
+	}
+	w.Header().Set("Content-Type", "application/json")
+	return json.NewEncoder(w).Encode(out)
+}

@@ -1,0 +1,160 @@
+// Package serve runs replicas of an actor behind typed functions and HTTP.
+//
+//	model, err := serve.Deploy(ctx, serve.Config{Name: "model", Replicas: 2}, func(ctx context.Context) ModelHandle {
+//		return NewModelRemote(ctx, "weights.bin")
+//	})
+//	defer model.Close()
+//	predict := serve.Method(model, ModelHandle.PredictRemote)
+//	label, err := predict.Call(ctx, input)
+//	err = serve.HTTP(ctx, listener, serve.HTTPConfig{}, serve.Routes{"/predict": predict})
+//
+// Calls wait in one queue and go to the least busy replica. A replica that dies is replaced, and only the calls that were inside it fail.
+// Queue and server live in the program that calls Deploy; the replicas run wherever the cluster has room.
+package serve
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/mobula-dev/mobula/clients/go/mobula"
+	"github.com/mobula-dev/mobula/serve/pool"
+)
+
+// Errors of calls that no replica has run. HTTP answers them with 503.
+var (
+	ErrFull        = pool.ErrFull
+	ErrClosed      = pool.ErrClosed
+	ErrUnavailable = pool.ErrUnavailable
+)
+
+// Autoscale says how the number of replicas follows the calls that run or wait.
+type Autoscale = pool.Autoscale
+
+// Counts are the replicas and calls of a deployment at one moment.
+type Counts = pool.Counts
+
+// Config describes a deployment.
+type Config struct {
+	// Name stands in errors and metrics. It is needed.
+	Name string
+	// Replicas is how many actors there are; 0 for 1. With Autoscale it is how many at first.
+	Replicas int
+	// Autoscale lets the load decide; nil for a fixed number.
+	Autoscale *Autoscale
+	// MaxOngoing is how many calls a replica is given at a time; 0 for 2, of which one runs and one is on its way. Raise it with MaxConcurrency.
+	MaxOngoing int
+	// MaxQueued is how many calls may wait; 0 for 10,000. A batch counts as one.
+	MaxQueued int
+	// Drain is how long a replica that is to stop may finish its calls; 0 for 20 s.
+	Drain time.Duration
+	// StartTimeout is how long a replica may wait for resources and run its constructor; 0 for 5 minutes.
+	StartTimeout time.Duration
+	// StopFirst lets Update stop an old replica before each new one starts, for when there are no resources for both.
+	StopFirst bool
+}
+
+func (c *Config) validate() error {
+	switch a := c.Autoscale; {
+	case c.Name == "":
+		return errors.New("a deployment needs a Name")
+	case min(c.Replicas, c.MaxOngoing, c.MaxQueued) < 0 || min(c.Drain, c.StartTimeout) < 0:
+		return fmt.Errorf("deployment %s: a number of its Config is negative", c.Name)
+	case a != nil && (a.Min < 0 || a.Max < max(a.Min, 1) || !(a.Target > 0) || min(a.UpFactor, a.DownFactor) < 0):
+		return fmt.Errorf("deployment %s: Autoscale needs 0 <= Min <= Max, a Max and a Target above 0, and no negative factor", c.Name)
+	default:
+		return nil
+	}
+}
+
+// Handle is any generated handle of an actor, or a mobula.Handle.
+type Handle interface {
+	mobula.Actor
+	WaitReady(ctx context.Context) error
+}
+
+// Deployment is the replicas of an actor. It is safe for concurrent use.
+type Deployment[H Handle] struct {
+	config Config
+	pool   *pool.Pool[replica[H]]
+
+	updating sync.Mutex // guards the field below
+	spec     pool.Spec[replica[H]]
+}
+
+// Deploy makes replicas by create and returns when all are ready, or with the error of a constructor. They live until Close.
+func Deploy[H Handle](ctx context.Context, c Config, create func(context.Context) H) (*Deployment[H], error) {
+	if err := c.validate(); err != nil {
+		return nil, err
+	}
+	d := &Deployment[H]{config: c, spec: specOf(c, create)}
+	d.pool = pool.Open(context.WithoutCancel(ctx), d.spec)
+	if err := d.pool.Wait(ctx); err != nil {
+		d.Close()
+		return nil, fmt.Errorf("deploy %s: %w", c.Name, err)
+	}
+	return d, nil
+}
+
+// Update replaces the replicas by those of create, a few at a time, while calls go on. When it fails, the former ones stay or come back.
+func (d *Deployment[H]) Update(ctx context.Context, create func(context.Context) H) error {
+	d.updating.Lock()
+	defer d.updating.Unlock()
+	next := specOf(d.config, create)
+	d.pool.Update(next)
+	if err := d.pool.Wait(ctx); err != nil {
+		d.pool.Update(d.spec)
+		return fmt.Errorf("update %s: %w", d.config.Name, err)
+	}
+	d.spec = next
+	return nil
+}
+
+// Do lends a replica to use, which makes one call of it and returns that call's error. It is for methods that Method does not fit, such as those
+// that stream. When the replica was dead before the call, use runs again with another.
+func (d *Deployment[H]) Do(ctx context.Context, use func(H) error) error {
+	return d.pool.Do(ctx, "", func(r replica[H]) (pool.Outcome, error) {
+		err := use(r.handle)
+		return pool.OutcomeOf(err), err
+	})
+}
+
+// Counts returns how many replicas and calls there are.
+func (d *Deployment[H]) Counts() Counts { return d.pool.Status().Counts }
+
+// Close refuses new calls, lets the others finish as Drain says, and ends the replicas.
+func (d *Deployment[H]) Close() { d.pool.Close() }
+
+func specOf[H Handle](c Config, create func(context.Context) H) pool.Spec[replica[H]] {
+	config := pool.Config{
+		Version: rand.Text(), Replicas: cmp.Or(c.Replicas, 1), Autoscale: c.Autoscale, MaxOngoing: cmp.Or(c.MaxOngoing, 2),
+		MaxQueued: cmp.Or(c.MaxQueued, 10_000), Drain: cmp.Or(c.Drain, 20*time.Second), StartAttempts: 3,
+	}
+	return pool.Spec[replica[H]]{Config: config, Start: func(ctx context.Context, at pool.Place) (replica[H], error) {
+		if c.StopFirst {
+			at.Crowded()
+		}
+		r := replica[H]{handle: create(context.WithoutCancel(ctx))}
+		ctx, cancel := context.WithTimeout(ctx, cmp.Or(c.StartTimeout, 5*time.Minute))
+		defer cancel()
+		err := r.handle.WaitReady(ctx)
+		if err != nil {
+			r.Stop(ctx, 0)
+		}
+		return r, err
+	}}
+}
+
+type replica[H Handle] struct{ handle H }
+
+// Watch only waits: the next call finds out that an actor is dead, and goes to another.
+func (replica[H]) Watch(ctx context.Context) { <-ctx.Done() }
+
+// Stop ends the actor.
+func (r replica[H]) Stop(context.Context, time.Duration) {
+	_ = mobula.Kill(r.handle) // it fails when there is no actor, or no session, left
+}

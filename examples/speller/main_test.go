@@ -1,0 +1,39 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"testing"
+)
+
+func TestWordsAreCorrected(t *testing.T) {
+	t.Parallel()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	ended := make(chan error, 1)
+	go func() {
+		ended <- run(t.Context(), l)
+		_ = l.Close() // in case it never came to serve
+	}()
+	t.Cleanup(func() {
+		if err := <-ended; err != nil {
+			t.Error(err)
+		}
+	})
+	for body, want := range map[string]string{`"akter"`: `200 "actor"`, `""`: "422 The word is empty.", `7`: "400 The body is not the JSON"} {
+		response, err := http.Post("http://"+l.Addr().String()+"/correct", "application/json", strings.NewReader(body))
+		if err != nil {
+			t.Fatal(err)
+		}
+		text, err := io.ReadAll(response.Body)
+		if got := fmt.Sprintf("%d %s", response.StatusCode, text); errors.Join(err, response.Body.Close()) != nil || !strings.HasPrefix(got, want) {
+			t.Errorf("%s: %s (%v), want %s", body, got, err, want)
+		}
+	}
+}
