@@ -13,6 +13,8 @@ def main() -> NoReturn:
         from mobula import _compare
 
         sys.exit(_compare.main(sys.argv[2:]))
+    if sys.argv[1:2] == ["serve"]:
+        os.environ.setdefault("MOBULA_PYTHON", sys.executable)
     from mobula._program.node import StartError, find_binary
 
     try:

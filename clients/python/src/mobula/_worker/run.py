@@ -13,7 +13,7 @@ from mobula import _values
 from mobula._calls.call import DYNAMIC
 from mobula._calls.refs import ObjectRef
 from mobula._calls.streams import DynamicObjectRefGenerator
-from mobula._session.process import Capture, process
+from mobula._session.process import Capture, current, process
 from mobula._values import Packed
 from mobula._worker import threads
 
@@ -217,6 +217,36 @@ async def stream_async(s: Session, entry: Entry, value: AsyncIterator[Any], exec
         while entry.backpressure > 0 and not items.may_go_on(execute, index - entry.backpressure + 1):
             await _told(loop, partial(items.on_consumed, execute, index - entry.backpressure + 1))
     return [_values.pack(index if entry.portable else None)]
+
+
+class Outlet:
+    """Gives items to the stream of the running call from a coroutine that cannot yield them, such as a callback. The call returns no others."""
+
+    __slots__ = ("_ahead", "_execute", "_session", "items")
+
+    def __init__(self) -> None:
+        task = current.get()
+        assert task is not None and process.session is not None
+        self._session, self._execute, self._ahead = process.session, task.execute, task.template.options.generator_backpressure
+        self.items = 0
+
+    async def give(self, item: object) -> None:
+        """Sends an item, when there is credit and the reader is as near as the call's backpressure wants it."""
+        import asyncio
+
+        items, execute = self._session.work.items, self._execute
+        if self.items:
+            await asyncio.sleep(0)  # so that a producer that never waits keeps nobody out, and can be cancelled
+        while True:
+            index = self.items + 1
+            if not items.may_yield(execute, index):
+                await _told(asyncio.get_running_loop(), partial(items.on_yield, execute, index))
+            elif self._ahead > 0 and not items.may_go_on(execute, index - self._ahead):
+                await _told(asyncio.get_running_loop(), partial(items.on_consumed, execute, index - self._ahead))
+            else:
+                break
+        items.yield_item(execute, index, _values.pack(item))
+        self.items = index
 
 
 def _told(loop: asyncio.AbstractEventLoop, ask: Callable[[Callable[[], object]], None]) -> asyncio.Future[None]:

@@ -1,0 +1,189 @@
+"""Deployments, and the applications that are bound together from them."""
+
+from __future__ import annotations
+
+import dataclasses
+import inspect
+import secrets
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, Literal, NoReturn, TypedDict, Unpack, overload
+
+import mobula
+from mobula.serve import _batch, _ingress
+from mobula.serve._specs import DeploymentSpec
+from mobula.serve.config import AutoscalingConfig, DeploymentConfig, LoggingConfig, check_route, parse
+from mobula.serve.handle import DeploymentHandle, RayServeHandle
+
+_AUTO = {"min_replicas": 1, "max_replicas": 100}
+"""What ``num_replicas="auto"`` stands for."""
+
+
+class Options(TypedDict, total=False):
+    """The options of a deployment. None stands for the default."""
+
+    name: str | None
+    version: str | None
+    num_replicas: int | Literal["auto"] | None
+    autoscaling_config: AutoscalingConfig | Mapping[str, object] | None
+    ray_actor_options: Mapping[str, object] | None
+    placement_group_bundles: Sequence[Mapping[str, float]] | None
+    placement_group_strategy: str | None
+    user_config: object
+    max_ongoing_requests: int | None
+    max_concurrent_queries: int | None
+    max_queued_requests: int | None
+    graceful_shutdown_wait_loop_s: float | None
+    graceful_shutdown_timeout_s: float | None
+    health_check_period_s: float | None
+    health_check_timeout_s: float | None
+    max_constructor_retry_count: int | None
+    logging_config: LoggingConfig | Mapping[str, object] | None
+    route_prefix: str | None
+
+
+def _configure(target: object, options: Mapping[str, Any]) -> DeploymentConfig:
+    given = {name: value for name, value in options.items() if value is not None and name not in ("name", "route_prefix")}
+    scaling = given.get("autoscaling_config")
+    if given.get("num_replicas") == "auto":
+        del given["num_replicas"]
+        scaling = scaling if isinstance(scaling, AutoscalingConfig) else {**_AUTO, **(scaling or {})}
+    if scaling is not None:
+        if "num_replicas" in given:
+            raise ValueError("give num_replicas or autoscaling_config, not both")
+        given["autoscaling_config"] = parse(AutoscalingConfig, scaling)
+    if "logging_config" in given:
+        given["logging_config"] = parse(LoggingConfig, given["logging_config"])
+    # Room for the batches that run, and for as many that fill meanwhile.
+    room = max(DeploymentConfig.max_ongoing_requests, 2 * _batch.capacity(target))
+    given.setdefault("max_ongoing_requests", given.pop("max_concurrent_queries", room))
+    return parse(DeploymentConfig, given)
+
+
+class Deployment:
+    """A class or function with the options by which it is served, each of which is an attribute. `deployment` makes one."""
+
+    def __init__(self, func_or_class: Callable[..., object], options: Options) -> None:
+        if isinstance(func_or_class, Deployment) or not (inspect.isclass(func_or_class) or inspect.isroutine(func_or_class)):
+            raise TypeError(f"a deployment is made of a class or a function, not of {func_or_class!r}")
+        self.func_or_class: Callable[..., object] = func_or_class
+        self.name: str = options.get("name") or func_or_class.__name__
+        check_name(self.name, "a deployment")
+        if (prefix := options.get("route_prefix")) is not None:
+            check_route(prefix, "route_prefix")
+        self._options = options
+        self._config = _configure(func_or_class, options)
+
+    def __getattr__(self, name: str) -> object:
+        if name not in DeploymentConfig.__dataclass_fields__:
+            raise AttributeError(f"a Deployment has no attribute {name!r}; the class or function that it serves is its func_or_class")
+        return getattr(self._config, name)
+
+    def __call__(self, *args: object, **kwargs: object) -> NoReturn:
+        raise RuntimeError(f"{self.name} is a deployment and cannot be called: use serve.run({self.name}.bind(…)), or {self.name}.func_or_class")
+
+    def __repr__(self) -> str:
+        return f"Deployment(name={self.name})"
+
+    def options(self, **options: Unpack[Options]) -> Deployment:
+        """Returns a copy with other options."""
+        kept = self._options.copy()
+        if options.get("autoscaling_config") is not None and kept.get("num_replicas") != "auto":
+            kept.pop("num_replicas", None)
+        if options.get("num_replicas") not in (None, "auto"):
+            kept.pop("autoscaling_config", None)
+        return Deployment(self.func_or_class, {**kept, **options})
+
+    def bind(self, /, *args: object, **kwargs: object) -> Application:
+        """Returns an application with these arguments for the constructor. Applications among them arrive as handles."""
+        if (args or kwargs) and not inspect.isclass(self.func_or_class):
+            raise ValueError(f"{self.name} is a function: it has no constructor to take arguments")
+        return Application(self, args, kwargs)
+
+    def deploy(self, /, *args: object, **kwargs: object) -> None:
+        """Runs the deployment as an application of its name, at its ``route_prefix`` or else ``/name``, as Ray 1 did."""
+        from mobula.serve._api import run
+
+        run(self.bind(*args, **kwargs), name=self.name, route_prefix=self._options.get("route_prefix", f"/{self.name}"))
+
+    def get_handle(self) -> RayServeHandle:
+        """Returns a handle of what `deploy` has started, whose calls return refs."""
+        return RayServeHandle(self.name, self.name)
+
+    def delete(self) -> None:
+        """Ends what `deploy` has started."""
+        from mobula.serve._api import delete
+
+        delete(self.name)
+
+
+@dataclasses.dataclass(frozen=True, eq=False)
+class Application:
+    """A deployment with the arguments of its constructor: what `run` takes."""
+
+    deployment: Deployment
+    args: tuple[object, ...]
+    kwargs: dict[str, object]
+
+
+@overload
+def deployment(func_or_class: Callable[..., object], /, **options: Unpack[Options]) -> Deployment: ...
+
+
+@overload
+def deployment(**options: Unpack[Options]) -> Callable[[Callable[..., object]], Deployment]: ...
+
+
+def deployment(func_or_class: Callable[..., object] | None = None, /, **options: Unpack[Options]) -> object:
+    """Makes a deployment of a class or function. Raises TypeError or ValueError for an option that cannot be honoured."""
+    if func_or_class is None:
+        return lambda target: Deployment(target, options)
+    return Deployment(func_or_class, options)
+
+
+def check_name(name: object, of: str) -> None:
+    """Raises ValueError for what cannot be a name."""
+    if not isinstance(name, str) or not name or not name.isprintable():
+        raise ValueError(f"the name of {of} must be printable text, not {name!r}")
+
+
+def replace_applications(value: Any, replace: Callable[[Application], object]) -> Any:
+    """Returns a value with something else for each application in it or in its lists, tuples and dicts."""
+    if isinstance(value, Application):
+        return replace(value)
+    if type(value) in (list, tuple):
+        return type(value)(replace_applications(item, replace) for item in value)
+    if type(value) is dict:
+        return {key: replace_applications(item, replace) for key, item in value.items()}
+    return value
+
+
+def flatten(target: Application, app: str, logging_config: LoggingConfig | None, *, routed: bool) -> list[DeploymentSpec]:
+    """Returns the deployments of an application, each after those that it calls, with their code put into the object store."""
+    specs: dict[Application, DeploymentSpec] = {}
+
+    def visit(bound: Application) -> DeploymentHandle:
+        if bound not in specs:
+            args, kwargs = replace_applications((bound.args, bound.kwargs), visit)
+            served, config, name = bound.deployment.func_or_class, bound.deployment._config, bound.deployment.name
+            taken = {spec.name for spec in specs.values()}
+            name = next(free for n in range(len(taken) + 1) if (free := f"{name}_{n}" if n else name) not in taken)
+            _ingress.make_picklable(served)
+            try:
+                code = mobula.put((served, args, kwargs))
+            except TypeError as e:
+                raise TypeError(f"deployment {name} or an argument of it cannot be sent to its replicas: {e}") from e
+            plain = dataclasses.replace(config, user_config=None, logging_config=config.logging_config or logging_config)
+            user_config = None if config.user_config is None else mobula.put(config.user_config)
+            specs[bound] = DeploymentSpec(app, name, _version(config), plain, code, user_config, routed and bound is target)
+        return DeploymentHandle(specs[bound].name, app)
+
+    visit(target)
+    return list(specs.values())
+
+
+def _version(config: DeploymentConfig) -> str:
+    """Returns all that a running replica cannot change. Code without a version is taken to be new."""
+    if config.version is None:
+        return secrets.token_hex(8)
+    job = mobula.get_runtime_context().get_job_id()
+    return repr((config.version, job, config.ray_actor_options, config.placement_group_bundles, config.placement_group_strategy))

@@ -1,0 +1,254 @@
+"""The way of a handle's call to a replica: one router for each process and deployment, with a queue as the proxy has one.
+
+A router has no thread. It acts on that of a caller, and on the one that runs the callbacks of refs.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import contextvars
+import secrets
+import threading
+import zlib
+from collections import OrderedDict
+from concurrent.futures import Future, InvalidStateError
+from functools import partial
+from typing import Any
+
+import mobula
+from mobula import ActorHandle, ObjectRefGenerator
+from mobula._calls.refs import _deliver
+from mobula._session.process import session
+from mobula.exceptions import RayActorError, RayError, RayTaskError
+from mobula.serve._context import Request
+from mobula.serve._specs import CONTROLLER, NAMESPACE, Table, key_of
+from mobula.serve.exceptions import BackPressureError, DeploymentUnavailableError, RayServeException, ReplicaUnavailableError, RequestCancelledError
+
+_MISSES_MAX = 100
+"""How many dead replicas one call may find."""
+_IN_USE = 0.01
+"""The least load of a router that has had a call since its last report. It keeps the last replica."""
+
+
+def find_controller() -> ActorHandle[Any]:
+    """Returns the controller. Raises RayServeException when there is none."""
+    try:
+        return mobula.get_actor(CONTROLLER, NAMESPACE)
+    except ValueError:
+        raise RayServeException("Serve does not run on this cluster: serve.run or serve.start starts it") from None
+
+
+class Call:
+    """One call of a handle.
+
+    Attributes:
+        outcome: its result; of a stream, that stream, once a replica has begun it.
+        sent: the ref or stream of its latest attempt.
+    """
+
+    def __init__(self, router: Router, method: str, request: Request, args: list[Any], kwargs: dict[str, Any], *, stream: bool) -> None:
+        self.router, self.method, self.request, self.args, self.kwargs, self.stream = router, method, request, args, kwargs, stream
+        self.outcome: Future[Any] = Future()
+        self.outcome.set_running_or_notify_cancel()
+        self.sent: Any = None
+        self.cancelled = False
+        self.misses = 0
+        self._context = contextvars.copy_context()  # so that it is a child of the task that made it, whichever thread sends it
+
+    def send(self, replica: ActorHandle[Any]) -> Any:
+        """Submits an attempt, and returns its ref or stream."""
+        method = replica.stream if self.stream else replica.call
+        sent = self.sent = self._context.run(method.remote, self.method, *self.request, *self.args, **self.kwargs)
+        if self.cancelled:
+            mobula.cancel(sent)
+        return sent
+
+    def finish(self, result: object = None, error: BaseException | None = None) -> None:
+        """Gives the call its outcome, unless it has one."""
+        with contextlib.suppress(InvalidStateError):
+            if error is None:
+                self.outcome.set_result(result)
+            else:
+                self.outcome.set_exception(error)
+
+    def cancel(self) -> None:
+        """Ends the call wherever it is."""
+        if self.outcome.done() and not self.stream:
+            return
+        self.cancelled = True
+        self.finish(error=self.cancellation())
+        self.router.withdraw(self)
+        if self.sent is not None and not self.router.session.closed:
+            mobula.cancel(self.sent)
+
+    def cancellation(self) -> RequestCancelledError:
+        """Returns the error of the call when it is cancelled."""
+        return RequestCancelledError(error_message=f"Request {self.request.id} was cancelled.")
+
+
+class Router:
+    """Gives calls to the least busy replica that has room. It counts only those of this process; a replica holds back what is too much for it."""
+
+    def __init__(self, key: str) -> None:
+        self.session = session()
+        self.closed = ""  # why, once it is
+        self._key = key
+        self._id = secrets.token_hex(8)
+        self._controller = find_controller()
+        self._changed = threading.Condition()  # guards the fields below
+        self._table: Table | None = None
+        self._ongoing: dict[ActorHandle[Any], int] = {}  # of the replicas that take calls, in the order of the table
+        self._queue: OrderedDict[Call, None] = OrderedDict()
+        self._turn = 0
+        self._used = True
+        self._follow()
+
+    def submit(self, call: Call) -> None:
+        """Sends a call as soon as a replica has room."""
+        with self._changed:
+            self._used = True
+            self._queue[call] = None
+            if call.misses:
+                self._queue.move_to_end(call, last=False)
+        self._dispatch()
+
+    def withdraw(self, call: Call) -> None:
+        """Takes a call out of the queue."""
+        with self._changed:
+            self._queue.pop(call, None)
+
+    def send_now(self, call: Call) -> Any:
+        """Sends a call whether or not there is room, once, and returns its ref. It waits only while there is no replica at all."""
+        with self._changed:
+            self._used = True
+            self._changed.wait_for(lambda: self._ongoing or self._refusal())
+            replica = self._take(call, overfill=True)
+            if replica is None:
+                raise DeploymentUnavailableError(self._refusal())
+        call.misses = _MISSES_MAX
+        self._send(call, replica)
+        return call.sent or call.outcome.result()
+
+    def _refusal(self) -> str:
+        failure = self._table and self._table.failure
+        return self.closed or (f"no replica of {self._key} starts: {failure}" if failure else "")
+
+    def _take(self, call: Call, *, overfill: bool = False) -> ActorHandle[Any] | None:
+        """Counts a call at the replica that shall have it, if one has room."""
+        if self._table is None or not self._ongoing:
+            return None
+        replicas, limit, model = list(self._ongoing), self._table.max_ongoing, call.request.model_id
+        best = replicas[zlib.crc32(model.encode()) % len(replicas)] if model else None  # the proxy chooses alike
+        if best is None or self._ongoing[best] >= limit:
+            best = min(replicas[self._turn :] + replicas[: self._turn], key=self._ongoing.__getitem__)
+        if self._ongoing[best] >= limit and not overfill:
+            return None
+        self._turn = (self._turn + 1) % len(replicas)
+        self._ongoing[best] += 1
+        return best
+
+    def _dispatch(self) -> None:
+        """Sends what there is room for, and fails what cannot wait."""
+        while True:
+            error: Exception | None = None
+            with self._changed:
+                if not self._queue:
+                    return
+                call = next(iter(self._queue))
+                if (replica := self._take(call)) is not None:
+                    pass
+                elif refusal := self._refusal():
+                    error = DeploymentUnavailableError(refusal)
+                elif self._table is not None and 0 < self._table.max_queued < len(self._queue):
+                    call = next(reversed(self._queue))
+                    error = BackPressureError(f"{self._table.max_queued} calls wait for {self._key}, as many as max_queued_requests allows")
+                else:
+                    return
+                del self._queue[call]
+            if replica is None:
+                call.finish(error=error)
+            else:
+                self._send(call, replica)
+
+    def _send(self, call: Call, replica: ActorHandle[Any]) -> None:
+        try:
+            sent = call.send(replica)
+        except BaseException as e:  # an argument that cannot be sent, or Ctrl-C
+            self._release(replica, gone=False)
+            call.finish(error=e)
+            if not isinstance(e, Exception):
+                raise
+            return
+        if call.stream:
+            sent._stream.on_next(partial(_deliver, partial(self._begun, call, sent)))
+        (sent._generator_ref if call.stream else sent).future().add_done_callback(partial(self._ended, call, replica))
+
+    def _begun(self, call: Call, stream: ObjectRefGenerator[Any]) -> None:
+        if stream._stream.arrived:
+            call.finish(stream)
+
+    def _release(self, replica: ActorHandle[Any], *, gone: bool) -> None:
+        with self._changed:
+            if gone:
+                self._ongoing.pop(replica, None)
+            elif replica in self._ongoing:
+                self._ongoing[replica] -= 1
+
+    def _ended(self, call: Call, replica: ActorHandle[Any], attempt: Future[Any]) -> None:
+        error = attempt.exception()
+        died = isinstance(error, RayActorError) and not isinstance(error, RayTaskError)  # else it is an actor that the replica called
+        missed = isinstance(error, ReplicaUnavailableError) or (died and isinstance(error, RayError) and error.execution == "not executed")
+        self._release(replica, gone=died or missed)
+        if missed and not call.outcome.done() and call.misses < _MISSES_MAX:
+            call.misses += 1
+            self.submit(call)
+            return
+        self._dispatch()
+        call.args, call.kwargs = [], {}
+        if call.stream:
+            call.finish(call.sent)
+        else:
+            call.finish(attempt.result() if error is None else None, error)
+
+    def _follow(self) -> None:
+        """Asks the controller for the next table, and tells it the load."""
+        with self._changed:
+            load = len(self._queue) + sum(self._ongoing.values()) or (_IN_USE if self._used else 0)
+            self._used = False
+        # In no task's context: it must not be cancelled with the request that happened to make this router.
+        question = contextvars.Context().run(self._controller.follow.remote, self._key, self._table, self._id, load)
+        question.future().add_done_callback(self._followed)
+
+    def _followed(self, reply: Future[Table | None]) -> None:
+        ended = reply.exception() is not None or self.session.closed
+        table = None if ended else reply.result()
+        with self._changed:
+            self._table = table
+            self._ongoing = {replica: self._ongoing.get(replica, 0) for replica in table.replicas} if table else {}
+            if table is None:
+                self.closed = "Serve has ended" if ended else f"there is no deployment {self._key}"
+            self._changed.notify_all()
+        self._dispatch()
+        if table is not None:
+            self._follow()
+
+
+_routers: dict[tuple[str, str], Router] = {}
+_routers_lock = threading.Lock()
+
+
+def router_of(app: str, deployment: str) -> Router:
+    """Returns this process's router for a deployment."""
+    current = session()
+    with _routers_lock:
+        router = _routers.get((app, deployment))
+        if router is None or router.closed or router.session is not current:
+            router = _routers[app, deployment] = Router(key_of(app, deployment))
+        return router
+
+
+def forget(app: str | None = None) -> None:
+    """Gives no more calls to the routers of an application that was deleted, or of all: they may not have heard of it yet."""
+    with _routers_lock:
+        for key in [key for key in _routers if app in (None, key[0])]:
+            del _routers[key]

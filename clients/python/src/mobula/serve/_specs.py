@@ -1,0 +1,90 @@
+"""What drivers, the controller, replicas and handles tell each other."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+from urllib.parse import quote
+
+from mobula import ActorHandle, ObjectRef
+from mobula.serve.config import DeploymentConfig
+
+CONTROLLER = "SERVE_CONTROLLER_ACTOR"
+NAMESPACE = "serve"
+
+CALLS_MAX = 100_000
+"""The concurrency of Serve's actors, most of whose calls only wait."""
+
+
+def key_of(app: str, deployment: str) -> str:
+    """Returns the name of a deployment among those of all applications."""
+    return f"{quote(app, safe=':')}/{deployment}"
+
+
+class Batching(NamedTuple):
+    """How the requests of a backend are gathered."""
+
+    size: int | None
+    wait_s: float
+
+
+@dataclass(frozen=True, slots=True)
+class DeploymentSpec:
+    """A deployment as it is to run. Only replicas open ``code``: the class or function, its arguments, and its keyword arguments."""
+
+    app: str
+    name: str
+    version: str  # replicas of another are replaced
+    config: DeploymentConfig  # without user_config, which the controller may be unable to unpickle
+    code: ObjectRef[Any]
+    user_config: ObjectRef[Any] | None
+    routed: bool = False  # whether HTTP is expected
+    backend: Batching | None = None  # set for a backend of `Client`, which gets requests of another class
+
+    @property
+    def key(self) -> str:
+        return key_of(self.app, self.name)
+
+    @property
+    def initial_replicas(self) -> int:
+        scaling = self.config.autoscaling_config
+        return self.config.num_replicas if scaling is None else scaling.initial_replicas or scaling.min_replicas
+
+    def demand(self) -> Counter[str]:
+        """Returns the resources of one replica."""
+        options = self.config.ray_actor_options
+        own = {"CPU": options.get("num_cpus", 1), "GPU": options.get("num_gpus"), "memory": options.get("memory"), **(options.get("resources") or {})}
+        total: Counter[str] = Counter()
+        for bundle in self.config.placement_group_bundles or [own]:
+            total.update({name: amount for name, amount in bundle.items() if amount})
+        return total
+
+
+@dataclass(frozen=True, slots=True)
+class AppSpec:
+    """An application. A deployment stands after those that it calls, so the last is the ingress."""
+
+    name: str
+    route_prefix: str | None
+    deployments: list[DeploymentSpec]
+    launcher: ActorHandle[Any]
+
+
+@dataclass(frozen=True, slots=True)
+class Endpoint:
+    """A route that shares its requests out among the ingresses of applications; ``traffic`` has their shares by their names."""
+
+    route: str | None
+    methods: list[str]
+    traffic: dict[str, float]
+
+
+@dataclass(frozen=True, slots=True)
+class Table:
+    """What a handle must know of a deployment."""
+
+    replicas: tuple[ActorHandle[Any], ...]
+    max_ongoing: int
+    max_queued: int
+    failure: str  # why no replica starts

@@ -1,0 +1,196 @@
+"""The options of deployments and of the HTTP proxy. Wherever one of these classes is taken, a dict of its fields is too."""
+
+from __future__ import annotations
+
+import dataclasses
+import enum
+import logging
+import math
+import numbers
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from mobula._calls.options import check_actor
+
+if TYPE_CHECKING:
+    from _typeshed import DataclassInstance
+
+__all__ = ["AutoscalingConfig", "DeploymentConfig", "HTTPOptions", "LoggingConfig", "ProxyLocation"]
+
+C = TypeVar("C", bound="DataclassInstance")
+
+_ACTOR_OPTIONS = ("accelerator_type", "fallback_strategy", "label_selector", "memory", "num_cpus", "num_gpus", "resources", "runtime_env")
+
+
+def parse(cls: type[C], given: C | Mapping[str, object]) -> C:
+    """Returns options as an instance of their class. Raises TypeError for one that the class does not have."""
+    if isinstance(given, cls):
+        return given
+    if not isinstance(given, Mapping):
+        raise TypeError(f"a {cls.__name__} or a dict is needed, not {given!r}")
+    known = [f.name for f in dataclasses.fields(cls)]
+    for name in given:
+        if name not in known:
+            raise TypeError(f"Mobula's {cls.__name__} has no option {name!r}; it has {', '.join(known)}")
+    return cls(**given)
+
+
+def check_numbers(options: object, names: str, *, least: float, whole: bool = False) -> None:
+    """Raises TypeError or ValueError unless each of the named attributes is such a number, or None where that is its default."""
+    for name in names.split():
+        value = getattr(options, name)
+        if value is None and getattr(type(options), name, 0) is None:
+            continue
+        if isinstance(value, bool) or not isinstance(value, numbers.Integral if whole else numbers.Real):
+            raise TypeError(f"{name} must be {'a whole' if whole else 'a'} number, not {value!r}")
+        if not least <= float(value) < (2**53 if whole else math.inf):
+            raise ValueError(f"{name} must be at least {least} and finite, not {value!r}")
+        object.__setattr__(options, name, int(float(value)) if whole else float(value))  # numpy's are no JSON
+
+
+@dataclass(frozen=True, kw_only=True)
+class AutoscalingConfig:
+    """How the number of replicas follows the requests that run or wait.
+
+    Attributes:
+        min_replicas: with 0, the first request starts a replica.
+        initial_replicas: by default ``min_replicas``.
+        target_ongoing_requests: how many requests each replica shall have. ``target_num_ongoing_requests_per_replica`` is its former name.
+        look_back_period_s: the time over which the load is averaged.
+        upscale_delay_s: how long the load must ask for more replicas before it gets them; ``downscale_delay_s`` for fewer.
+        upscaling_factor: multiplies a step up, as ``downscaling_factor`` does one down. The smoothing factors are their former names.
+        metrics_interval_s: the longest time between two reports of a handle's load. They report four times a second in any case.
+    """
+
+    min_replicas: int = 1
+    max_replicas: int = 1
+    initial_replicas: int | None = None
+    target_ongoing_requests: float = 2
+    target_num_ongoing_requests_per_replica: float | None = None
+    look_back_period_s: float = 30
+    upscale_delay_s: float = 30
+    downscale_delay_s: float = 600
+    downscale_to_zero_delay_s: float | None = None
+    upscaling_factor: float | None = None
+    downscaling_factor: float | None = None
+    smoothing_factor: float = 1
+    upscale_smoothing_factor: float | None = None
+    downscale_smoothing_factor: float | None = None
+    metrics_interval_s: float = 10
+
+    def __post_init__(self) -> None:
+        check_numbers(self, "min_replicas", least=0, whole=True)
+        check_numbers(self, "initial_replicas", least=self.min_replicas, whole=True)
+        check_numbers(self, "max_replicas", least=max(1, self.min_replicas, self.initial_replicas or 0), whole=True)
+        check_numbers(self, "look_back_period_s upscale_delay_s downscale_delay_s downscale_to_zero_delay_s", least=0)
+        check_numbers(self, "target_ongoing_requests target_num_ongoing_requests_per_replica metrics_interval_s", least=0.001)
+        check_numbers(self, "upscaling_factor downscaling_factor smoothing_factor upscale_smoothing_factor downscale_smoothing_factor", least=0.001)
+
+
+@dataclass(frozen=True, kw_only=True)
+class LoggingConfig:
+    """What the loggers "mobula.serve" and "ray.serve" of a replica write to its standard error.
+
+    Attributes:
+        encoding: "TEXT" or "JSON".
+        enable_access_log: whether there is a line for each HTTP request.
+        logs_dir: a directory in which each replica writes the same to a file.
+    """
+
+    log_level: int | str = "INFO"
+    encoding: str = "TEXT"
+    enable_access_log: bool = False
+    logs_dir: str | None = None
+
+    def __post_init__(self) -> None:
+        if not isinstance(self.log_level, int) and self.log_level not in logging.getLevelNamesMapping():
+            raise ValueError(f"log_level must be a level of Python's logging, such as 'INFO', not {self.log_level!r}")
+        if self.encoding not in ("TEXT", "JSON"):
+            raise ValueError(f"encoding must be 'TEXT' or 'JSON', not {self.encoding!r}")
+
+
+@dataclass(frozen=True, kw_only=True)
+class DeploymentConfig:
+    """The options of `deployment`, checked and with their defaults. docs/libraries/serve.md describes each."""
+
+    version: str | None = None
+    num_replicas: int = 1
+    autoscaling_config: AutoscalingConfig | None = None
+    ray_actor_options: Mapping[str, Any] = field(default_factory=dict)
+    placement_group_bundles: Sequence[Mapping[str, float]] | None = None
+    placement_group_strategy: str = "PACK"
+    user_config: object = None
+    max_ongoing_requests: int = 5
+    max_queued_requests: int = -1
+    graceful_shutdown_wait_loop_s: float = 0.05
+    graceful_shutdown_timeout_s: float = 20
+    health_check_period_s: float = 10
+    health_check_timeout_s: float = 30
+    max_constructor_retry_count: int = 3
+    logging_config: LoggingConfig | None = None
+
+    def __post_init__(self) -> None:
+        check_numbers(self, "num_replicas max_ongoing_requests max_constructor_retry_count", least=1, whole=True)
+        if self.max_queued_requests != -1:
+            check_numbers(self, "max_queued_requests", least=1, whole=True)
+        check_numbers(self, "graceful_shutdown_wait_loop_s graceful_shutdown_timeout_s", least=0)
+        check_numbers(self, "health_check_period_s health_check_timeout_s", least=0.001)
+        for name in self.ray_actor_options:
+            if name not in _ACTOR_OPTIONS:
+                raise ValueError(f"ray_actor_options cannot have {name!r}, only {', '.join(_ACTOR_OPTIONS)}")
+        check_actor(self.ray_actor_options, in_options=True)
+
+
+class ProxyLocation(enum.StrEnum):
+    """Where HTTP is served. There is one proxy, so ``EveryNode`` is refused in a cluster of several nodes."""
+
+    Disabled = "Disabled"
+    HeadOnly = "HeadOnly"
+    EveryNode = "EveryNode"
+
+
+@dataclass(frozen=True, kw_only=True)
+class HTTPOptions:
+    """The options of the proxy.
+
+    Attributes:
+        host: the address to listen on; None for no HTTP.
+        port: 0 for any that is free; ``Client.root_url`` then tells it.
+        location: the same as ``proxy_location`` of `start`.
+        root_path: what a proxy in front of this one takes off the paths.
+        request_timeout_s: how long a request may wait and run; beyond it the status is 408.
+        client_timeout_s: how long a client may take to send its headers, and to send or take each 64 KiB of a body.
+        max_body_bytes: the longest body or WebSocket message; beyond it the status is 413.
+        ssl_certfile: with ``ssl_keyfile``, PEM files for HTTPS.
+    """
+
+    host: str | None = "127.0.0.1"
+    port: int = 8000
+    location: str | None = None
+    root_path: str = ""
+    request_timeout_s: float | None = None
+    keep_alive_timeout_s: float = 90
+    client_timeout_s: float = 30
+    max_body_bytes: int = 100 << 20
+    ssl_certfile: str | None = None
+    ssl_keyfile: str | None = None
+
+    def __post_init__(self) -> None:
+        check_numbers(self, "port", least=0, whole=True)
+        check_numbers(self, "max_body_bytes", least=1, whole=True)
+        check_numbers(self, "request_timeout_s keep_alive_timeout_s client_timeout_s", least=0.001)
+        if self.root_path:
+            check_route(self.root_path, "root_path")
+        if (self.ssl_certfile is None) != (self.ssl_keyfile is None):
+            raise ValueError("ssl_certfile and ssl_keyfile go together")
+
+
+def check_route(path: object, option: str) -> None:
+    """Raises ValueError for what cannot be the path of a route."""
+    if not isinstance(path, str) or not path.startswith("/") or (path != "/" and path.endswith("/")):
+        raise ValueError(f"{option} must be '/', or begin with a slash and not end with one: {path!r}")
+    if not path.isprintable() or set(path) & set("{}?#"):
+        raise ValueError(f"{option} must be a plain path, without wildcards or a query: {path!r}")
+    if f"{path}/".startswith("/-/"):
+        raise ValueError(f"{option} cannot be {path!r}: the paths below /-/ are the proxy's")

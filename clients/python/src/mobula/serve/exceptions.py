@@ -1,0 +1,39 @@
+"""The errors of Serve.
+
+```
+RayServeException
+├── DeployError                   (also a RuntimeError)
+├── BackPressureError
+├── DeploymentUnavailableError
+├── ReplicaUnavailableError
+└── RequestCancelledError         (also a TaskCancelledError)
+```
+"""
+
+from mobula.exceptions import TaskCancelledError
+
+__all__ = ["BackPressureError", "DeployError", "DeploymentUnavailableError", "RayServeException", "ReplicaUnavailableError", "RequestCancelledError"]
+
+
+class RayServeException(Exception):
+    """Base of the errors of Serve."""
+
+
+class DeployError(RayServeException, RuntimeError):
+    """An application could not be deployed."""
+
+
+class BackPressureError(RayServeException):
+    """As many calls wait as ``max_queued_requests`` allows; this one was not run."""
+
+
+class DeploymentUnavailableError(RayServeException):
+    """The deployment does not exist, or none of its replicas starts; the call was not run."""
+
+
+class ReplicaUnavailableError(RayServeException):
+    """The replica is stopping and did not run the call. A handle then tries another one."""
+
+
+class RequestCancelledError(RayServeException, TaskCancelledError):
+    """The call was cancelled."""

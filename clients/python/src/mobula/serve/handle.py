@@ -1,0 +1,183 @@
+"""Handles, by which programs and deployments call a deployment, and the responses of such calls."""
+
+from __future__ import annotations
+
+import asyncio
+import copy
+import secrets
+from collections.abc import Generator
+from types import GenericAlias
+from typing import Any, NoReturn, Self
+
+import mobula
+from mobula import ObjectRef
+from mobula._calls.refs import _deliver
+from mobula.serve import _context
+from mobula.serve._router import Call, router_of
+
+__all__ = ["DeploymentHandle", "DeploymentResponse", "DeploymentResponseGenerator", "RayServeHandle"]
+
+
+class _Response:
+    def __init__(self, call: Call) -> None:
+        self._call = call
+
+    def __class_getitem__(cls, item: type) -> GenericAlias:
+        return GenericAlias(cls, item)
+
+    @property
+    def request_id(self) -> str:
+        """The id of the call, which is that of the request in which it was made, if any."""
+        return self._call.request.id
+
+    def cancel(self) -> None:
+        """Drops the call if it waits. An ``async`` method that runs gets CancelledError, as do the calls that it has made."""
+        self._call.cancel()
+
+    def cancelled(self) -> bool:
+        """Reports whether the call was cancelled."""
+        return self._call.cancelled
+
+    def __reduce__(self) -> NoReturn:
+        raise TypeError("a response cannot be sent, except as a direct argument of a handle's call: await it, or take its result()")
+
+    async def _outcome(self) -> Any:
+        if self._call.outcome.done():
+            return self._call.outcome.result()
+        try:
+            return await asyncio.wrap_future(self._call.outcome)
+        except asyncio.CancelledError:
+            self.cancel()
+            raise
+
+
+class DeploymentResponse(_Response):
+    """The result of a call, to come. Await it, wait for it with `result`, or pass it to another call, which then gets its value."""
+
+    def result(self, *, timeout_s: float | None = None) -> Any:
+        """Returns the result, or raises what the method raised. After TimeoutError the call goes on."""
+        try:
+            self._call.outcome.exception(timeout_s)
+        except TimeoutError:
+            raise TimeoutError(f"there was no response within {timeout_s} s") from None
+        return self._call.outcome.result()
+
+    def __await__(self) -> Generator[Any, None, Any]:
+        return self._outcome().__await__()
+
+    def _to_object_ref_sync(self) -> ObjectRef[Any]:
+        """Returns the ref of the result, when that is there."""
+        self.result()
+        ref: ObjectRef[Any] = self._call.sent
+        return ref
+
+    async def _to_object_ref(self) -> ObjectRef[Any]:
+        await self
+        return self._to_object_ref_sync()
+
+
+class DeploymentResponseGenerator(_Response):
+    """What a method yields, for ``for`` and ``async for``. When it is dropped before its end, the call is cancelled."""
+
+    _ended = False
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __next__(self) -> Any:
+        ref = self._checked(next(self._call.outcome.result(), None))
+        if ref is None:
+            raise StopIteration
+        return mobula.get(ref)
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> Any:
+        ref = self._checked(await anext(await self._outcome(), None))
+        if ref is None:
+            raise StopAsyncIteration
+        return await ref
+
+    def _checked(self, ref: ObjectRef[Any] | None) -> ObjectRef[Any] | None:
+        if self._call.cancelled:
+            raise self._call.cancellation()
+        self._ended = ref is None
+        return ref
+
+    def __del__(self) -> None:
+        if not self._ended and not self._call.router.session.closed:
+            _deliver(self._call.cancel)  # a finaliser may run while the router's lock is held
+
+
+class _Handle:
+    def __init__(self, deployment_name: str, app_name: str) -> None:
+        self.deployment_name = deployment_name
+        self.app_name = app_name
+        self._method = "__call__"
+        self._stream = False
+        self._model_id = ""
+
+    def __class_getitem__(cls, item: type) -> GenericAlias:
+        return GenericAlias(cls, item)
+
+    def __getattr__(self, name: str) -> Self:
+        if name.startswith("_") and name != "__call__":
+            raise AttributeError(name)
+        return self.options(method_name=name)
+
+    def __repr__(self) -> str:
+        return f"{type(self).__name__}(deployment={self.deployment_name!r})"
+
+    def options(self, method_name: str | None = None, *, stream: bool | None = None, multiplexed_model_id: str | None = None) -> Self:
+        """Returns a handle that calls another method, reads what a method yields, or asks a multiplexed deployment for a model."""
+        if not isinstance(multiplexed_model_id, str | None):
+            raise TypeError(f"multiplexed_model_id must be text, not {multiplexed_model_id!r}")
+        other = copy.copy(self)
+        other._method = method_name or self._method
+        other._stream = self._stream if stream is None else stream
+        other._model_id = self._model_id if multiplexed_model_id is None else multiplexed_model_id
+        return other
+
+    def _new_call(self, args: tuple[object, ...], kwargs: dict[str, object]) -> Call:
+        request = _context.Request(_context.request.get().id or secrets.token_hex(12), self._model_id)
+        return Call(router_of(self.app_name, self.deployment_name), self._method, request, list(args), kwargs, stream=self._stream)
+
+
+class DeploymentHandle(_Handle):
+    """A deployment: ``handle.remote(…)`` calls its ``__call__``, ``handle.method.remote(…)`` another method. It can be sent anywhere."""
+
+    def remote(self, /, *args: object, **kwargs: object) -> Any:
+        """Makes a call and returns at once: a `DeploymentResponse`, or with the option ``stream`` a `DeploymentResponseGenerator`."""
+        call = self._new_call(args, kwargs)
+        _submit_after_arguments(call)
+        return DeploymentResponseGenerator(call) if self._stream else DeploymentResponse(call)
+
+
+class RayServeHandle(_Handle):
+    """A handle as Ray 1 had them."""
+
+    def remote(self, /, *args: object, **kwargs: object) -> ObjectRef[Any]:
+        """Makes a call and returns its ref. The call is bound to one replica, and fails if that is dead."""
+        call = self._new_call(args, kwargs)
+        ref: ObjectRef[Any] = call.router.send_now(call)
+        return ref
+
+
+def _submit_after_arguments(call: Call) -> None:
+    """Submits a call when the responses among its arguments are there, with their refs in their place. Their error is its error."""
+    for arguments, places in ((call.args, range(len(call.args))), (call.kwargs, list(call.kwargs))):
+        container: Any = arguments
+        for place in places:
+            if not isinstance(response := container[place], DeploymentResponse):
+                continue
+            before = response._call
+            if not before.outcome.done():
+                before.outcome.add_done_callback(lambda _: _deliver(lambda: _submit_after_arguments(call)))
+                return
+            if (error := before.outcome.exception()) is not None:
+                call.finish(error=error)
+                return
+            container[place] = before.sent
+    if not call.cancelled:
+        call.router.submit(call)

@@ -1,0 +1,55 @@
+"""What `status` returns."""
+
+from __future__ import annotations
+
+import enum
+from dataclasses import dataclass, field
+
+__all__ = ["ApplicationStatus", "ApplicationStatusOverview", "DeploymentStatus", "DeploymentStatusOverview", "ServeStatus"]
+
+
+class ApplicationStatus(enum.StrEnum):
+    """The state of an application. After ``DEPLOY_FAILED`` its former version, if it had one, still serves."""
+
+    DEPLOYING = "DEPLOYING"
+    DEPLOY_FAILED = "DEPLOY_FAILED"
+    RUNNING = "RUNNING"
+    UNHEALTHY = "UNHEALTHY"
+    DELETING = "DELETING"
+
+
+class DeploymentStatus(enum.StrEnum):
+    """The state of a deployment."""
+
+    UPDATING = "UPDATING"
+    HEALTHY = "HEALTHY"
+    UNHEALTHY = "UNHEALTHY"
+    UPSCALING = "UPSCALING"
+    DOWNSCALING = "DOWNSCALING"
+
+
+@dataclass(frozen=True, slots=True)
+class DeploymentStatusOverview:
+    """A deployment. ``replica_states`` counts its replicas by "STARTING", "RUNNING" and "STOPPING", where there are any."""
+
+    status: DeploymentStatus
+    replica_states: dict[str, int]
+    message: str
+
+
+@dataclass(frozen=True, slots=True)
+class ApplicationStatusOverview:
+    """An application, with its deployments by their names."""
+
+    status: ApplicationStatus
+    message: str
+    last_deployed_time_s: float
+    deployments: dict[str, DeploymentStatusOverview]
+
+
+@dataclass(frozen=True, slots=True)
+class ServeStatus:
+    """The proxy by the id of its node, and the applications by their names."""
+
+    proxies: dict[str, str] = field(default_factory=dict)
+    applications: dict[str, ApplicationStatusOverview] = field(default_factory=dict)

@@ -1,0 +1,70 @@
+"""What the tests of Serve share."""
+
+import asyncio
+import os
+import re
+import socket
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import requests
+
+import mobula
+from mobula import serve
+
+
+def new_events():
+    """Returns an actor by which tests and replicas wait for each other."""
+
+    @mobula.remote(num_cpus=0)
+    class Events:
+        def __init__(self):
+            self.events = {}
+
+        async def set(self, name):
+            self.events.setdefault(name, asyncio.Event()).set()
+
+        async def wait(self, name):
+            await self.events.setdefault(name, asyncio.Event()).wait()
+
+    return Events.remote()
+
+
+def held(events, **options):
+    """Returns an application whose requests say "began" and wait for "go"; or say "cancelled"."""
+
+    @serve.deployment(**options)
+    class Held:
+        async def __call__(self, _=None):
+            try:
+                await events.set.remote("began")
+                await events.wait.remote("go")
+            except (asyncio.CancelledError, mobula.exceptions.TaskCancelledError):
+                asyncio.get_running_loop().run_in_executor(None, events.set.remote, "cancelled")  # as no child of what is cancelled
+                raise
+            return "done"
+
+    return Held.bind()
+
+
+def metric(url, name):
+    return sum(map(float, re.findall(rf"^mobula_serve_{name}{{.*}} (\S+)$", requests.get(f"{url}/-/metrics").text, re.MULTILINE)))
+
+
+def connect(url):
+    return socket.create_connection(("127.0.0.1", urlsplit(url).port), timeout=60)
+
+
+def replicas(deployment):
+    return serve.status().applications["default"].deployments[deployment].replica_states
+
+
+def children(parent):
+    found = []
+    for pid in filter(str.isdigit, os.listdir("/proc")):
+        try:
+            if Path("/proc", pid, "stat").read_text().rpartition(")")[2].split()[1:2] == [str(parent)]:
+                found.append(int(pid))
+        except OSError:  # it has ended
+            continue
+    return found

@@ -1,0 +1,57 @@
+"""What is refused before anything starts."""
+
+import importlib
+import subprocess
+import sys
+
+import pytest
+
+from mobula import serve
+from mobula.ray import _library
+
+plain = serve.deployment(lambda: None)
+
+
+@pytest.mark.parametrize(
+    ("mistake", "text"),
+    [
+        (lambda: plain.options(num_replicas=0), "num_replicas must be at least 1"),
+        (lambda: plain.options(num_replicas="2"), "whole number"),
+        (lambda: plain.options(num_replicas=2, autoscaling_config={}), "not both"),
+        (lambda: plain.options(autoscaling_config={"min_replicas": 2}), "max_replicas must be at least 2"),
+        (lambda: plain.options(health_check_period_s=float("nan")), "finite"),
+        (lambda: plain.options(max_replicas_per_node=1), "no option 'max_replicas_per_node'"),
+        (lambda: plain.options(ray_actor_options={"name": "x"}), "cannot have 'name'"),
+        (lambda: plain.options(ray_actor_options={"num_cpus": -1}), "num_cpus"),
+        (lambda: plain.options(logging_config={"log_level": "LOUD"}), "log_level"),
+        (lambda: plain.options(name="a\nb"), "printable"),
+        (lambda: plain.bind(1), "no constructor"),
+        (lambda: serve.deployment(3), "class or a function"),
+        (lambda: serve.ingress(print)(plain), "below @serve.deployment"),
+        (lambda: serve.batch(print), "async def"),
+        (lambda: serve.run(plain), r"bind\(\)"),
+        (lambda: serve.run(plain.bind(), route_prefix="a/"), "begin with a slash"),
+        (lambda: serve.run(plain.bind(), route_prefix="/{x}"), "wildcards"),
+        (lambda: serve.run(plain.bind(), route_prefix="/-/routes"), "the proxy's"),
+        (lambda: serve.start(http_options={"middlewares": []}), "no option 'middlewares'"),
+    ],
+)
+def test_a_mistake_is_named(mistake, text):
+    with pytest.raises((TypeError, ValueError), match=text):
+        mistake()
+
+
+def test_a_number_of_replicas_and_autoscaling_replace_each_other():
+    auto = plain.options(num_replicas=3).options(num_replicas="auto", autoscaling_config={"min_replicas": 2})
+    assert (auto.autoscaling_config.min_replicas, auto.autoscaling_config.max_replicas) == (2, 100)
+    assert auto.options(num_replicas=4).autoscaling_config is None
+
+
+def test_all_of_rays_paths_have_their_names():
+    for module in map(importlib.import_module, _library.modules("mobula.ray.serve")):
+        assert all(hasattr(module, name) for name in module.__all__)
+
+
+def test_importing_loads_nothing_large():
+    code = "import sys, mobula.serve; assert not {'starlette', 'fastapi', 'numpy', 'yaml'} & set(sys.modules)"
+    subprocess.run([sys.executable, "-c", code], check=True)
