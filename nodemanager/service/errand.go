@@ -260,6 +260,9 @@ func (n *Node) onResult(s *session, m *mobulav1.Result) error {
 	}
 	if e.left == 0 {
 		n.freePlace(l, t)
+		if p := l.places[t.tmpl]; p != nil && p.total > 0 && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR {
+			p.total-- // an actor keeps its place: the other node says whether it has more
+		}
 		n.life.Returned(&t.Task, n.now-e.sent, n.now)
 		n.life.Finished(&t.Task, &l.Executor, n.now)
 		n.finish(t, &l.Executor, max(1, n.now-e.sent))
