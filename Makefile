@@ -191,6 +191,7 @@ slow: python typescript .venv-libraries/built ## Run the long suites: all tests,
 	@tools/fuzz.sh $(FUZZ_TIME)
 	@echo "==> pytest: packages from PyPI that are written for Ray"
 	@cd clients/python && MOBULA_THIRD_PARTY=1 ../../.venv/bin/python -m pytest -q tests/test_third_party.py
+	@cd clients/python && MOBULA_THIRD_PARTY=all ../../.venv/bin/python -m pytest -q tests/test_third_party.py -k "transformers or ultralytics or neuralforecast"
 	@echo "==> pytest: the lowest and the newest versions of what the package needs"
 	@cd clients/python && MOBULA_DEPENDENCIES=1 ../../.venv/bin/python -m pytest -q tests/test_dependencies.py
 	@echo "==> pytest: what thousands of rounds of mixed work leave behind"

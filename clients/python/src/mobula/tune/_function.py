@@ -14,7 +14,7 @@ import shutil
 import tempfile
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from mobula.air import Checkpoint, _session, report
@@ -164,8 +164,7 @@ class FunctionRun:
             import asyncio
 
             returned = asyncio.run(returned)
-        given: Iterable[Any] = returned if inspect.isgenerator(returned) else (returned,)
-        for metrics in given:
+        for metrics in returned if isinstance(returned, Iterator) else (returned,):
             if metrics is not None:
                 report(metrics)
 
