@@ -115,7 +115,7 @@ def test_tasks_of_two_stages_take_turns_with_a_resource():
     assert plan.count() == 2000
 
 
-def test_concurrency_limits_tasks(tmp_path):
+def test_concurrency_and_the_context_limit_tasks(tmp_path, capsys):
     def alone(row):
         (tmp_path / "lock").mkdir()
         sum(range(200_000))
@@ -123,6 +123,11 @@ def test_concurrency_limits_tasks(tmp_path):
         return row
 
     assert data.from_items(range(20)).map(alone, concurrency=1).count() == 20
+    plan = data.from_items(range(20)).map(alone)
+    plan.context.execution_options.resource_limits = data.ExecutionResources(cpu=1).copy(object_store_memory=1 << 20)
+    plan.context.enable_auto_log_stats = True
+    assert plan.count() == 20
+    assert "with a budget of 1.0 MiB" in capsys.readouterr().err
 
 
 def test_the_error_of_a_constructor_is_the_programs_own(same):

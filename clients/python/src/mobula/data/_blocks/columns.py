@@ -110,6 +110,11 @@ def pickled(values: Sequence[object]) -> Column:
     return pa.ExtensionArray.from_storage(ObjectType(storage.type), storage)
 
 
+def nulls(count: int, kind: pa.DataType) -> Column:
+    """Returns a column without values. Older versions of Arrow's own function make a broken one for tensors."""
+    return kind.wrap_array(pa.nulls(count, kind.storage_type)) if isinstance(kind, pa.BaseExtensionType) else pa.nulls(count, kind)
+
+
 def whole(column: Column) -> Column:
     """Returns a column as one Array, without a copy if it has one chunk."""
     if isinstance(column, pa.Array):

@@ -21,7 +21,7 @@ def table(named: dict[str, Column]) -> Block:
 
 def empty(schema: pa.Schema | None) -> Block:
     """Returns a block without rows."""
-    return table({field.name: pa.nulls(0, field.type) for field in schema or ()})
+    return table({field.name: columns.nulls(0, field.type) for field in schema or ()})
 
 
 def check_columns(present: Sequence[str], wanted: Iterable[str]) -> None:

@@ -60,7 +60,7 @@ class _Reader:
     @staticmethod
     def _column(block: Block, field: pa.Field) -> columns.Column:
         if field.name not in block.schema.names:
-            return pa.nulls(len(block), field.type)
+            return columns.nulls(len(block), field.type)
         values = block.column(field.name)
         return values if values.type == field.type or columns.special(values.type) else values.cast(field.type)
 
