@@ -47,12 +47,12 @@ def scaling(peer: bool, quick: bool) -> dict[str, float]:
 
     class Waiting(gymnasium.Wrapper):
         def step(self, action):
-            time.sleep(0.001)
+            time.sleep(0.005)
             return self.env.step(action)
 
     worlds = {
         "Pendulum": ("Pendulum-v1", (1, 2)),
-        "a simulator that waits 1 ms": (lambda: Waiting(gymnasium.make("Pendulum-v1", max_episode_steps=20)), (1, 8)),
+        "a simulator that waits 5 ms": (lambda: Waiting(gymnasium.make("Pendulum-v1", max_episode_steps=10)), (1, 8)),
     }
     figures = {}
     for config in (rl.ESConfig(episodes_per_batch=48, train_batch_size=1, noise_size=1_000_000), rl.A3CConfig(rollout_fragment_length=50)):

@@ -7,6 +7,7 @@ import threading
 import gymnasium
 import numpy as np
 import pytest
+from eventually import eventually
 from rl_worlds import ALGORITHMS, Count, small, weights
 
 import mobula
@@ -39,6 +40,23 @@ def test_a_tree_of_runners_finds_what_one_process_finds(build):
     assert alone.train()["timesteps_total"] == tree.train()["timesteps_total"] >= 500
     np.testing.assert_allclose(weights(alone), weights(tree), atol=1e-5)
     assert not any(tree.workers.foreach_worker(lambda runner: runner.kept.flags.writeable, local_env_runner=False)), "the noise was copied"
+
+
+@pytest.mark.parametrize(("name", "settings"), [("PPO", {}), ("A3C", {}), ("ES", {"tree_fan_out": 2})])
+def test_all_runners_play_at_the_same_time(build, tmp_path, name, settings):
+    def meet(env):
+        (tmp_path / str(env.config.worker_index)).touch()
+        eventually(lambda: len(os.listdir(tmp_path)) == 3)
+
+    assert build(name, num_env_runners=3, env_config={"at_step": meet}, **settings).train()["episode_reward_min"] == 15
+
+
+def test_a3c_does_not_wait_for_a_slow_runner(build, tmp_path):
+    def linger(env):
+        eventually(lambda: env.config.worker_index == 2 or (tmp_path / "trained").exists())
+
+    assert build("A3C", env_config={"at_step": linger}).train()["timesteps_total"] == 200
+    (tmp_path / "trained").touch()
 
 
 def test_environments_know_who_they_are_and_are_closed(build, tmp_path):
