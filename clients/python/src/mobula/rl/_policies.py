@@ -14,6 +14,9 @@ from mobula.rl._settings import ELSEWHERE
 from mobula.rl._specs import FlattenObservations, MeanStdFilter, MultiRLModuleSpec, PolicySpec, RLModuleSpec, model_settings
 from mobula.rl._types import PolicyID, Space
 
+_COMMON = ("explore", "clip_rewards", "horizon", "batch_mode", "rollout_fragment_length", "n_step", "num_env_runners", "num_gpus", "seed")
+"""Settings that one might want for a single policy, and that runners and the algorithm read once for all."""
+
 
 def config_of(name: PolicyID, config: AlgorithmConfig, envs: VectorEnv | None) -> AlgorithmConfig:
     """Returns the settings of one policy, in which the spaces, the filter and the model are filled in."""
@@ -22,6 +25,8 @@ def config_of(name: PolicyID, config: AlgorithmConfig, envs: VectorEnv | None) -
     if spec.policy_class is not None:
         raise ValueError(f"mobula.rl does not support a class for the policy {name!r}; {ELSEWHERE}")
     own = config.copy().update_from_dict(spec.config or {}).update_from_dict(config.algorithm_config_overrides_per_module.get(name, {}))
+    if differing := [setting for setting in _COMMON if own.get(setting) != config.get(setting)]:
+        raise ValueError(f"{' and '.join(differing)} must be the same for all policies, and {name!r} has its own")
     modules = own.rl_module_spec
     module = own.rl_module_spec = (modules.rl_module_specs.get(name) if isinstance(modules, MultiRLModuleSpec) else modules) or RLModuleSpec()
     own.rl_module(model=module.model_config or {})

@@ -68,6 +68,7 @@ def test_an_algorithm_has_its_own_copy():
         ({"env": Count, "env_config": {"pay": math.nan}}, "the reward nan at step 1"),
         ({"env": Guess, "env_config": {"signs": [7, 7]}}, "7 does not fit Discrete(2)"),
         ({"env": Turns, "policies": {"a", "b"}}, "policy_mapping_fn must say"),
+        ({"policies": {"a": rl.PolicySpec(config={"explore": False})}}, "explore must be the same for all policies"),
         ({"policy_mapping_fn": lambda: "x"}, "policy_mapping_fn gave 'x'"),
         ({"name": "DQN", "env": "Pendulum-v1"}, "DQN needs actions of a Discrete space"),
         ({"name": "DQN", "buffer_size": 0}, "capacity must be"),

@@ -177,8 +177,6 @@ class DQN(Algorithm):
     def _blueprint(self, config: DQNConfig) -> Blueprint:
         if not isinstance(config.action_space, spaces.Discrete):
             raise ValueError(f"DQN needs actions of a Discrete space, not of {config.action_space}: PPO, A3C and ES take any")
-        if config.n_step != self.config.n_step:
-            raise ValueError("n_step must be the same for all policies")
         blueprint = blueprint_of(config, "q")
         if blueprint.model_class is not None:  # it gives the Q-values itself
             return blueprint
