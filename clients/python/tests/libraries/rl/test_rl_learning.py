@@ -20,7 +20,8 @@ ES = {"episodes_per_batch": 20, "lr": 0.1, "eval_prob": 0.2, "report_length": 8}
         pytest.param(small("PPO", **PPO, num_envs_per_env_runner=4, num_env_runners=2), 300, 150_000, id="PPO"),
         pytest.param(small("PPO", "Pendulum-v1", **PPO, num_envs_per_env_runner=8, gamma=0.9, report_length=20), -800, 400_000, id="PPO continuous"),
         pytest.param(small("DQN", **DQN), 100, 80_000, id="DQN"),
-        pytest.param(small("A3C", **A3C, num_env_runners=2), 100, 200_000, id="A3C"),
+        pytest.param(small("A3C", **A3C, num_env_runners=1), 100, 200_000, id="A3C"),
+        pytest.param(small("A3C", **A3C, num_env_runners=2), 100, 200_000, id="A3C in any order", marks=pytest.mark.slow),
         pytest.param(small("ES", **ES, num_env_runners=2), 150, 400_000, id="ES"),
     ],
 )
