@@ -43,13 +43,15 @@ func newExchange(w *proxy.Response, r *http.Request, rootPath, prefix string, bo
 // Until then the call ends with the request. Afterwards it may go on, as the background tasks of a web framework do, and so it is read by a
 // goroutine that ends with it.
 func (x *exchange) run(to *replica) (pool.Outcome, error) {
-	ctx, cancel := context.WithCancel(context.WithoutCancel(x.r.Context()))
+	lasting := context.WithoutCancel(x.r.Context())
+	parts := to.http.Stream(lasting, x.head, x.body) // leaving the loop over them cancels the call
+	ctx, cancel := context.WithCancel(lasting)
 	detach := context.AfterFunc(x.r.Context(), cancel)
 	answered := make(chan error, 1)
 	go func() {
 		defer cancel()
 		whole := false
-		for item, err := range to.http.Stream(ctx, x.head, x.body).All(ctx) {
+		for item, err := range parts.All(ctx) {
 			if whole {
 				continue
 			}

@@ -17,6 +17,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"runtime"
 	"sync"
 
 	"golang.org/x/sync/errgroup"
@@ -56,6 +57,9 @@ type server struct {
 
 // Run serves until ctx or the controller ends.
 func Run(ctx context.Context, c Config) error {
+	// The heap is so small that it would be collected every few hundred requests. These pages are never touched, so they take no memory.
+	ballast := make([]byte, 16<<20)
+	defer runtime.KeepAlive(ballast)
 	p, err := proxy.New(c.HTTP)
 	if err != nil {
 		return err

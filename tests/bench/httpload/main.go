@@ -26,13 +26,12 @@ const patience = time.Minute
 func main() {
 	connections := flag.Int("connections", 64, "how many requests are under way at a time")
 	length := flag.Duration("for", 10*time.Second, "how long to send")
-	pause := flag.Duration("pause", 0, "how long a connection waits after each answer")
 	flag.Parse()
 	target, err := url.Parse(flag.Arg(0))
 	if err != nil || target.Scheme != "http" || target.Port() == "" {
 		log.Fatal("httpload takes one URL of the form http://host:port/path")
 	}
-	if err := json.NewEncoder(os.Stdout).Encode(load(target, *connections, *length, *pause)); err != nil {
+	if err := json.NewEncoder(os.Stdout).Encode(load(target, *connections, *length)); err != nil {
 		log.Fatal(err)
 	}
 }
@@ -47,7 +46,7 @@ type result struct {
 	LongestMs float64        `json:"longest_ms"`
 }
 
-func load(target *url.URL, connections int, length, pause time.Duration) result {
+func load(target *url.URL, connections int, length time.Duration) result {
 	var mu sync.Mutex // guards r and times
 	r := result{Failed: map[string]int{}}
 	var times []time.Duration
@@ -67,7 +66,6 @@ func load(target *url.URL, connections int, length, pause time.Duration) result 
 					c.close()
 				}
 				mu.Unlock()
-				time.Sleep(pause)
 			}
 		})
 	}

@@ -53,7 +53,9 @@ func (st *Stream) Next(ctx context.Context, b Blocker) (*Object, error) {
 			o := st.came[0]
 			st.came[0], st.came = nil, st.came[1:]
 			st.taken++
-			s.consumedLocked(st.items, st.taken)
+			if !st.end.Ready() { // else nobody waits to hear it
+				s.consumedLocked(st.items, st.taken)
+			}
 			s.mu.Unlock()
 			return o, nil
 		}

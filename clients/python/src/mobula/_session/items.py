@@ -34,8 +34,8 @@ class Items:
         """Whether an item may be given now: while there is credit, and in any case when its reader has read all before it."""
         return self._used < self._credit or self._read.get(execute.handle, 0) >= index - 1 or self._link.closed
 
-    def yield_item(self, execute: session_pb2.Execute, index: int, packed: PackedValue) -> None:
-        """Gives one item of a stream, counted from 1, and waits until it may.
+    def yield_item(self, execute: session_pb2.Execute, index: int, packed: PackedValue, *, ending: bool = False) -> None:
+        """Gives one item of a stream, counted from 1, and waits until it may. With ``ending`` it is written with the task's outcome, which follows.
 
         Raises:
             KeyboardInterrupt: the task was cancelled while it waited.
@@ -64,7 +64,8 @@ class Items:
                 return
             self._used += size + ITEM_OVERHEAD
             link.append(data)
-        link.kick()
+        if not ending:
+            link.kick()
 
     def on_yield(self, execute: session_pb2.Execute, index: int, callback: Callable[[], object]) -> None:
         """Calls callback once, when may_yield may have come true, from the thread that reads."""

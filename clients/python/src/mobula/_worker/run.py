@@ -230,8 +230,8 @@ class Outlet:
         self._session, self._execute, self._ahead = process.session, task.execute, task.template.options.generator_backpressure
         self.items = 0
 
-    async def give(self, item: object) -> None:
-        """Sends an item, when there is credit and the reader is as near as the call's backpressure wants it."""
+    async def give(self, item: object, *, ending: bool = False) -> None:
+        """Sends an item, when there is credit and the reader is as near as the call's backpressure wants it. ``ending``: the call returns next."""
         import asyncio
 
         items, execute = self._session.work.items, self._execute
@@ -245,7 +245,7 @@ class Outlet:
                 await _told(asyncio.get_running_loop(), partial(items.on_consumed, execute, index - self._ahead))
             else:
                 break
-        items.yield_item(execute, index, _values.pack(item))
+        items.yield_item(execute, index, _values.pack(item), ending=ending)
         self.items = index
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import functools
 from collections.abc import Iterable, Mapping
 from typing import Any
 from urllib.parse import unquote
@@ -20,6 +21,7 @@ PLAIN_TEXT = b"text/plain; charset=utf-8"
 Headers = Iterable[tuple[bytes, bytes]]
 
 
+@functools.lru_cache(maxsize=1024)
 def _address(text: bytes) -> tuple[str, int]:
     host, _, port = text.decode().rpartition(":")
     return host.strip("[]"), int(port)
@@ -82,10 +84,10 @@ class Exchange:
             raise RuntimeError(f"the ASGI message {message['type']!r} is not expected here")
 
     async def answer(self, status: int, content_type: bytes, body: bytes) -> None:
-        """Sends a whole answer."""
+        """Sends a whole answer, as the last thing that the call does."""
         self.status = status
         self._head = b"%d\nContent-Type\n%b\nContent-Length\n%d" % (status, content_type, len(body))
-        await self._write(body, last=True)
+        await self._write(body, last=True, ending=True)
 
     async def end(self) -> None:
         """Is called when the application has returned."""
@@ -107,12 +109,12 @@ class Exchange:
             lines += (name, value)
         self.status, self._head = status, b"\n".join(lines)
 
-    async def _write(self, body: bytes, *, last: bool) -> None:
+    async def _write(self, body: bytes, *, last: bool, ending: bool = False) -> None:
         if self._answered.is_set():
             return
         head, self._head = self._head, b""
         flags = _LAST if last else 0
-        await self._outlet.give(b"%c%b%b%b" % (flags | _HEAD, len(head).to_bytes(4), head, body) if head else b"%c%b" % (flags, body))
+        await self._outlet.give(b"%c%b%b%b" % (flags | _HEAD, len(head).to_bytes(4), head, body) if head else b"%c%b" % (flags, body), ending=ending)
         if last:
             self._answered.set()
 
@@ -150,7 +152,8 @@ class Socket(Exchange):
         elif self.status:
             await self._write(_CLOSE + message.get("code", 1000).to_bytes(2) + (message.get("reason") or "").encode()[:123], last=True)
         else:
-            await self.answer(403, PLAIN_TEXT, b"The WebSocket was not accepted.")
+            self._begin(403, ())
+            await self._write(b"", last=True)
 
     async def end(self) -> None:
         """Closes the socket, if the application has not."""

@@ -1,4 +1,4 @@
-"""Load for MOBULA_SERVE_SOAK seconds (600) while replicas are killed and the application is updated. With -s it prints its figures."""
+"""Replicas are killed and updated while all of them are full and more requests wait. With -s it prints its figures."""
 
 import asyncio
 import json
@@ -17,6 +17,8 @@ from mobula import serve
 from mobula.util import state
 
 SECONDS = float(os.environ.get("MOBULA_SERVE_SOAK", "600"))
+RATE = float(os.environ.get("MOBULA_SERVE_SOAK_RATE", "2000"))
+"""Requests per second at most."""
 INSIDE = 2
 """Requests that one caller has at a replica. A model has two callers."""
 
@@ -24,7 +26,7 @@ INSIDE = 2
 def application():
     @serve.deployment(num_replicas=2, max_ongoing_requests=INSIDE)
     async def model(n):
-        await asyncio.sleep(0.005)
+        await asyncio.sleep(2 * INSIDE / RATE)
         return 2 * n
 
     @serve.deployment(num_replicas=2, max_ongoing_requests=INSIDE, logging_config={"log_level": "CRITICAL"})
@@ -65,7 +67,7 @@ def test_only_requests_inside_killed_replicas_are_lost(url, tmp_path):
     answered, lost, footprints, end = 0, [], [], time.monotonic() + SECONDS
     while time.monotonic() < end:
         updates = len(footprints) % 5 == 4
-        with subprocess.Popen([generator, "-connections", "16", "-pause", "30ms", "-for", "5s", url], stdout=subprocess.PIPE) as load:
+        with subprocess.Popen([generator, "-connections", "16", "-for", "10s", url], stdout=subprocess.PIPE) as load:
             time.sleep(random.uniform(0.2, 1))  # the moment of the fault
             if updates:
                 serve.run(application())
