@@ -122,10 +122,10 @@ func (p *Pool[R]) launch(rank int) *member[R] {
 	ctx, cancel := context.WithCancel(p.ctx)
 	m := &member[R]{version: p.spec.Version, rank: rank, cancel: cancel, idle: make(chan struct{})}
 	p.members = append(p.members, m)
-	start := p.spec.Start
+	start, at := p.spec.Start, Place{Rank: rank, Retry: p.failures > 0, Crowded: p.makeRoom}
 	p.lives.Go(func() {
 		defer cancel()
-		replica, err := start(ctx, Place{Rank: rank, Crowded: p.makeRoom})
+		replica, err := start(ctx, at)
 		if err == nil {
 			p.started(m, replica)
 			replica.Watch(ctx)

@@ -24,6 +24,8 @@ type Replica interface {
 type Place struct {
 	// Rank is the lowest number from 0 that no other replica of the version has.
 	Rank int
+	// Retry says that the start before this one has failed.
+	Retry bool
 	// Crowded says that the replica waits for resources. The pool then stops a replica of an older version, if it has one.
 	Crowded func()
 }

@@ -135,7 +135,7 @@ func specOf[H Handle](c Config, create func(context.Context) H) pool.Spec[replic
 		MaxQueued: cmp.Or(c.MaxQueued, 10_000), Drain: cmp.Or(c.Drain, 20*time.Second), StartAttempts: 3,
 	}
 	return pool.Spec[replica[H]]{Config: config, Start: func(ctx context.Context, at pool.Place) (replica[H], error) {
-		if c.StopFirst {
+		if c.StopFirst && !at.Retry { // one that failed has left its room
 			at.Crowded()
 		}
 		r := replica[H]{handle: create(context.WithoutCancel(ctx))}

@@ -31,7 +31,7 @@ from mobula.util.scheduling_strategies import NodeAffinitySchedulingStrategy
 def answer(ref: ObjectRef[Any]) -> Any:
     """Returns what the controller answers. What it refuses is raised as if it had been refused here."""
     try:
-        return mobula.get(ref)
+        return mobula.get(ref) if ReplicaContext.current is None else ref.future().result()  # get would warn of the event loop
     except RayTaskError as e:
         if isinstance(e.cause, (RayServeException, ValueError)):
             raise e.cause.with_traceback(None) from None
@@ -135,9 +135,8 @@ def run(
     Raises:
         DeployError: a constructor raised, the route is taken, or the cluster has no room. A former version of the application goes on serving.
     """
-    if isinstance(route_prefix, EllipsisType):
-        route_prefix = target.deployment._options.get("route_prefix", "/") if isinstance(target, Application) else "/"
-    checked = RunTarget(target, name, route_prefix, logging_config)
+    default = target.deployment._options.get("route_prefix", "/") if isinstance(target, Application) else "/"
+    checked = RunTarget(target, name, default if isinstance(route_prefix, EllipsisType) else route_prefix, logging_config)
     if address := {option: value for option, value in (("host", host), ("port", port)) if value is not None}:
         open_controller(parse(HTTPOptions, address))
     return run_many([checked], blocking)[0]

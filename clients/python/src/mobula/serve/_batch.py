@@ -8,7 +8,7 @@ import contextvars
 import functools
 import inspect
 from collections import deque
-from collections.abc import AsyncIterator, Callable, Sized
+from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, field, replace
 from typing import Any, overload
 
@@ -166,10 +166,10 @@ class _Batcher:
             caller.give(_END)
 
     def _share(self, results: Any, callers: list[_Caller]) -> None:
-        count = len(results) if isinstance(results, Sized) else f"a {type(results).__name__}"
+        count = len(results) if hasattr(results, "__len__") else f"a {type(results).__name__}"
         if count != len(callers):
             raise RayServeException(f"{self._function.__name__} must give a list of {len(callers)} results for its batch, and gave {count}")
-        for caller, result in zip(callers, iter(results), strict=True):
+        for caller, result in zip(callers, results, strict=True):
             caller.give(_END if result is StopIteration or result is StopAsyncIteration else result)
 
 

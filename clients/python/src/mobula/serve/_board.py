@@ -119,8 +119,8 @@ class Board:
             self._notify()
             await member.stop(grace_s)
 
-    async def follow(self, key: str, known: Table | None, router: str, load: float) -> Table | None:
-        """Returns the table of a deployment when it is not the known one, or when the router's load is wanted again; None when it is gone."""
+    async def follow(self, key: str, known: Table | None, router: str, load: float) -> Table | bool:
+        """Returns the table of a deployment when it is not the known one; False when it is gone, True when the router shall ask again."""
         wanted = self._wanted.get(key)
         patience: float = _FOLLOW_S
         if wanted is not None and wanted.spec.config.autoscaling_config is not None:
@@ -129,7 +129,8 @@ class Board:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(patience):
                 await self._until(lambda: wanted is None or self._wanted.get(key) is not wanted or self._table(key) != known)
-        return self._table(key)
+        table = self._table(key)
+        return table is not None and (table == known or table)
 
     def _table(self, key: str) -> Table | None:
         if key not in self._wanted:

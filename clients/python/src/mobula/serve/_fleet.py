@@ -12,7 +12,7 @@ from typing import Any
 import mobula
 from mobula import ActorHandle
 from mobula._calls.placement_group import PlacementGroup, placement_group, remove_placement_group
-from mobula.exceptions import RayError, RayTaskError
+from mobula.exceptions import RayActorError, RayError, RayTaskError
 from mobula.serve._replica import ServeReplica
 from mobula.serve._specs import CALLS_MAX, DeploymentSpec
 from mobula.serve.exceptions import RayServeException
@@ -133,6 +133,9 @@ class Member:
                     await self.actor.check_health.remote(c.health_check_period_s)
                 failures.clear()
             except (RayError, TimeoutError) as e:
+                if isinstance(e, RayActorError) and not isinstance(e, RayTaskError):
+                    failures.append(e.error.message if e.error else str(e))
+                    break
                 failures.append(describe(e) or f"check_health took more than {c.health_check_timeout_s:g} s")
         print(f"A replica of {self.spec.key} is being replaced: {failures[-1]}", file=sys.stderr, flush=True)
 

@@ -185,7 +185,7 @@ class ServeReplica:
                 importlib.import_module("mobula.serve._requests")
         await self.configure(spec)
         if checks := hasattr(served, "check_health"):
-            await resolved(served.check_health())
+            await resolved(self._served.check_health())
         return checks
 
     async def configure(self, spec: DeploymentSpec) -> None:

@@ -38,7 +38,7 @@ class HTTPRequest(Request):  # type: ignore[misc]
 
 
 @functools.cache
-def _awaitable_kind(kind: type) -> Callable[[object], object]:
+def _awaitable_kind(kind: type) -> type:
     async def call(self: object) -> object:
         return kind(self)
 

@@ -18,7 +18,7 @@ from typing import Any
 import mobula
 from mobula import ActorHandle, ObjectRefGenerator
 from mobula._calls.refs import _deliver
-from mobula._session.process import session
+from mobula._session.process import process, session
 from mobula.exceptions import RayActorError, RayError, RayTaskError
 from mobula.serve._context import Request
 from mobula.serve._specs import CONTROLLER, NAMESPACE, Table, key_of
@@ -78,7 +78,7 @@ class Call:
         self.cancelled = True
         self.finish(error=self.cancellation())
         self.router.withdraw(self)
-        if self.sent is not None and not self.router.session.closed:
+        if self.sent is not None and self.router.connected:
             mobula.cancel(self.sent)
 
     def cancellation(self) -> RequestCancelledError:
@@ -90,7 +90,7 @@ class Router:
     """Gives calls to the least busy replica that has room. It counts only those of this process; a replica holds back what is too much for it."""
 
     def __init__(self, key: str) -> None:
-        self.session = session()
+        self._session = session()
         self.closed = ""  # why, once it is
         self._key = key
         self._id = secrets.token_hex(8)
@@ -102,6 +102,11 @@ class Router:
         self._turn = 0
         self._used = True
         self._follow()
+
+    @property
+    def connected(self) -> bool:
+        """Whether its session is still open. A call after its end would start a new node."""
+        return process.session is self._session and not self._session.closed
 
     def submit(self, call: Call) -> None:
         """Sends a call as soon as a replica has room."""
@@ -135,7 +140,7 @@ class Router:
 
     def _take(self, call: Call, *, overfill: bool = False) -> ActorHandle[Any] | None:
         """Counts a call at the replica that shall have it, if one has room."""
-        if self._table is None or not self._ongoing:
+        if self._table is None or not self._ongoing or not self.connected:
             return None
         replicas, limit, model = list(self._ongoing), self._table.max_ongoing, call.request.model_id
         best = replicas[zlib.crc32(model.encode()) % len(replicas)] if model else None  # the proxy chooses alike
@@ -219,9 +224,10 @@ class Router:
         question = contextvars.Context().run(self._controller.follow.remote, self._key, self._table, self._id, load)
         question.future().add_done_callback(self._followed)
 
-    def _followed(self, reply: Future[Table | None]) -> None:
-        ended = reply.exception() is not None or self.session.closed
-        table = None if ended else reply.result()
+    def _followed(self, reply: Future[Table | bool]) -> None:
+        ended = reply.exception() is not None or not self.connected
+        said = False if ended else reply.result()
+        table = self._table if said is True else said or None
         with self._changed:
             self._table = table
             self._ongoing = {replica: self._ongoing.get(replica, 0) for replica in table.replicas} if table else {}
@@ -239,10 +245,9 @@ _routers_lock = threading.Lock()
 
 def router_of(app: str, deployment: str) -> Router:
     """Returns this process's router for a deployment."""
-    current = session()
     with _routers_lock:
         router = _routers.get((app, deployment))
-        if router is None or router.closed or router.session is not current:
+        if router is None or router.closed or not router.connected:
             router = _routers[app, deployment] = Router(key_of(app, deployment))
         return router
 

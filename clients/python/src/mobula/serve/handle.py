@@ -106,7 +106,7 @@ class DeploymentResponseGenerator(_Response):
         return ref
 
     def __del__(self) -> None:
-        if not self._ended and not self._call.router.session.closed:
+        if not self._ended and self._call.router.connected:
             _deliver(self._call.cancel)  # a finaliser may run while the router's lock is held
 
 

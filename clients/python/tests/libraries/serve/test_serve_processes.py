@@ -142,6 +142,7 @@ def test_requests_time_out_and_calls_end_with_the_session():
     for call in calls:
         with pytest.raises((RayServeException, mobula.exceptions.RayError)):
             call.result()
+    assert not mobula.is_initialized()
 
 
 def test_replicas_spread_over_nodes_and_move_when_one_is_lost():
