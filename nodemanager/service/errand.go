@@ -260,8 +260,8 @@ func (n *Node) onResult(s *session, m *mobulav1.Result) error {
 	}
 	if e.left == 0 {
 		n.freePlace(l, t)
-		if p := l.places[t.tmpl]; p != nil && p.total > 0 && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR {
-			p.total-- // an actor keeps its place: the other node says whether it has more
+		if t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR {
+			l.occupy(t.tmpl)
 		}
 		n.life.Returned(&t.Task, n.now-e.sent, n.now)
 		n.life.Finished(&t.Task, &l.Executor, n.now)

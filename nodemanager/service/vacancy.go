@@ -53,6 +53,20 @@ func (n *Node) placesAt(l *link, t *template) int {
 	return 0
 }
 
+// occupy takes note that an actor was made at the other node. It keeps its place, and what it holds may be what was promised to other templates:
+// the other node is asked again before it gets more.
+func (x *errands) occupy(actor *template) {
+	holds := actor.classes.plain != nil && !actor.classes.plain.Spec().Shape.Empty()
+	for t, p := range x.places {
+		switch {
+		case t == actor && p.total > 0:
+			p.total--
+		case holds:
+			p.total = 0
+		}
+	}
+}
+
 // onVacancy takes from another node how many tasks of a template it takes, or tells it how many this one does.
 func (n *Node) onVacancy(s *session, m *mobulav1.Vacancy) error {
 	l := s.link
