@@ -66,7 +66,7 @@ var ErrNextLife = errors.New("its server goes on, with the next life of the node
 // beat tells the control plane that the node lives and what it has free, until the context ends. A node that the cluster has given up, or that has not
 // reached it for a lease, shall end: that is before the others take it for dead, and do its work again.
 func (c *cluster) beat(ctx context.Context) {
-	p := pulse{heard: time.Now(), suspended: suspended(), behind: true, bound: c.server == nil}
+	p := pulse{heard: time.Now(), answered: time.Now(), suspended: suspended(), behind: true, bound: c.server == nil}
 	c.extend(&p, p.heard)
 	p.now.free, p.now.queued = c.node.Load()
 	p.idle = p.now
@@ -123,6 +123,7 @@ func (p *pulse) stoodStill(since time.Time) error {
 type pulse struct {
 	idle, now, told load
 	heard           time.Time     // from when the lease counts
+	answered        time.Time     // when the last beat was sent that was answered
 	bound           bool          // by a lease: not a sole server, nor one of which the others have not heard yet
 	known           bool          // to the control plane
 	behind          bool          // the last beat was not taken, or the next must come at once
@@ -176,6 +177,7 @@ func (c *cluster) beatOnce(ctx context.Context, p *pulse) error {
 		return cmp.Or(p.stoodStill(sent), c.unanswered(p, s))
 	}
 	p.bound = c.server == nil || len(c.control.Voters()) > 1
+	p.answered = sent
 	c.extend(p, sent)
 	return nil
 }
@@ -184,17 +186,17 @@ func (c *cluster) beatOnce(ctx context.Context, p *pulse) error {
 // it keeps its lease, and with it all that it runs.
 func (c *cluster) unanswered(p *pulse, s *status.Status) error {
 	outage := c.control.Outage()
-	if outage.Certain.After(p.heard) && time.Since(p.heard) < lease && time.Since(outage.Since) < cmp.Or(c.cfg.OutageTimeout, outageTimeout) {
+	if outage.Certain.After(p.heard) && time.Since(p.heard) < lease && time.Since(p.answered) < cmp.Or(c.cfg.OutageTimeout, outageTimeout) {
 		c.extend(p, outage.Certain)
 	}
 	if !p.bound || time.Since(p.heard) < lease {
 		return nil
 	}
-	who, since := "the head at "+c.control.Address(), p.heard
-	if !outage.Since.IsZero() {
-		who, since = "the control plane", earlier(since, outage.Since)
+	who := "the control plane"
+	if len(c.control.Voters()) < 2 {
+		who = "the head at " + c.control.Address()
 	}
-	why := fmt.Sprintf("%s has not answered for %v", who, time.Since(since).Round(100*time.Millisecond))
+	why := fmt.Sprintf("%s has not answered for %v", who, time.Since(p.answered).Round(100*time.Millisecond))
 	if s.Code() != codes.DeadlineExceeded {
 		cause, _, _ := strings.Cut(s.Message(), ". ") // what follows says what still works
 		why += ": " + cause

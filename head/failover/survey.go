@@ -25,12 +25,12 @@ const (
 	Led
 )
 
-// Outage is a time in which no server that the node reaches has a leader. The zero value is none.
+// Outage is a time in which no server that the node reaches has a leader.
 type Outage struct {
-	// Since is when it was noticed.
+	// Since is when it was noticed; zero when there is none.
 	Since time.Time
 	// Certain is when it was last certain that there is no leader at all, not even out of reach: so many servers were down or leaderless that
-	// the rest are no majority. Nobody gives a node up within a lease from then. Zero is never.
+	// the rest are no majority. Nobody gives a node up within a lease from then. It stays when the outage is over; zero is never.
 	Certain time.Time
 	// missing are the voters that do not answer.
 	missing []string
@@ -91,7 +91,7 @@ func (c *Conn) survey(ctx context.Context) {
 		c.use(best.address)
 	}
 	if max(best.health, health[used.address]) == Led || len(c.voters) < 2 {
-		c.outage = Outage{}
+		c.outage = Outage{Certain: c.outage.Certain}
 		return
 	}
 	c.outage.note(began, c.voters, health)
