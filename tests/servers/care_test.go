@@ -2,6 +2,7 @@ package servers
 
 import (
 	"bytes"
+	"flag"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -131,18 +132,29 @@ func TestClusterIsUpgradedNodeByNode(t *testing.T) {
 }
 
 // oneServerOnly is a commit from before there could be several servers.
-const oneServerOnly = "3cc0805"
+const oneServerOnly = "65408ec"
 
-func TestClusterOfAVersionWithOneServerIsUpgradedWhileItRuns(t *testing.T) {
-	t.Parallel()
-	long(t, "builds another version")
+var older = flag.String("older", "", "a mobula binary of such a version, in place of building one")
+
+func olderBinary(t *testing.T) string {
+	t.Helper()
+	if *older != "" {
+		return *older
+	}
 	source := t.TempDir()
 	if out, err := exec.Command("bash", "-o", "pipefail", "-c", `git -C ../.. archive "$0" | tar -x -C "$1"`, oneServerOnly, source).CombinedOutput(); err != nil {
 		t.Skipf("this checkout lacks the history: %v: %s", err, out)
 	}
+	path := filepath.Join(source, "mobula")
+	check(t, build(source, path, "v0.0.0-old"))
+	return path
+}
+
+func TestClusterOfAVersionWithOneServerIsUpgradedWhileItRuns(t *testing.T) {
+	t.Parallel()
+	long(t, "builds another version")
 	first := newNode(t, "up")
-	first.binary = filepath.Join(source, "mobula")
-	check(t, build(source, first.binary, "v0.0.0-old"))
+	first.binary = olderBinary(t)
 	old := first.start().joiner("--cpus=1", "--resource=old=1")
 	old.binary = first.binary
 	p := startProgram(t, first)
