@@ -189,6 +189,7 @@ slow: python typescript .venv-libraries/built ## Run the long suites: all tests,
 	@echo "==> go test -race"
 	@go test -race -timeout 60m $(PKG)
 	@tools/fuzz.sh $(FUZZ_TIME)
+	@$(MAKE) --no-print-directory scenarios
 	@echo "==> pytest: packages from PyPI that are written for Ray"
 	@cd clients/python && MOBULA_THIRD_PARTY=1 ../../.venv/bin/python -m pytest -q tests/test_third_party.py
 	@cd clients/python && MOBULA_THIRD_PARTY=all ../../.venv/bin/python -m pytest -q tests/test_third_party.py -k "transformers or ultralytics or neuralforecast"
@@ -200,6 +201,11 @@ slow: python typescript .venv-libraries/built ## Run the long suites: all tests,
 	@cd clients/python && ../../.venv-libraries/bin/python -m pytest -q -m slow tests/libraries
 	@echo "==> build for linux/arm64"
 	@GOOS=linux GOARCH=arm64 CGO_ENABLED=0 go build ./...
+
+.PHONY: scenarios
+scenarios: python ## Run the failure scenarios, and write docs/scenarios.md.
+	@echo "==> scenarios"
+	@cd clients/python && MOBULA_BINARY="$(CURDIR)/bin/mobula" ../../.venv/bin/python -m tests.scenarios.report
 
 .PHONY: demo
 demo: ## Run the main example on real input: an index of the Go toolchain's own source.

@@ -1,0 +1,58 @@
+"""Each scenario has nodes of its own. Together they take minutes, so they run only with MOBULA_SCENARIOS=1."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from .rig import Site
+from .work import Tally
+
+
+@pytest.fixture
+def site(request: pytest.FixtureRequest) -> Iterator[Site]:
+    """A place for nodes, without any."""
+    if not os.environ.get("MOBULA_SCENARIOS"):
+        pytest.skip("takes minutes: make scenarios")
+    made = Site(request.getfixturevalue("binary"))
+    yield made
+    made.close()
+
+
+@pytest.fixture
+def one(site: Site) -> Site:
+    """A head with four CPUs, to which this process is connected."""
+    site.start("--cpus=4").connect()
+    return site
+
+
+@pytest.fixture
+def two(one: Site) -> Site:
+    """That head, and a member with the resource ``far``."""
+    one.start_far()
+    return one
+
+
+@pytest.fixture
+def served(site: Site) -> Site:
+    """Three servers without CPUs, and a member to which this process is connected."""
+    site.start("--cpus=0", "--shards=2")
+    for _ in range(2):
+        site.start("--cpus=0", "--control")
+    site.start("--cpus=4").connect()
+    return site
+
+
+@pytest.fixture
+def runs(tmp_path: Path) -> Tally:
+    """Counts how often something has run."""
+    return Tally(tmp_path / "runs")
+
+
+@pytest.fixture
+def gate(tmp_path: Path) -> Tally:
+    """Holds work until the test adds to it."""
+    return Tally(tmp_path / "gate")

@@ -1,0 +1,176 @@
+"""Nodes that die and are drained, placement groups, and RPCs that go wrong."""
+
+from __future__ import annotations
+
+import signal
+from collections.abc import Iterator
+
+import pytest
+
+import mobula
+from mobula import exceptions
+from mobula.util import placement_group, remove_placement_group, state
+from mobula.util.scheduling_strategies import NodeAffinitySchedulingStrategy, PlacementGroupSchedulingStrategy
+
+from .rig import FAR, PATIENCE_S, Node, Site, ended, get, until
+from .work import Counter, Tally, call, here, hold, large
+
+
+def death_of(node: Node) -> str:
+    until(lambda: state.get_node(node.id).state == "DEAD")
+    return state.get_node(node.id).state_message
+
+
+def test_n01_deaths_say_how(two: Site) -> None:
+    """A node that got SIGTERM is listed as shut down, one that was killed as fallen silent."""
+    other = two.start()
+    two.far.end()
+    other.end(signal.SIGTERM)
+    assert "shut down" in death_of(other) and "nothing was heard" in death_of(two.far)
+
+
+def test_n02_one_event_for_a_death(two: Site) -> None:
+    """A killed node makes one event that is not mere information, and one that ends in order none."""
+    two.start().end(signal.SIGTERM)
+    two.far.end()
+    death_of(two.far)
+    assert ["nothing was heard" in event.message for event in state.list_cluster_events() if event.severity != "INFO"] == [True]
+
+
+def test_n03_draining_may_be_repeated(two: Site) -> None:
+    """Two nodes are drained ten times over, and leave once."""
+    for node in (two.far, two.start()) * 10:
+        assert "has left" in two.nodes[0].run("drain", node.id).stdout
+    assert sorted(node.state for node in state.list_nodes()) == ["ALIVE", "DEAD", "DEAD"]
+
+
+def test_n06_a_busy_node_says_what_it_has(two: Site, runs: Tally, gate: Tally) -> None:
+    """A busy node says why it has not left, and leaves when it is idle."""
+    ref = hold.options(**FAR).remote(runs, gate, 7)
+    runs.wait()
+    assert "it still has 1 task" in two.nodes[0].run("drain", two.far.id, "--timeout=1ms").stderr
+    gate.add()
+    assert (get(ref), two.far.process.wait(PATIENCE_S), runs.count()) == (7, 0, 1)
+
+
+def test_n07_a_deadline_ends_a_busy_node(two: Site, runs: Tally, gate: Tally) -> None:
+    """A negative deadline is refused; at a proper one a busy node ends."""
+    ref = hold.options(max_retries=0, **FAR).remote(runs, gate)
+    runs.wait()
+    assert "above zero" in two.nodes[0].run("drain", two.far.id, "--timeout=-1s", "--force").stderr
+    assert "has left" in two.nodes[0].run("drain", two.far.id, "--timeout=1ms", "--force").stdout
+    with pytest.raises((exceptions.NodeDiedError, exceptions.WorkerCrashedError)):
+        get(ref)
+
+
+def test_n08_a_draining_node_gets_nothing(two: Site) -> None:
+    """What must run at a draining node fails, and what would like to runs elsewhere."""
+    keeper = Counter.options(**FAR).remote()
+    get(keeper.pid.remote())
+    two.nodes[0].run("drain", two.far.id, "--timeout=1ms")
+    assert get(call.options(scheduling_strategy=NodeAffinitySchedulingStrategy(two.far.id, soft=True)).remote(here)) == two.nodes[0].id
+    with pytest.raises(exceptions.TaskUnschedulableError):
+        get(call.options(scheduling_strategy=NodeAffinitySchedulingStrategy(two.far.id, soft=False)).remote(here))
+    assert not placement_group([{"far": 0.1}]).wait(1)
+
+
+def test_n09_a_death_by_draining_says_so(two: Site) -> None:
+    """The error of an actor that has ended with a drained node says that."""
+    counter = Counter.options(**FAR).remote()
+    get(counter.pid.remote())
+    two.nodes[0].run("drain", two.far.id, "--timeout=1ms", "--force")
+    with pytest.raises(exceptions.ActorDiedError, match="drained"):
+        get(counter.pid.remote())
+
+
+def test_n10_the_driver_hears_of_a_death(two: Site, capfd: pytest.CaptureFixture[str]) -> None:
+    """The driver is told of a node that the cluster has given up."""
+    two.far.end()
+    until(lambda: f"node {two.far.id}" in capfd.readouterr().err)
+
+
+def test_z01_the_list_names_who_was_killed(one: Site) -> None:
+    """The nodes that are listed as dead are those that were killed."""
+    killed = [one.start() for _ in range(4)][::2]
+    for node in killed:
+        node.end()
+    until(lambda: {node.node_id for node in state.list_nodes() if node.state == "DEAD"} == {node.id for node in killed})
+
+
+def test_p01_bundles_are_placed_again(site: Site) -> None:
+    """Three of a group's four nodes die while placing is slow; its actors run again on new ones."""
+    site.start("--fault=PlaceBundles:delay=500ms").connect()
+    nodes = [site.start_far() for _ in range(4)]
+    group = placement_group([{"far": 1}] * 4)
+    lasting = {"max_restarts": -1, "max_task_retries": -1, **FAR}
+    actors = [Counter.options(scheduling_strategy=PlacementGroupSchedulingStrategy(group, i), **lasting).remote() for i in range(4)]
+    get([actor.pid.remote() for actor in actors])
+    for node in nodes[1:]:
+        node.end()
+    nodes[1:] = [site.start_far() for _ in range(3)]
+    assert set(get([actor.call.remote(here) for actor in actors])) == {node.id for node in nodes}
+
+
+def test_p03_slow_placing(site: Site) -> None:
+    """A group whose placing is delayed is ready later, and gives all back."""
+    site.start("--fault=PlaceBundles:delay=2s").connect()
+    site.start_far()
+    group = placement_group([{"far": 1}])
+    assert not group.wait(0.2) and group.wait(PATIENCE_S)
+    remove_placement_group(group)
+    until(lambda: site.far.status()["resources"]["far"]["free"] == 1)
+
+
+@pytest.fixture
+def faulty(site: Site) -> Iterator[Site]:
+    """Two members whose first calls of each kind to the control plane are lost, lose their reply and come twice; so do many later ones."""
+    methods, kinds = ("ApplyCommands", "GetRecords", "FindRoom", "PlaceBundles", "WatchEffects"), ("lose-request", "lose-reply", "duplicate")
+    head = site.start("--cpus=0", *(f"--fault={method}:{kind},{often}" for method in methods for kind in kinds for often in ("times=1", "rate=0.2")))
+    site.start("--cpus=2").connect()
+    site.start_far("--fault=Drain:duplicate")
+    yield site
+    assert all(f"fault={kind}" in head.log() for kind in kinds)
+
+
+def test_x01_room_is_granted_once(faulty: Site, runs: Tally) -> None:
+    """With RPCs lost and repeated, each task runs once and all resources come back."""
+    get([call.options(resources={"far": 1}).remote(runs.add) for _ in range(50)])
+    assert runs.count() == 50
+    until(lambda: faulty.far.status()["resources"]["far"]["free"] == 1)
+
+
+def test_x02_effects_happen_once(faulty: Site) -> None:
+    """Likewise, groups give their bundles back, and a drained node leaves."""
+    for _ in range(3):
+        group = placement_group([{"far": 1}])
+        assert group.wait(PATIENCE_S)
+        remove_placement_group(group)
+    assert "has left" in faulty.nodes[1].run("drain", faulty.far.id).stdout
+    assert faulty.far.process.wait(PATIENCE_S) == 0
+
+
+def test_x03_a_kill_ends_the_process(faulty: Site) -> None:
+    """Likewise, the process of a killed actor ends and its name is free."""
+    for _ in range(3):
+        counter = Counter.options(name="counter", **FAR).remote()
+        pid = get(counter.pid.remote())
+        mobula.kill(mobula.get_actor("counter"))
+        until(lambda pid=pid: ended(pid) and not mobula.util.list_named_actors())
+
+
+def test_x04_calls_keep_their_order(faulty: Site) -> None:
+    """Likewise, calls that are lost on their way, with the node that they went to, run in their order."""
+    counter = Counter.options(max_restarts=1, max_task_retries=1, **FAR).remote()
+    get(counter.pid.remote())
+    faulty.far.process.send_signal(signal.SIGSTOP)
+    refs = [counter.add.remote() for _ in range(2)]
+    faulty.replace_far()
+    assert get(refs + [counter.add.remote() for _ in range(8)]) == list(range(1, 11))
+
+
+def test_x05_objects_are_found_and_actors_collected(faulty: Site) -> None:
+    """Likewise, a borrowed ref resolves at another node, and an actor ends with its handle."""
+    counter = Counter.options(**FAR).remote()
+    assert get(counter.call.remote(get, [call.remote(large, 5)])) == [large(5)]
+    del counter
+    until(lambda: [actor.state for actor in state.list_actors()] == ["DEAD"])

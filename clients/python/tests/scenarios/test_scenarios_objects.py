@@ -1,0 +1,215 @@
+"""What keeps an object alive, and what happens when there is no room for it."""
+
+from __future__ import annotations
+
+import os
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+import cloudpickle
+import pytest
+
+import mobula
+from mobula import exceptions
+from mobula.ray._private import internal_api
+from mobula.util import state
+
+from .rig import FAR, STORE_BYTES, Node, Site, finish, get, kill, until
+from .work import LARGE, Counter, Tally, call, hold, large, make
+
+
+def emptied(*nodes: Node) -> None:
+    until(lambda: not any(node.stored() for node in nodes))
+
+
+def press() -> None:
+    """Has twice as much alive as a store holds."""
+    refs = [mobula.put(bytes(STORE_BYTES // 8)) for _ in range(16)]
+    finish(*refs)
+
+
+def test_o03_pressure_evicts_nothing_that_is_held(one: Site, runs: Tally, gate: Tally) -> None:
+    """A full store loses neither what a ref holds nor the argument of a waiting task."""
+    held, waiting = mobula.put(large(1)), call.remote(lambda value, _: value[0], mobula.put(large(2)), hold.remote(runs, gate))
+    press()
+    gate.add()
+    assert get([held, waiting]) == [large(1), 2]
+
+
+def test_o04_a_pickled_ref_holds(one: Site) -> None:
+    """A ref that a program has pickled itself keeps its object."""
+    text = cloudpickle.dumps(mobula.put(large()))
+    press()
+    assert get(cloudpickle.loads(text)) == large()
+
+
+def test_o05_a_captured_ref_holds(one: Site) -> None:
+    """A ref that a function has captured keeps its object."""
+    ref = mobula.put(large(1))
+    task = mobula.remote(lambda: get(ref)[0])
+    assert get(task.remote()) == 1
+    ref = None
+    press()
+    assert get(task.remote()) == 1
+
+
+def test_o06_a_nested_ref_is_held_for_its_task(one: Site, runs: Tally, gate: Tally) -> None:
+    """A ref inside an argument holds through a retry, and no longer when the task has died for good."""
+
+    def use(refs: list[Any]) -> None:
+        assert get(refs[0]) == large()
+        runs.add()
+        gate.wait()
+
+    ref = call.options(max_retries=1).remote(use, [mobula.put(large())])
+    for attempt in (1, 2):
+        kill(runs.wait(attempt))
+    finish(ref)
+    emptied(*one.nodes)
+
+
+def test_o07_a_ref_is_handed_down(two: Site, gate: Tally) -> None:
+    """A ref that is handed down five tasks lives until the last has ended."""
+
+    def hand(refs: list[Any], depth: int) -> Any:
+        return call.options(**FAR).remote(hand, refs, depth - 1) if depth else gate.wait() and get(refs[0])[0]
+
+    ref = hand([mobula.put(large(7))], 5)
+    for _ in range(4):
+        ref = get(ref)
+    gate.add()
+    assert get(ref) == 7
+    emptied(*two.nodes)
+
+
+def test_o08_an_actor_keeps_a_ref(one: Site) -> None:
+    """What an actor keeps lives until it drops it, or dies."""
+    keeper = Counter.remote([mobula.put(large(1))] * 2)
+    assert get(get(keeper.swap.remote([mobula.put(large(2))]))) == [large(1)] * 2
+    until(lambda: one.nodes[0].stored() == 1)
+    kill(get(keeper.pid.remote()))
+    emptied(*one.nodes)
+
+
+def test_o11_a_ref_is_returned_upwards(one: Site) -> None:
+    """A ref that was returned through five tasks resolves after the process that put it was killed."""
+    maker = Counter.remote()
+
+    def fetch(depth: int) -> Any:
+        return get(call.remote(fetch, depth - 1) if depth else maker.call.remote(lambda: mobula.put(large())))
+
+    ref = fetch(5)
+    kill(get(maker.pid.remote()))
+    assert get(ref) == large()
+
+
+def test_o12_the_middleman_dies(two: Site) -> None:
+    """A process dies as it hands a ref on; the receiver gets the value."""
+    keeper = Counter.options(**FAR).remote()
+    finish(call.options(max_retries=0).remote(lambda refs: (get(keeper.swap.remote(refs)), os._exit(1)), [mobula.put(large())]))
+    assert get(get(keeper.swap.remote(None))) == [large()]
+
+
+def test_o13_stores_become_empty(two: Site) -> None:
+    """The store is empty when the holders are gone: a ref dropped, an actor killed, a node dead."""
+    head = two.nodes[0]
+    ref, near, far = mobula.put(large()), Counter.remote([mobula.put(large())]), Counter.options(**FAR).remote([mobula.put(large())])
+    get([near.pid.remote(), far.pid.remote()])
+    assert head.stored() == 3
+    del ref
+    mobula.kill(near)
+    two.far.end()
+    until(lambda: head.status()["store"]["object_bytes"] == 0)
+
+
+def test_o14_replies_are_lost(two: Site, runs: Tally, gate: Tally) -> None:
+    """A task that returns a borrowed ref loses its node three times before it can answer; the ref resolves."""
+    ref = hold.options(**FAR).remote(runs, gate, [mobula.put(large())])
+    for attempt in (1, 2, 3):
+        runs.wait(attempt)
+        two.replace_far()
+    gate.add()
+    assert get(get(ref)) == [large()]
+
+
+def test_o15_all_copies_go(two: Site) -> None:
+    """All copies of an object go with its last ref, though a node that had one can no longer be told."""
+    ref = mobula.put(large())
+    get(call.options(**FAR).remote(len, ref))
+    two.replace_far()
+    get(call.options(**FAR).remote(len, ref))
+    del ref
+    emptied(two.nodes[0], two.far)
+
+
+@pytest.mark.xfail(reason="There is no `free`; an object goes with its last ref.", strict=True, raises=AttributeError)
+def test_o16_a_freed_object_is_lost(one: Site) -> None:
+    """An object that was freed by hand is lost, to `get` and to a task."""
+    ref = mobula.put(large())
+    internal_api.free([ref])
+    for use in (ref, call.remote(len, ref)):
+        with pytest.raises(exceptions.ObjectLostError):
+            get(use)
+
+
+def test_o17_a_loss_names_the_call(two: Site, runs: Tally) -> None:
+    """The error of an object that cannot be made again says where it was asked for."""
+    ref = make.options(max_retries=0, **FAR).remote(runs)
+    finish(ref)
+    two.far.end()
+    with pytest.raises(exceptions.ObjectLostError) as lost:
+        get(ref)
+    assert os.path.basename(__file__) in str(lost.value)
+
+
+def test_o19_a_result_larger_than_the_store(site: Site) -> None:
+    """A result that is larger than the store is an error, and its actor lives on."""
+    site.start("--spill-bytes=0").connect()
+    counter = Counter.remote()
+    with pytest.raises(exceptions.ObjectStoreFullError):
+        get(counter.call.remote(bytes, 2 * STORE_BYTES))
+    assert get(counter.add.remote()) == 1
+
+
+def test_o20_writers_take_turns(one: Site) -> None:
+    """Five actors each return half a store, and all finish."""
+    refs = [Counter.remote().call.remote(bytes, STORE_BYTES // 2) for _ in range(5)]
+    assert [len(get(ref)) for ref in refs] == [STORE_BYTES // 2] * 5
+
+
+def test_m04_lack_of_memory_is_listed(site: Site, gate: Tally, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The list of tasks says of one that it was ended for lack of memory."""
+    monkeypatch.setenv("MOBULA_MEMORY_THRESHOLD", "0.00001")
+    site.start().connect()
+    finish(call.options(max_retries=0).remote(gate.wait))
+    assert ["short of memory" in task.error_message for task in state.list_tasks()] == [True]
+
+
+def test_m08_spilled_values_travel(two: Site) -> None:
+    """Values that another node has moved to disk are read by several threads at once."""
+    refs = [call.options(**FAR).remote(lambda i: large(i) * 40, i) for i in range(24)]
+    finish(*refs)
+    assert two.far.status()["store"]["disk_bytes"] > 0
+    with ThreadPoolExecutor(4) as threads:
+        assert all(threads.map(lambda i: get(refs[i]) == large(i) * 40, range(24)))
+
+
+def test_m09_no_thrashing(one: Site) -> None:
+    """Reading three times the store again and again moves no byte to disk twice."""
+    refs = [mobula.put(large(i) * 40) for i in range(24)]
+    for _ in range(3):
+        assert [get(ref)[0] for ref in refs] == list(range(24))
+    assert 0 < one.nodes[0].status()["store"]["spilled_bytes"] <= 24 * 41 * LARGE
+
+
+def test_m12_a_full_disk_is_an_error(site: Site) -> None:
+    """With store and disk full, puts, results and arguments fail; the actor lives, and all works again when there is room."""
+    site.start("--spill-bytes=1MiB").connect()
+    counter, size = Counter.remote(), STORE_BYTES * 2 // 3
+    kept = mobula.put(bytes(size))
+    writers = (lambda: mobula.put(bytes(size)), lambda: counter.call.remote(bytes, size), lambda: call.remote(len, bytes(size)))
+    for write in writers:
+        with pytest.raises((exceptions.OutOfDiskError, exceptions.ObjectStoreFullError), match="disk"):
+            get(write())
+    del kept
+    assert all(get(write()) for write in writers)

@@ -1,0 +1,225 @@
+"""Tasks that fail, are retried and are cancelled."""
+
+from __future__ import annotations
+
+import os
+import signal
+from typing import Any
+
+import pytest
+
+import mobula
+from mobula import exceptions
+from mobula.util import placement_group, remove_placement_group, state
+from mobula.util.scheduling_strategies import PlacementGroupSchedulingStrategy
+
+from .rig import FAR, Site, ended, finish, get, kill, until
+from .work import Counter, Tally, call, hold
+
+
+def crash(runs: Tally, times: int) -> int:
+    if runs.add() <= times:
+        os._exit(1)
+    return runs.count()
+
+
+def test_t06_a_crash_uses_a_retry(one: Site, runs: Tally) -> None:
+    """A task that crashes once succeeds with one retry, and fails with none."""
+    assert get(call.options(max_retries=1).remote(crash, runs, 1)) == 2
+    with pytest.raises(exceptions.WorkerCrashedError):
+        get(call.options(max_retries=0).remote(crash, runs, 3))
+
+
+def test_t07_errors_are_retried_on_request(one: Site, runs: Tally) -> None:
+    """A task's own error is retried only with `retry_exceptions`, and the option of the call wins."""
+
+    @mobula.remote(retry_exceptions=True, max_retries=2)
+    def fail() -> None:
+        raise KeyError(runs.add())
+
+    for task, total in ((fail, 3), (fail.options(retry_exceptions=False), 4)):
+        with pytest.raises(KeyError):
+            get(task.remote())
+        assert runs.count() == total
+
+
+def test_t08_retries_are_counted_exactly(one: Site, runs: Tally) -> None:
+    """A task runs once more than it has retries: by default, by option, and when a task calls it."""
+    for options, total in (({}, 4), ({"max_retries": 1}, 6)):
+        with pytest.raises(exceptions.WorkerCrashedError):
+            get(call.options(**options).remote(crash, runs, 99))
+        assert runs.count() == total
+    with pytest.raises(exceptions.WorkerCrashedError):
+        get(call.remote(lambda: get(call.options(max_retries=2).remote(crash, runs, 99))))
+    assert runs.count() == 9
+
+
+def test_t10_chains_outlive_their_nodes(two: Site, runs: Tally, gate: Tally) -> None:
+    """A chain of 1,000 tasks and the sum of all its links are right, though nodes are ended and killed under it."""
+
+    def step(n: int) -> int:
+        if n % 400 == 399:
+            runs.add()
+            gate.wait(n // 400 + 1)
+        return n + 1
+
+    links = [mobula.put(0)]
+    for _ in range(1000):
+        links.append(call.options(**FAR).remote(step, links[-1]))
+    total = call.remote(lambda *numbers: sum(numbers), *links)
+    for arrival, how in ((1, signal.SIGTERM), (3, signal.SIGKILL)):
+        runs.wait(arrival)
+        two.far.end(how)
+        two.start_far()
+        gate.add()
+    assert get(total) == 500_500
+
+
+def test_t11_attempts_are_listed(one: Site, runs: Tally, gate: Tally) -> None:
+    """A task that was killed three times is listed as finished, with its attempt and its process.
+
+    A task has one row; the failed attempts show as their workers.
+    """
+    ref = hold.remote(runs, gate)
+    for attempt in (1, 2, 3):
+        kill(runs.wait(attempt))
+    gate.add()
+    get(ref)
+    assert [(t.state, t.attempt_number, t.worker_pid) for t in state.list_tasks()] == [("FINISHED", 3, runs.wait(4))]
+    assert {w.pid for w in state.list_workers() if not w.is_alive} >= set(runs.pids()[:3])
+
+
+def test_t13_nested_waits_do_not_deadlock(one: Site) -> None:
+    """Tasks that wait for each other, ten times as many as there are CPUs, all end.
+
+    No warning tells of the number of workers.
+    """
+
+    def descend(n: int) -> int:
+        return n and 1 + get(call.remote(descend, n - 1))
+
+    assert descend(40) == 40
+
+
+def test_t14_definitions_leave_nothing(one: Site) -> None:
+    """The same function may be defined hundreds of times.
+
+    There is no warning: the node forgets a definition with its last use.
+    """
+    for i in range(300):
+        assert get(mobula.remote(lambda n=i: n).remote()) == i
+    until(lambda: one.nodes[0].status()["objects"] < 30)
+
+
+def test_t15_large_closures_are_warned_of(one: Site) -> None:
+    """A function that has captured a huge value runs, with a warning."""
+    huge = bytes(20 << 20)
+    with pytest.warns(UserWarning, match="large"):
+        assert get(mobula.remote(lambda: len(huge)).remote()) == len(huge)
+
+
+def test_t17_each_attempt_reaches_the_actor(one: Site, runs: Tally) -> None:
+    """A task that calls an actor and dies is run again, and the actor has the calls of both attempts."""
+    counter = Counter.remote()
+    assert get(call.remote(lambda: (get(counter.add.remote()), crash(runs, 1)))) == (2, 2)
+
+
+def test_c01_cancellation_goes_down_a_chain(one: Site, runs: Tally, gate: Tally) -> None:
+    """What depends on a cancelled task fails, and what it depends on goes on."""
+    first = hold.remote(runs, gate, -1)
+    middle = call.remote(abs, first)
+    dependents = [call.remote(abs, middle) for _ in range(3)]
+    mobula.cancel(middle)
+    for ref in (middle, *dependents):
+        with pytest.raises(exceptions.TaskCancelledError):
+            get(ref)
+    gate.add()
+    assert get(first) == -1
+
+
+def test_c02_cancellation_with_one_cpu(site: Site, runs: Tally, gate: Tally) -> None:
+    """With one CPU, a running and a queued task are cancelled, and the one behind them runs."""
+    site.start("--cpus=1").connect()
+    running, queued, other = hold.remote(runs, gate), hold.remote(runs, gate), call.remote(abs, -1)
+    runs.wait()
+    for ref in (queued, running):
+        mobula.cancel(ref)
+    for ref in (queued, running):
+        with pytest.raises(exceptions.TaskCancelledError):
+            get(ref)
+    assert get(other) == 1
+
+
+def test_c04_anybody_may_cancel(two: Site, runs: Tally, gate: Tally) -> None:
+    """A task at another node cancels a task that it has not submitted."""
+    ref = hold.remote(runs, gate)
+    runs.wait()
+    get(call.options(**FAR).remote(lambda refs: mobula.cancel(refs[0]), [ref]))
+    with pytest.raises(exceptions.TaskCancelledError):
+        get(ref)
+
+
+def test_c05_force_ends_the_process(two: Site, runs: Tally, gate: Tally) -> None:
+    """A cancellation by force, sent twice to another node, ends the task's process."""
+    ref = hold.options(**FAR).remote(runs, gate)
+    pid = runs.wait()
+    for _ in range(2):
+        mobula.cancel(ref, force=True)
+    with pytest.raises((exceptions.TaskCancelledError, exceptions.WorkerCrashedError)):
+        get(ref)
+    until(lambda: ended(pid))
+    assert runs.count() == 1
+
+
+def exit_of(pid: int) -> Any:
+    until(lambda: any(w.pid == pid and w.exit_type for w in state.list_workers()))
+    return next(w for w in state.list_workers() if w.pid == pid)
+
+
+def test_e01_crashes_say_how(one: Site) -> None:
+    """A worker that was killed, or has exited with a status, is listed with that.
+
+    An exit with a status is a `USER_ERROR`.
+    """
+    killed, exits = Counter.remote(), Counter.remote()
+    pids = get([killed.pid.remote(), exits.pid.remote()])
+    kill(pids[0])
+    finish(exits.call.remote(os._exit, 4))
+    assert [exit_of(pid).exit_type for pid in pids] == ["SYSTEM_ERROR", "USER_ERROR"]
+    assert "kill" in exit_of(pids[0]).exit_detail.lower() and " 4" in exit_of(pids[1]).exit_detail
+
+
+def test_e02_intended_ends_say_which(one: Site) -> None:
+    """An actor that exits, one that is killed and one that loses its last handle each have a cause of their own."""
+    exits, killed, dropped = Counter.remote(), Counter.remote(), Counter.remote()
+    get([exits.pid.remote(), killed.pid.remote(), dropped.pid.remote()])
+    finish(exits.__ray_terminate__.remote())
+    mobula.kill(killed)
+    del dropped
+    until(lambda: all(a.state == "DEAD" for a in state.list_actors()))
+    causes = [str(a.death_cause) for a in state.list_actors()]
+    assert [sum(word in cause for cause in causes) for word in ("itself", "killed", "handle")] == [1, 1, 1], causes
+
+
+def test_e03_ends_by_the_system_say_why(one: Site) -> None:
+    """An actor whose placement group is removed, and one whose constructor fails, are listed with that."""
+    group = placement_group([{"CPU": 1}])
+    placed = Counter.options(num_cpus=1, scheduling_strategy=PlacementGroupSchedulingStrategy(group)).remote()
+    get(placed.pid.remote())
+    remove_placement_group(group)
+    finish(Counter.remote(lives="no tally").pid.remote())
+    until(lambda: all(a.state == "DEAD" for a in state.list_actors()))
+    causes = [str(a.death_cause) for a in state.list_actors()]
+    assert [sum(word in cause for cause in causes) for word in ("placement group", "has no attribute")] == [1, 1], causes
+
+
+def test_e04_times_are_set_once(two: Site) -> None:
+    """Workers and nodes keep the time of their start, and get that of their end."""
+    actor = Counter.remote()
+    pid = get(actor.pid.remote())
+    worker, node = next(w for w in state.list_workers() if w.pid == pid), state.get_node(two.far.id)
+    assert not worker.end_time_ms and not node.end_time_ms
+    kill(pid)
+    two.far.end(signal.SIGTERM)
+    for before, after in ((worker, exit_of(pid)), (node, state.get_node(two.far.id))):
+        assert 0 < before.start_time_ms == after.start_time_ms <= after.end_time_ms
