@@ -72,6 +72,11 @@ func (n *Node) outcome(t *task, w *worker, m *mobulav1.Done) error {
 	}
 	if m.GetExitActor() && t.Actor() != nil {
 		a := t.actor()
+		if a.tmpl.language == mobulav1.Language_LANGUAGE_PYTHON && a.tmpl.capacity() > 1 { // it has waited for those that ran, and begins no other
+			for _, call := range a.Flying() {
+				call.Lost()
+			}
+		}
 		n.endActor(a, &mobulav1.ErrorValue{Message: fmt.Sprintf("actor %s ended itself", a)}, false)
 	}
 	return nil

@@ -1,0 +1,30 @@
+"""What the callers of an actor that ends itself are told."""
+
+import asyncio
+
+import pytest
+
+import mobula
+
+
+def test_a_call_that_had_not_begun_is_known_not_to_have_run(node: None) -> None:
+    @mobula.remote(max_concurrency=1, concurrency_groups={"other": 1})
+    class Leaver:
+        def __init__(self) -> None:
+            self.told = asyncio.Event()
+
+        async def leave(self) -> None:
+            await self.told.wait()
+            mobula.exit_actor()
+
+        @mobula.method(concurrency_group="other")
+        async def tell(self) -> None:
+            self.told.set()
+
+    actor = Leaver.remote()
+    calls = [actor.leave.remote(), actor.leave.remote()]
+    mobula.get(actor.tell.remote())
+    for call, execution in zip(calls, ["executed and failed", "not executed"], strict=True):
+        with pytest.raises(mobula.exceptions.ActorDiedError) as died:
+            mobula.get(call)
+        assert died.value.execution == execution
