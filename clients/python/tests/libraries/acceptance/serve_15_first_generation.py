@@ -1,4 +1,5 @@
 """Backends and an endpoint that splits its traffic 90 to 10. Ray 2 no longer has this API."""
+# not on Ray: it has dropped this form
 
 import socket
 from collections import Counter
