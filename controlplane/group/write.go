@@ -55,7 +55,7 @@ func (g *Group) forward(batches []*mobulav1.Batch) ([]*mobulav1.BatchResult, err
 	if errors.Is(err, shard.ErrBusy) || errors.Is(err, shard.ErrDiskFull) {
 		return nil, err
 	} else if err != nil {
-		return nil, errors.Join(shard.ErrNoLeader, err)
+		return nil, fmt.Errorf("%w: %w", shard.ErrNoLeader, err)
 	}
 	return splitResults(answer.GetPayload(), batches)
 }

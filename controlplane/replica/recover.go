@@ -77,7 +77,7 @@ func (r *Recovery) String() string {
 }
 
 // Recover makes the directory of a server that does not run that of the only server of a new cluster, for when a majority is lost for good.
-// A dry run only reports.
+// An old server that reaches it fails with ErrRemoved, so that two clusters do not go on side by side. A dry run only reports.
 func Recover(dir string, dryRun bool) (_ *Recovery, err error) {
 	dir = filepath.Clean(dir)
 	if _, err := os.Stat(shardDir(dir, 0)); err != nil {

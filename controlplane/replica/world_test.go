@@ -104,13 +104,16 @@ func (w *world) carry(in, out net.Conn, from, to *process, dialled string) {
 // disk returns the faults of a shard's directory.
 func (w *world) disk(p *process, dir string) func(string) error {
 	return func(op string) error {
-		if op != "stored logs" {
-			time.Sleep(time.Duration(p.slow.Load()))
-		} else if p.tearing.CompareAndSwap(true, false) {
+		done := time.Now()
+		if slow := time.Duration(p.slow.Load()); op != "stored logs" && slow > 0 {
+			done = done.Add(slow)
+			time.AfterFunc(slow, w.changed.Fire)
+		}
+		if op == "stored logs" && p.tearing.CompareAndSwap(true, false) {
 			p.torn.Store(&dir)
 			w.set(func() { p.dead.Store(true) })
 		}
-		w.while(func() bool { return !p.dead.Load() && (p.hanging.Load() || p.paused.Load()) })
+		w.while(func() bool { return !p.dead.Load() && (time.Now().Before(done) || p.hanging.Load() || p.paused.Load()) })
 		if p.dead.Load() {
 			return errDead
 		}
