@@ -18,6 +18,8 @@ VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo unkn
 PROTO_BASE ?= main
 # How long `make slow` fuzzes each target.
 FUZZ_TIME ?= 20s
+# How many clusters `make slow` simulates.
+SEEDS ?= 2000
 # The Python for .venv (3.11 or newer), and others that `make python-test` runs the suite on as well where they are installed.
 PYTHON ?= python3
 PYTHONS ?= 3.12 3.13
@@ -188,6 +190,8 @@ test: generate-check lint python-lint typescript ## Run what every change must p
 slow: python typescript .venv-libraries/built ## Run the long suites: all tests, every fuzz target for FUZZ_TIME, programs from PyPI, a build for linux/arm64.
 	@echo "==> go test -race"
 	@go test -race -timeout 60m $(PKG)
+	@echo "==> simulate the control plane with $(SEEDS) seeds"
+	@go test -v -timeout 120m -run TestSimulation ./controlplane/replica -seeds $(SEEDS) | grep -vE '^=== |--- PASS'
 	@tools/fuzz.sh $(FUZZ_TIME)
 	@$(MAKE) --no-print-directory scenarios
 	@echo "==> pytest: packages from PyPI that are written for Ray"
