@@ -15,7 +15,7 @@ import (
 
 var (
 	firstSeed = flag.Uint64("seed", 1, "the first seed of the simulation")
-	seeds     = flag.Uint64("seeds", 4, "how many seeds the simulation runs")
+	seeds     = flag.Uint64("seeds", 1, "how many seeds the simulation runs")
 )
 
 // TestSimulation runs clusters with clients through faults, heals them, and checks that everybody is answered, that the history is

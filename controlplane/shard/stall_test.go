@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/hashicorp/raft"
 )
 
 // outcome is how a call ended, and when.
@@ -183,4 +185,14 @@ func TestStartOnAFullDiskSaysSo(t *testing.T) {
 			t.Errorf("open after %v: %v", time.Since(begin), err)
 		}
 	})
+}
+
+// TestStartOfAnEmptyReplicaSavesNoTerm has a log that was never bootstrapped: nothing could end the retries of a term that is saved within Open.
+func TestStartOfAnEmptyReplicaSavesNoTerm(t *testing.T) {
+	t.Parallel()
+	_, trans := raft.NewInmemTransport("joiner")
+	open(t, Config{Dir: t.TempDir(), Replica: &Replica{Server: "joiner", Transport: trans, ElectionTimeout: time.Hour}, Fault: func(op string) error {
+		t.Errorf("the start waits for %q", op)
+		return nil
+	}})
 }

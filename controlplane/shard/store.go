@@ -173,10 +173,10 @@ func (s *store) remember(key, value []byte) {
 	s.saved[string(key)] = bytes.Clone(value)
 }
 
-// GetUint64 reads a number and remembers that it is saved.
+// GetUint64 reads a number and remembers that it is saved. One that was never written is as good as a saved 0.
 func (s *store) GetUint64(key []byte) (uint64, error) {
 	n, err := s.durable.GetUint64(key)
-	if err == nil {
+	if err == nil || errors.Is(err, raftboltdb.ErrKeyNotFound) {
 		s.remember(key, fmt.Appendf(nil, "%d", n))
 	}
 	return n, err
