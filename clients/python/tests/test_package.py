@@ -18,7 +18,7 @@ import mobula
 from mobula import _version
 
 PROJECT = Path(__file__).parent.parent
-# The issue allows 150 ms on a machine of two cores; the suite may share it with others.
+# The aim is 150 ms on a machine of two cores; the suite may share it with others.
 IMPORT_S = 0.15
 
 

@@ -46,8 +46,10 @@ class Node:
         return str(get_runtime_context().get_node_id())
 
     def is_head(self) -> bool:
-        """Returns whether this is the head of the cluster, which has one node."""
-        return True
+        """Returns whether this node runs the control plane of its cluster."""
+        from mobula._program.cluster import nodes
+
+        return any(node["NodeID"] == self.unique_id and node["Labels"].get("mobula.dev/role", "head") == "head" for node in nodes())
 
     head = property(is_head)
 

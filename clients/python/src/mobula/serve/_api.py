@@ -80,6 +80,8 @@ def open_controller(http: HTTPOptions | None = None, logging_config: LoggingConf
     except RayServeException:
         mobula.kill(controller)
         raise
+    if http is not None and http.ssl_certfile and not in_force.ssl_certfile:
+        raise RayServeException("Serve runs already, without TLS: call serve.shutdown() first to serve HTTPS")
     if http is not None and http != in_force:
         warnings.warn(f"Serve runs already, and keeps its {in_force}: call serve.shutdown() first to change them", stacklevel=3)
     return controller

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import os
 import pickle
 from pathlib import Path
@@ -16,6 +17,14 @@ from mobula.tune._plan import Plan, Resume, Space, TuneConfig
 from mobula.tune._registry import Tunable
 
 
+def _completed(run: RunConfig, of_trainer: RunConfig) -> RunConfig:
+    """Returns a RunConfig with the trainer's settings where it has none. Train's own callbacks stay with the trainer, which calls them."""
+    callbacks = [callback for callback in of_trainer.callbacks or () if not hasattr(callback, "after_report")]
+    default = RunConfig()
+    given = {field.name: getattr(run, field.name) for field in dataclasses.fields(run) if getattr(run, field.name) != getattr(default, field.name)}
+    return dataclasses.replace(dataclasses.replace(of_trainer, callbacks=callbacks), **given)
+
+
 class Tuner:
     """An experiment: a function, a Trainable class, a trainer or a registered name, run with configurations from a search space."""
 
@@ -24,9 +33,11 @@ class Tuner:
     ) -> None:
         self._trainable, self._space = trainable, param_space
         self._tune = tune_config or TuneConfig()
-        self._run = run_config or getattr(trainable, "run_config", None) or RunConfig()
+        self._run = run_config or RunConfig()
         if not isinstance(self._tune, TuneConfig) or not isinstance(self._run, RunConfig):
             raise TypeError(f"tune_config and run_config are a TuneConfig and a RunConfig, not {tune_config!r} and {run_config!r}")
+        if isinstance(own := getattr(trainable, "run_config", None), RunConfig):
+            self._run = _completed(self._run, own)
         self._resume: Resume | None = None
         self._results: ResultGrid | None = None
 

@@ -16,6 +16,7 @@ from PIL import Image
 from pyarrow import csv, fs
 
 from mobula import data
+from mobula.data._io.csv import CsvFormat
 from mobula.data.datasource import BlockAccessor, BlockMetadata, PathPartitionFilter
 
 pytestmark = pytest.mark.usefixtures("node")
@@ -268,3 +269,14 @@ def test_tensors_that_ray_wrote_have_their_shape(tmp_path):
 def test_a_sum_shows_the_cell_that_made_its_column_text(save):
     with pytest.raises(TypeError, match="column 'price' is of type string and has '#DIV/0!'"):
         data.read_csv(save("a.csv", CSV + "Bo,1,#DIV/0!\n")).sum("price")
+
+
+def test_ids_that_are_too_long_for_an_integer_stay_apart(save):
+    rows = data.read_csv(save("ids.csv", "id,n\n12345678901234567891,1\n12345678901234567892,2\n")).take_all()
+    assert rows == [{"id": "12345678901234567891", "n": 1}, {"id": "12345678901234567892", "n": 2}]
+
+
+def test_a_header_that_is_a_guess_is_told():
+    with pytest.warns(UserWarning, match=r"takes \['name', 'count', 'price'\] for the header, and leaves out \['Sales'\]"):
+        (block,) = CsvFormat(None, None, None, None, None)(lambda: pa.BufferReader(f"Sales\n{CSV}".encode()))
+    assert block.to_pylist() == ROWS

@@ -4,6 +4,10 @@ import numpy as np
 import pytest
 import torch
 from gymnasium import spaces
+from rl_worlds import ALGORITHMS, Guess, guesses, small, train_until
+from torch import nn
+
+from mobula import rl
 from mobula.ray.rllib.core.columns import Columns
 from mobula.ray.rllib.core.rl_module.apis import ValueFunctionAPI
 from mobula.ray.rllib.core.rl_module.torch import TorchRLModule
@@ -12,10 +16,6 @@ from mobula.ray.rllib.models.torch.fcnet import FullyConnectedNetwork
 from mobula.ray.rllib.models.torch.torch_modelv2 import TorchModelV2
 from mobula.ray.rllib.utils.annotations import override
 from mobula.ray.rllib.utils.numpy import convert_to_numpy, softmax
-from rl_worlds import ALGORITHMS, Guess, guesses, small, train_until
-from torch import nn
-
-from mobula import rl
 
 
 class Module(TorchRLModule, ValueFunctionAPI):

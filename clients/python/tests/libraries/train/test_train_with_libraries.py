@@ -24,6 +24,20 @@ def test_tune_varies_a_trainer_and_restarts_it(tmp_path):
     assert best.to_dict() == {"score": 120} and best.path.startswith(str(tmp_path / "own"))
 
 
+def test_a_trainer_keeps_the_settings_that_its_tuner_lacks(tmp_path):
+    class Mark(train.UserCallback):
+        def after_report(self, *_, **__):
+            (tmp_path / "called").touch()
+
+    def loop():
+        for _ in range(9):
+            train.report({})
+
+    trainer = train.DataParallelTrainer(loop, run_config=train.RunConfig("own", tmp_path, stop={"training_iteration": 2}, callbacks=[Mark()]))
+    result = tune.Tuner(trainer, run_config=train.RunConfig("tuned")).fit()[0]
+    assert result.metrics["training_iteration"] == 2 and result.path.startswith(str(tmp_path / "tuned")) and (tmp_path / "called").exists()
+
+
 def test_a_trial_can_call_fit(tmp_path):
     def trial(config):
         run = train.RunConfig(tune.get_context().get_trial_id(), tmp_path, callbacks=[train.TuneReportCallback()])

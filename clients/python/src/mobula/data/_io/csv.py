@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import copy
 import re
+import warnings
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
@@ -62,13 +63,19 @@ class _CsvFile:
             self._parse.delimiter = given.delimiter or csv_layout.delimiter(lines)
         rows = csv_layout.records(lines, self._parse.delimiter)
         if rows and not (self._read.skip_rows or self._read.column_names or self._read.autogenerate_column_names):
-            rows = rows[csv_layout.header(rows) :]
+            at = csv_layout.header(rows)
+            if at and not csv_layout.is_set_apart(rows, at):
+                remedy = "delimiter= and read_options=pyarrow.csv.ReadOptions(column_names=..., skip_rows=...) say otherwise"
+                warnings.warn(f"read_csv takes {rows[at].cells} for the header, and leaves out {rows[0].cells} above it: {remedy}", stacklevel=1)
+            rows = rows[at:]
             self._read.skip_rows = rows[0].line
         if given.convert_options is None and self._parse.delimiter == ";" and csv_layout.has_decimal_commas(rows):
             self._convert.decimal_point = ","
         self._names = self._read.column_names or (rows[0].cells if rows else [])
         if self._read.autogenerate_column_names:
             self._names = [f"f{at}" for at in range(len(self._names))]
+        long = {name: pa.string() for at, name in enumerate(self._names) if csv_layout.has_long_ids(rows, at)}
+        self._convert.column_types = {**long, **self._convert.column_types}
 
     def blocks(self) -> Iterator[Block]:
         """Yields the rows. When other options turn out to be needed, it parses the file again and leaves out the rows that it gave."""

@@ -50,6 +50,11 @@ def _is_label(cell: str) -> bool:
     return any(character.isalpha() for character in cell)
 
 
+def is_set_apart(rows: Sequence[Record], at: int) -> bool:
+    """Reports whether a gap, or the mark of a comment, shows that what stands above a row is no data."""
+    return rows[at].line > at or rows[0].cells[0].startswith(("#", "sep="))
+
+
 def header(rows: Sequence[Record]) -> int:
     """Returns which row names the columns: the first, unless titles or comments stand above a row that is clearly one of names."""
     width = _usual_width(rows)
@@ -59,10 +64,9 @@ def header(rows: Sequence[Record]) -> int:
         if is_title or (row.cells[0].startswith(("#", "sep=")) and not fits):
             continue
         # One column of texts with commas or bars in them looks the same, but has no gap below its name and no numbers below its first row.
-        set_apart = row.line > at or rows[0].cells[0].startswith(("#", "sep="))
         numbers_below = any(cell and not _is_label(cell) for other in rows[at + 1 : at + 3] for cell in other.cells)
         all_names = all(_is_label(cell) for cell in row.cells if cell)
-        return at if fits and (set_apart or (all_names and numbers_below)) else 0
+        return at if fits and (is_set_apart(rows, at) or (all_names and numbers_below)) else 0
     return 0
 
 
@@ -83,6 +87,12 @@ def has_decimal_commas(rows: Sequence[Record]) -> bool:
     """Reports whether some numbers are written as 1,5 and none as 1.5. Those like 1,500 and 1.500 say nothing."""
     cells = [cell.strip() for row in rows for cell in row.cells if not _THOUSANDS.fullmatch(cell.strip())]
     return any(map(_COMMA_NUMBER.fullmatch, cells)) and not any(map(_POINT_NUMBER.fullmatch, cells))
+
+
+def has_long_ids(rows: Sequence[Record], column: int) -> bool:
+    """Reports whether a column has digits only, and some too many for 64 bits: as floats, different ones would be equal."""
+    cells = [cell for row in rows[1:] for cell in row.cells[column : column + 1] if cell]
+    return all(cell.isdecimal() for cell in cells) and any(len(cell) > 19 or int(cell) >= 2**63 for cell in cells)
 
 
 def distinct(names: Sequence[str]) -> list[str]:
