@@ -127,10 +127,14 @@ python: build .venv/built $(PYTHON_EXTENSION) ## Make .venv: the Python client, 
 	@mkdir -p clients/python/src/mobula/_bin
 	@install -m 755 bin/mobula clients/python/src/mobula/_bin/mobula
 
+# Python that is no part of the package: programs and tests, whose functions need no docstrings.
+PYTHON_OUTSIDE := examples tests/bench tests/languages
+
 .PHONY: python-lint
 python-lint: python ## Check style and types of the Python client.
 	@echo "==> ruff check, ruff format, mypy, pyright"
 	@cd clients/python && ../../.venv/bin/ruff check . && ../../.venv/bin/ruff format --check . && ../../.venv/bin/mypy
+	@.venv/bin/ruff check --config clients/python/pyproject.toml --ignore D1 $(PYTHON_OUTSIDE)
 	@cd clients/python && ../../.venv/bin/basedpyright --pythonpath ../../.venv/bin/python
 
 .PHONY: python-test

@@ -7,9 +7,9 @@ from datetime import UTC, datetime, timedelta
 
 import numpy as np
 import pytest
-import tools
 
 import mobula
+import tools
 from mobula.exceptions import GetTimeoutError, TaskCancelledError, WorkerCrashedError
 
 PACKAGE = "github.com/mobula-dev/mobula/tests/languages/tools."
@@ -118,12 +118,14 @@ def values(lang, _):
     if lang.name != "python":  # whose pickles have cycles
         cycle = []
         cycle.append(cycle)
-        pytest.raises(TypeError, echo, cycle)
+        with pytest.raises(TypeError):
+            echo(cycle)
 
 
 def misspelt(lang, _):
     if lang.name == "python":  # the program has the function itself, and no name of it
-        pytest.raises(AttributeError, lang.function, "dooble")
+        with pytest.raises(AttributeError):
+            lang.function("dooble")
     else:
         fails(lang.function("dooble").remote(), mobula.exceptions.RayError, "ouble")
 
