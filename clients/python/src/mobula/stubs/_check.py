@@ -68,7 +68,8 @@ class Parameters:
         if self._taken is None:
             self._taken = {name: _taken(hint) for name, hint in type_hints(self._declared).items()}
         for name, value in (*zip(self._names, args, strict=False), *kwargs.items()):
-            taken, kind = self._taken.get(name), _kind(type(value))
+            cls: type = type(value)
+            taken, kind = self._taken.get(name), _kind(cls)
             if kind is not None and taken and None not in taken and kind not in taken:
                 wanted = " or ".join(map(str, dict.fromkeys(taken)))
                 raise TypeError(f"{self._declared.__qualname__}() takes {wanted} as '{name}', and was given {kind}")
