@@ -69,6 +69,7 @@ export type Actor<C> = {
  * loaded, and not within another function. What the module does beside that it does in the workers too, up to its `await init()`.
  */
 export function remote<F extends AnyFunction>(name: string, code: F, options: TaskOptions = {}): Remote<F, TaskOptions> {
+  if (/^class[\s{]/.test(String(code))) throw new MobulaError("INVALID_ARGUMENT", `${name} is a class: make it remote with mobula.actor`);
   const module = register(name, code);
   return remoteFunction({ name: (directory) => fullName(module, name, directory), language: Language.TYPESCRIPT }, options);
 }

@@ -157,3 +157,7 @@ test("calls beyond what the node takes wait here, and are refused when there are
   await mobula.drain();
   assert.deepEqual(await mobula.get(refs.slice(0, 10)), new Array(10).fill(payload.length));
 });
+
+test("remote refuses a class, and names what takes one", () => {
+  assert.throws(() => mobula.remote("Empty", class {} as never), { code: "INVALID_ARGUMENT", message: /mobula\.actor/ });
+});
