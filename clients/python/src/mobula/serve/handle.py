@@ -12,6 +12,7 @@ from typing import Any, NoReturn, Self
 import mobula
 from mobula import ObjectRef
 from mobula._calls.refs import _deliver
+from mobula.exceptions import GetTimeoutError
 from mobula.serve import _context
 from mobula.serve._router import Call, router_of
 
@@ -64,6 +65,14 @@ class DeploymentResponse(_Response):
 
     def __await__(self) -> Generator[Any, None, Any]:
         return self._outcome().__await__()
+
+    def _mobula_get(self, timeout: float | None) -> Any:
+        """Lets `mobula.get` take a response: programs for early versions of Ray 2 take it for a ref."""
+        try:
+            self._call.outcome.exception(timeout)
+        except TimeoutError:
+            raise GetTimeoutError(f"there was no response within {timeout} s") from None
+        return self.result()
 
     def _to_object_ref_sync(self) -> ObjectRef[Any]:
         """Returns the ref of the result, when that is there."""

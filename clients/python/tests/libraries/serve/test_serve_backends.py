@@ -1,5 +1,6 @@
 """The APIs of Ray 1."""
 
+import asyncio
 import os
 
 import pytest
@@ -63,3 +64,20 @@ def test_a_deployment_deploys_itself(url):
     assert requests.get(f"{url}/hello").text == mobula.get(hello.get_handle().remote()) == "hello"
     hello.delete()
     assert requests.get(f"{url}/hello").status_code == 404
+
+
+@pytest.mark.usefixtures("url")
+def test_get_takes_responses_as_it_takes_refs():
+    @serve.deployment
+    async def inverse(x):
+        return await asyncio.Event().wait() if x is None else 1 / x
+
+    handle = serve.run(inverse.bind())
+    assert mobula.get(handle.remote(2)) == 0.5
+    assert mobula.get([handle.remote(1), handle.remote(4)]) == [1, 0.25]
+    with pytest.raises(ZeroDivisionError):
+        mobula.get(handle.remote(0))
+    endless = handle.remote(None)
+    with pytest.raises(mobula.exceptions.GetTimeoutError):
+        mobula.get(endless, timeout=0)
+    endless.cancel()
