@@ -229,3 +229,21 @@ def test_experiments_run_side_by_side_in_threads_and_in_tasks(tmp_path):
     with ThreadPoolExecutor(3) as threads:
         assert list(threads.map(search, [0, 10, 20])) == [2, 12, 22]
     assert mobula.get(mobula.remote(search).remote(30)) == 32
+
+
+def test_validate_save_restore_finds_a_checkpoint_that_does_not_load():
+    from mobula.ray.tune.utils import validate_save_restore
+
+    class Model(tune.Trainable):
+        def step(self):
+            return {}
+
+        def save_checkpoint(self, checkpoint_dir):
+            return {"weight": 1}
+
+        def load_checkpoint(self, checkpoint):
+            self.weight = checkpoint[self.config["key"]]
+
+    assert validate_save_restore(Model, {"key": "weight"})
+    with pytest.raises(KeyError, match="bias"):
+        validate_save_restore(Model, {"key": "bias"})
