@@ -99,7 +99,10 @@ class Layout:
                 matrix = rng.standard_normal((layer.outputs, layer.inputs * math.prod(layer.kernel)), np.float32)
                 matrix *= layer.gain / np.linalg.norm(matrix, axis=1, keepdims=True)
                 weights[f"{stack}.{i}.weight"] = matrix.reshape(layer.outputs, layer.inputs, *layer.kernel)
-                weights[f"{stack}.{i}.bias"] = np.zeros(layer.outputs, np.float32)
+                bias = weights[f"{stack}.{i}.bias"] = np.zeros(layer.outputs, np.float32)
+                # Without biases the outputs of rectifiers grow with the size of the observation, and DQN learns to seek extreme states.
+                if layer.activation not in ("tanh", "linear"):
+                    bias += rng.uniform(-1, 1, layer.outputs) / math.sqrt(matrix.shape[1])
         return weights
 
 
