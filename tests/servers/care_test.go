@@ -171,7 +171,10 @@ func TestClusterOfAVersionWithOneServerIsUpgradedWhileItRuns(t *testing.T) {
 	old.binary = binary
 	old.start()
 
-	healthy(first, first.joiner("--control").start(), first.joiner("--control").start())
+	second, third := first.joiner("--control").start(), first.joiner("--control").start()
+	for _, member := range []*node{old, p.near, p.far} {
+		member.knows(second, third)
+	}
 	first.kill()
 	old.has("before")
 	p.finish()

@@ -1,11 +1,13 @@
 package servers
 
 import (
+	"bytes"
 	"context"
 	"flag"
 	"fmt"
 	"net"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -73,6 +75,15 @@ func (p *program) finish() {
 	harness.Get(p.t, p.task)
 }
 
+// knows waits until a node has learnt of servers, and has written that down for its next life.
+func (n *node) knows(servers ...*node) {
+	n.t.Helper()
+	eventually(n.t, "the node knows the servers", func() bool {
+		text, err := os.ReadFile(filepath.Join(n.dir, "addresses"))
+		return err == nil && !slices.ContainsFunc(servers, func(s *node) bool { return !bytes.Contains(text, []byte(s.host+":")) })
+	})
+}
+
 // stateOf returns how a node lists another.
 func (n *node) stateOf(other *node) string {
 	for _, row := range ask[struct{ Nodes []map[string]any }](n, "list", "nodes").Nodes {
@@ -89,6 +100,8 @@ func TestClusterOutlivesItsFirstHead(t *testing.T) {
 	p := startProgram(t, first) // its members hear of the other servers later
 	put(p.ctx, t, "before")
 	second, third := first.joiner("--control").start(), first.joiner("--control").start()
+	p.near.knows(second, third)
+	p.far.knows(second, third)
 	first.kill()
 	p.works()
 	put(p.ctx, t, "during")
