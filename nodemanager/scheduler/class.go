@@ -49,6 +49,8 @@ type Spec struct {
 	Bundle int
 	// Home says that the tasks never go to other nodes, for instance because they came from one.
 	Home bool
+	// Guest says that the tasks came from another node, to which they can go back.
+	Guest bool
 	// Unmet is a condition on nodes that this one does not meet, for people; empty when it meets all.
 	Unmet string
 }

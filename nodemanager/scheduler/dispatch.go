@@ -56,27 +56,41 @@ func (s *Scheduler) try(c *Class, now int64) {
 	s.fill(c, now)
 	if c.queue.n > 0 {
 		c.since = min(c.since, now)
-		s.wakeAt(c.since + heldUpAfter)
+		s.wakeAt(c.since + c.patience())
 	}
 }
 
 // heldUpAfter is how long a class may get nothing until the caller is told, if what it needs is held by what does not end by itself.
 const heldUpAfter = 10 * second
 
+// guestHeldUpAfter is the same for guests. It outlasts most starts of actors, which hold a CPU only until they are placed.
+const guestHeldUpAfter = 500 * millisecond
+
+func (c *Class) patience() int64 {
+	if c.spec.Guest {
+		return guestHeldUpAfter
+	}
+	return heldUpAfter
+}
+
 // tellHeldUp tells of the classes for which too little would be free if all tasks had ended: actors and pools hold it.
 func (s *Scheduler) tellHeldUp(now int64) {
 	for j := s.ring.first; j != nil; j = j.ringLinks.next {
 		for c := j.ring.first; c != nil; c = c.ringLinks.next {
 			c.since = min(c.since, now)
-			if now-c.since < heldUpAfter {
-				s.wakeAt(c.since + heldUpAfter)
+			if now-c.since < c.patience() {
+				s.wakeAt(c.since + c.patience())
 				continue
 			}
-			if !c.told && c.spec.Pool == nil && !s.reachable(c) {
+			switch {
+			case c.told || c.spec.Pool != nil || s.reachable(c):
+			case c.spec.Guest:
+				s.emit(Effect{Kind: HeldUp, Task: c.queue.first, Class: c})
+			default:
 				c.told = true
 				s.emit(Effect{Kind: HeldUp, Task: c.queue.first})
 			}
-			s.wakeAt(now + heldUpAfter)
+			s.wakeAt(now + c.patience())
 		}
 	}
 }

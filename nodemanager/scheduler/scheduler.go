@@ -114,6 +114,7 @@ const (
 	// submitted, and Surplus when it is queued.
 	Unplaceable
 	// HeldUp: Task, the first of its class, has waited for long for what actors and pools hold, which do not end by themselves. It waits on.
+	// Of guests it is told soon and again and again, with their Class.
 	HeldUp
 	// StartFailed: no worker could be started for Task. It is the caller's again.
 	StartFailed

@@ -26,7 +26,7 @@ type actor struct {
 	saving      bool              // one is on its way
 	arriving    []run             // calls whose arguments are on their way here, and those after them
 	home        *worker           // the latest in which it lived, for listings
-	mourned     bool              // the node where it lived has recorded its death
+	mourned     bool              // its death is for another node to record
 	retained    bool              // the node holds its handle, because it is detached
 	drained     bool              // the node where it lived was drained: its restart does not count
 	name        string

@@ -58,6 +58,7 @@ func (n *Node) classify(t *template, j *job) *mobulav1.ErrorValue {
 		return e
 	}
 	spec.Home = t.stays || t.group != nil
+	spec.Guest = t.guest && t.group == nil
 	if t.group != nil && len(t.targets) > 0 { // also what another node has sent here, because only this one knows where its bundle is
 		spec.Home = false
 	}

@@ -96,7 +96,11 @@ func (n *Node) schedulerEffect(e scheduler.Effect) {
 	case scheduler.Unplaceable:
 		n.placeless(e.Task)
 	case scheduler.HeldUp:
-		n.heldUp(e.Task)
+		if e.Class != nil {
+			n.declineQueued(e.Class)
+		} else {
+			n.heldUp(e.Task)
+		}
 	case scheduler.Infeasible:
 		t := taskOf(e.Task)
 		n.fail(t, &mobulav1.ErrorValue{

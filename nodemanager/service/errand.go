@@ -292,10 +292,7 @@ func (n *Node) errandFailed(l *link, t *task, v *ownership.Value, ran int64) {
 	n.freePlace(l, t)
 	e := errorvalue.Decode(v.Encoded)
 	if t.tmpl.kind != mobulav1.TemplateKind_TEMPLATE_KIND_METHOD && declines(e) && t.Stopped() == nil {
-		l.places[t.tmpl].declined = true
-		n.log.Warn("another node cannot run this: it does not go there again", "node", l.node, "function", t.tmpl.name, "reason", e.GetMessage())
-		n.life.Declined(&t.Task, n.now)
-		n.carry()
+		n.declined(l, t, e)
 		return
 	}
 	n.life.Returned(&t.Task, ran, n.now)

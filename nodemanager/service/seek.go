@@ -14,21 +14,28 @@ import (
 const (
 	// seekTimeout bounds the answer of the control plane on who has room.
 	seekTimeout = 2 * time.Second
-	// seekPause is how long a job waits before it asks again, doubled up to seekPauseMax while nothing new is found.
+	// seekPause is how long a template waits before it asks again, doubled up to seekPauseMax while nothing new is found.
 	seekPause, seekPauseMax = 20 * time.Millisecond, 2 * time.Second
 	// shunFor is how long a job leaves a node alone that it could not reach, or has lost.
 	shunFor = time.Second
 	// seekNodes is how many nodes are asked for at a time.
 	seekNodes = 8
+	// seeksMax is how many questions of a job are under way at a time; further templates ask at their next surplus.
+	seeksMax = 8
 )
 
 // seeking is a job's search for nodes that can run what this one cannot, or not soon.
 type seeking struct {
+	underWay int                                  // questions to the control plane
+	nowhere  map[*scheduler.Class]*scheduler.Task // tasks that this node cannot run, of which the driver is told when no other can either
+	shunned  map[id.Node]int64                    // nodes that could not be reached, and until when they are left alone
+}
+
+// roomSearch paces the questions for one template. Each has its own, or one that no node can run would keep the others from asking.
+type roomSearch struct {
 	underWay bool
 	next     int64 // when the control plane may be asked again
 	pause    time.Duration
-	nowhere  map[*scheduler.Class]*scheduler.Task // tasks that this node cannot run, of which the driver is told when no other can either
-	shunned  map[id.Node]int64                    // nodes that could not be reached, and until when they are left alone
 }
 
 // seek asks the control plane who has room for tasks of a template, and connects the job to nodes that it does not use yet.
@@ -38,10 +45,11 @@ func (n *Node) seek(t *template, tasks int) {
 		n.reach(t)
 		return
 	}
-	if j.seeking.underWay || n.now < j.seeking.next {
+	if j.seeking.underWay == seeksMax || t.search.underWay || n.now < t.search.next {
 		return
 	}
-	j.seeking.underWay = true
+	j.seeking.underWay++
+	t.search.underWay = true
 	r := n.demandOf(t)
 	r.Tasks = uint32(min(tasks, 1<<20))
 	n.aside(func() {
@@ -49,7 +57,8 @@ func (n *Node) seek(t *template, tasks int) {
 		defer cancel()
 		resp, err := n.recorder.client.FindRoom(ctx, r)
 		n.locked(func() {
-			j.seeking.underWay = false
+			j.seeking.underWay--
+			t.search.underWay = false
 			if err != nil {
 				n.log.Debug("the control plane does not say who has room", "error", err)
 			}
@@ -61,8 +70,8 @@ func (n *Node) seek(t *template, tasks int) {
 // found connects a job to nodes with room, or tells its driver that there are none that could ever run its work.
 func (n *Node) found(t *template, rooms []*mobulav1.Room, answered bool) {
 	j := t.job
-	j.seeking.pause = min(max(2*j.seeking.pause, seekPause), seekPauseMax)
-	defer func() { j.seeking.next = n.now + int64(j.seeking.pause) }()
+	t.search.pause = min(max(2*t.search.pause, seekPause), seekPauseMax)
+	defer func() { t.search.next = n.now + int64(t.search.pause) }()
 	if j.Ended() || n.closed {
 		return
 	}
@@ -71,7 +80,7 @@ func (n *Node) found(t *template, rooms []*mobulav1.Room, answered bool) {
 		if err != nil || node == n.id || n.now < j.seeking.shunned[node] || slices.ContainsFunc(j.links, func(l *link) bool { return l.node == node }) {
 			continue
 		}
-		j.seeking.pause = 0
+		t.search.pause = 0
 		n.connect(j, node, r.GetAddress(), r.GetTasks()).sought = t
 	}
 	c := t.classes.plain
@@ -101,9 +110,7 @@ func (n *Node) placeless(t *scheduler.Task) {
 		return
 	}
 	if ok && w.from.link != nil && len(w.tmpl.targets) == 0 { // the node that has sent it finds another one, or lets it wait
-		n.fail(w, &mobulav1.ErrorValue{
-			Kind: mobulav1.ErrorKind_ERROR_KIND_UNSCHEDULABLE, Message: "the node cannot run it: " + n.reason(t), Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
-		})
+		n.decline(w, n.reason(t))
 		return
 	}
 	if !ok || n.cfg.Network == nil || t.Class.Spec().Home {

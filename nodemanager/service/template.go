@@ -45,6 +45,8 @@ type template struct {
 	key      string               // by which the job has it
 	uses     int                  // see unuse
 	stays    bool                 // its tasks run at this node, or not at all
+	guest    bool                 // its tasks come from another node
+	search   roomSearch           // for nodes that have room for its tasks
 	targets  []id.Node            // if not here, then at one of these; empty is any
 	spread   bool                 // its tasks go to all nodes in turn
 	turn     int                  // whose it was last
@@ -82,7 +84,7 @@ func (n *Node) intern(s *session, m *mobulav1.Template) *template {
 	t := &template{
 		job: j, key: string(key), number: m.Id, frame: m, kind: m.GetKind(), name: m.GetName(), returns: max(m.GetNumReturns(), 1), options: o, language: m.GetLanguage(),
 	}
-	t.stays = s.link != nil
+	t.stays, t.guest = s.link != nil, s.link != nil
 	switch {
 	case o.GetStreaming():
 		t.returns = 1

@@ -100,7 +100,7 @@ func TestTheDriverIsToldWhenTheLastNodeIsGoneThatCouldRunItsWork(t *testing.T) {
 	await(t, func() string {
 		w.n.mu.Lock()
 		defer w.n.mu.Unlock()
-		if o := w.n.dir.Lookup(c.object(0)); o != nil && w.n.jobOf(o).seeking.pause > 0 {
+		if o := w.n.dir.Lookup(c.object(0)); o != nil && o.Maker.(*task).tmpl.search.pause > 0 { //nolint:errcheck,forcetypeassert // it is a test
 			tmpl = o.Maker.(*task).tmpl //nolint:errcheck,forcetypeassert // it is a test
 			return ""
 		}

@@ -2,6 +2,7 @@
 
 import mobula
 from mobula.cluster_utils import Cluster
+from mobula.util import state
 
 
 def test_an_actor_that_waits_goes_to_the_node_that_joins(binary: str) -> None:
@@ -41,5 +42,49 @@ def test_a_task_is_not_sent_to_a_place_that_an_actor_has_taken(binary: str) -> N
         mobula.get(holder.__ray_ready__.remote())
         second = cluster.add_node(num_cpus=1)
         assert mobula.get(where.remote(), timeout=60) == second.node_id
+    finally:
+        cluster.shutdown()
+
+
+def test_what_is_sent_to_a_node_that_actors_fill_comes_back(binary: str) -> None:
+    class Holder:
+        def where(self) -> str:
+            return mobula.get_runtime_context().get_node_id()
+
+        def ask(self, other) -> str:
+            return mobula.get(other.where.remote())
+
+    spread = mobula.remote(num_cpus=1, scheduling_strategy="SPREAD")
+    cluster = Cluster(initialize_head=True, head_node_args={"num_cpus": 0})
+    try:
+        nodes = {cluster.add_node(num_cpus=1).node_id for _ in range(2)}
+        mobula.init(cluster.address)
+        # Each class has a turn of its own, so all are sent to the first node.
+        a, b = (spread(type(name, (Holder,), {})).remote() for name in "AB")
+        at_a, at_b = mobula.get([a.where.remote(), b.where.remote()])
+        assert {at_a, at_b} == nodes
+        assert [mobula.get(a.ask.remote(b)), mobula.get(b.ask.remote(a))] == [at_b, at_a]
+        assert "DEAD" not in [actor.state for actor in state.list_actors()]
+
+        c = spread(type("C", (Holder,), {})).remote()
+        where = mobula.remote(num_cpus=0.5, scheduling_strategy="SPREAD")(lambda: mobula.get_runtime_context().get_node_id())
+        waiting = [where.remote() for _ in range(6)]
+        small = cluster.add_node(num_cpus=0.5)
+        assert set(mobula.get(waiting)) == {small.node_id}
+        mobula.kill(a)
+        assert mobula.get(b.ask.remote(c)) == at_a
+    finally:
+        cluster.shutdown()
+
+
+def test_work_that_no_node_can_run_does_not_keep_other_work_from_finding_one(binary: str) -> None:
+    cluster = Cluster(initialize_head=True, head_node_args={"num_cpus": 0})
+    try:
+        mobula.init(cluster.address)
+        gate = mobula.remote(num_cpus=0)(lambda: None).remote()  # behind which all begin to wait at the same moment
+        refs = [mobula.remote(resources={f"r{i}": 1})(lambda _: "ran").remote(gate) for i in range(3)]
+        mobula.get(gate)
+        cluster.add_node(num_cpus=1, resources={"r1": 1})
+        assert mobula.get(refs[1]) == "ran"
     finally:
         cluster.shutdown()
