@@ -68,7 +68,7 @@ func (n *Node) plan(p *placement) {
 		r.Bundles = append(r.Bundles, demand)
 	}
 	n.aside(func() {
-		ctx, cancel := context.WithTimeout(n.ctx, seekTimeout)
+		ctx, cancel := context.WithTimeout(n.ctx, queryTimeout)
 		defer cancel()
 		resp, err := n.recorder.client.PlaceBundles(ctx, r)
 		n.locked(func() {
