@@ -9,7 +9,7 @@ print(algorithm.train()["env_runners"]["episode_return_mean"])
 
 An algorithm has the policies and improves them. Its runners, each in an actor, play episodes with the weights that come with every call.
 Weights are one vector, and a loss gives its gradient by the outputs of the network, so the same algorithms train the built-in networks in
-NumPy and the user's own in torch (docs/adr/0016-learning-without-torch.md).
+NumPy and the user's own in torch (docs/adr/0013-learning-without-torch.md).
 """
 
 from __future__ import annotations
