@@ -31,11 +31,13 @@ func two(t *testing.T) (a, b string, end func()) {
 	t.Helper()
 	a, b = newDir(t), newDir(t)
 	member(t, found(t, a, "--cpus", "1"), b)
-	_, end = startDriver(t, a)
-	eventually(t, "a task runs at each node", func() bool {
-		running := tasksAt(t, a, "--state", "running", "--function", "hold")
-		return len(running) == 2 && running[0].Worker != "" && running[1].Worker != "" && running[0].Node != running[1].Node
+	_, end = startDriver(t, a, func() { // or the member's CPU is promised to that task too
+		eventually(t, "a task runs at each node", func() bool {
+			running := tasksAt(t, a, "--state", "running", "--function", "hold")
+			return len(running) == 2 && running[0].Worker != "" && running[1].Worker != "" && running[0].Node != running[1].Node
+		})
 	})
+	eventually(t, "all tasks are there", func() bool { return len(tasksAt(t, a, "--function", "after")) == 2 })
 	return a, b, end
 }
 

@@ -85,11 +85,15 @@ func drive() error {
 	next := stub.NewCall(ctx, after, 1, nil)
 	stub.ArgRef(next, first)
 	waiting := stub.Submit1[int](next)
+	input := bufio.NewReader(os.Stdin)
+	if _, err := input.ReadString('\n'); err != nil { // the test says when the last call is due
+		return err
+	}
 	queued := call(after)
 	if _, err := os.Stdout.WriteString("submitted\n"); err != nil {
 		return err
 	}
-	_, err = bufio.NewReader(os.Stdin).ReadString('\n') // its end is what counts
+	_, err = input.ReadString('\n') // its end is what counts
 	runtime.KeepAlive([]any{large, failed, actor, small, first, second, waiting, queued})
 	if err == nil {
 		return errors.New("the test said something")

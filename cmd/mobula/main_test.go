@@ -169,7 +169,8 @@ func pidOf(t *testing.T, dir string) int {
 }
 
 // startDriver starts the driver on the node in a directory and returns when it has submitted its work. end ends it in order, kill at once.
-func startDriver(t *testing.T, dir string) (cmd *exec.Cmd, end func()) {
+// Its last task, which is to queue, is submitted when beforeLast has returned.
+func startDriver(t *testing.T, dir string, beforeLast ...func()) (cmd *exec.Cmd, end func()) {
 	t.Helper()
 	cmd = exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), envDriver+"=1", addressVariable+"=unix:"+filepath.Join(dir, "node.sock"))
@@ -196,6 +197,12 @@ func startDriver(t *testing.T, dir string) (cmd *exec.Cmd, end func()) {
 		})
 	}
 	t.Cleanup(end)
+	for _, wait := range beforeLast {
+		wait()
+	}
+	if _, err := io.WriteString(in, "\n"); err != nil {
+		t.Fatalf("driver: %v", err)
+	}
 	line := make([]byte, len("submitted\n"))
 	if _, err := io.ReadFull(out, line); err != nil {
 		t.Fatalf("driver: %v", err)

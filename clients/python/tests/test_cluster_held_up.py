@@ -72,6 +72,7 @@ def test_what_is_sent_to_a_node_that_actors_fill_comes_back(binary: str) -> None
         small = cluster.add_node(num_cpus=0.5)
         assert set(mobula.get(waiting)) == {small.node_id}
         mobula.kill(a)
+        assert mobula.get(c.where.remote()) == at_a  # first, or it might take the CPU that b lends while it asks
         assert mobula.get(b.ask.remote(c)) == at_a
     finally:
         cluster.shutdown()
