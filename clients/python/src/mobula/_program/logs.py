@@ -104,7 +104,8 @@ class Printer:
             deduplicate = "0" not in (os.environ.get("MOBULA_DEDUP_LOGS"), os.environ.get("RAY_DEDUP_LOGS"))
         self._dedup = {False: Deduplicator(), True: Deduplicator()} if deduplicate else {}
         self._sources: dict[tuple[int, bool], str] = {}
-        self._lock = threading.Condition(threading.Lock())
+        self._lock = threading.Lock()  # taken by itself: a Condition takes it in Python, where an interrupt leaves it held
+        self._changed = threading.Condition(self._lock)
         self._pending: deque[session_pb2.Notice | bytes] = deque()  # notices, and encoded errors
         self._dropped = 0
         self._closed = False  # all guarded by _lock
@@ -131,13 +132,13 @@ class Printer:
             if self._thread is None:
                 self._thread = threading.Thread(target=self._run, name="mobula-logs", daemon=True)
                 self._thread.start()
-            self._lock.notify()
+            self._changed.notify()
 
     def close(self, timeout: float = 1.0) -> None:
         """Prints what is left, for at most ``timeout`` seconds."""
         with self._lock:
             self._closed = True
-            self._lock.notify()
+            self._changed.notify()
             thread = self._thread
         if thread is not None and thread is not threading.current_thread():
             thread.join(timeout)
@@ -146,7 +147,7 @@ class Printer:
         while True:
             with self._lock:
                 if not self._pending and not self._closed:
-                    self._lock.wait(self._wait_s())
+                    self._changed.wait(self._wait_s())
                 notices = list(self._pending)
                 self._pending.clear()
                 dropped, self._dropped = self._dropped, 0

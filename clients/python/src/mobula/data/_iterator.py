@@ -110,7 +110,8 @@ class _Epoch:
 
     def __init__(self, rounds: Generator[list[list[Part]], None, None], readers: int) -> None:
         self._rounds = rounds  # used only by the thread that has set _dealing
-        self._changed = threading.Condition()  # guards the rest
+        self._guard = threading.RLock()  # guards the rest; taken by itself, which an interrupt cannot leave half done
+        self._changed = threading.Condition(self._guard)
         self._queues: dict[int, deque[list[Part]]] = {reader: deque() for reader in range(readers)}  # of those who have not left
         self._reading: set[int] = set()  # who has taken something since it was last waited for in vain
         self._dealing = self._ended = False
@@ -119,7 +120,7 @@ class _Epoch:
     def take(self, reader: int) -> list[Part] | None:
         """Returns a reader's next rows; None at the end."""
         while True:
-            with self._changed:
+            with self._guard:
                 self._reading.add(reader)
                 self._changed.wait_for(lambda: self._queues.get(reader, True) or not self._dealing)
                 if self._queues.get(reader):
@@ -143,7 +144,7 @@ class _Epoch:
             dealt = next(self._rounds, None)
         except Exception as error:
             failure = error
-        with self._changed:
+        with self._guard:
             self._dealing, self._ended, self._error = False, dealt is None, failure
             if dealt is not None:
                 for reader, queue in self._queues.items():
@@ -152,7 +153,7 @@ class _Epoch:
 
     def leave(self, reader: int) -> None:
         """Drops a reader's rows, also those to come."""
-        with self._changed:
+        with self._guard:
             self._queues.pop(reader, None)
             self._changed.notify_all()
 

@@ -95,7 +95,8 @@ class Router:
         self._key = key
         self._id = secrets.token_hex(8)
         self._controller = find_controller()
-        self._changed = threading.Condition()  # guards the fields below
+        self._guard = threading.RLock()  # guards the fields below; taken by itself, which an interrupt cannot leave half done
+        self._changed = threading.Condition(self._guard)
         self._table: Table | None = None
         self._ongoing: dict[ActorHandle[Any], int] = {}  # of the replicas that take calls, in the order of the table
         self._queue: OrderedDict[Call, None] = OrderedDict()
@@ -110,7 +111,7 @@ class Router:
 
     def submit(self, call: Call) -> None:
         """Sends a call as soon as a replica has room."""
-        with self._changed:
+        with self._guard:
             self._used = True
             self._queue[call] = None
             if call.misses:
@@ -119,12 +120,12 @@ class Router:
 
     def withdraw(self, call: Call) -> None:
         """Takes a call out of the queue."""
-        with self._changed:
+        with self._guard:
             self._queue.pop(call, None)
 
     def send_now(self, call: Call) -> Any:
         """Sends a call whether or not there is room, once, and returns its ref. It waits only while there is no replica at all."""
-        with self._changed:
+        with self._guard:
             self._used = True
             self._changed.wait_for(lambda: self._ongoing or self._refusal())
             replica = self._take(call, overfill=True)
@@ -156,7 +157,7 @@ class Router:
         """Sends what there is room for, and fails what cannot wait."""
         while True:
             error: Exception | None = None
-            with self._changed:
+            with self._guard:
                 if not self._queue:
                     return
                 call = next(iter(self._queue))
@@ -193,7 +194,7 @@ class Router:
             call.finish(stream)
 
     def _release(self, replica: ActorHandle[Any], *, gone: bool) -> None:
-        with self._changed:
+        with self._guard:
             if gone:
                 self._ongoing.pop(replica, None)
             elif replica in self._ongoing:
@@ -217,7 +218,7 @@ class Router:
 
     def _follow(self) -> None:
         """Asks the controller for the next table, and tells it the load."""
-        with self._changed:
+        with self._guard:
             load = len(self._queue) + sum(self._ongoing.values()) or (_IN_USE if self._used else 0)
             self._used = False
         # In no task's context: it must not be cancelled with the request that happened to make this router.
@@ -228,7 +229,7 @@ class Router:
         ended = reply.exception() is not None or not self.connected
         said = False if ended else reply.result()
         table = self._table if said is True else said or None
-        with self._changed:
+        with self._guard:
             self._table = table
             self._ongoing = {replica: self._ongoing.get(replica, 0) for replica in table.replicas} if table else {}
             if table is None:
