@@ -415,8 +415,9 @@ cluster.shutdown()
 
 def test_a_call_to_another_node_is_one_trace(collector: Collector, tmp_path: Path, binary: str) -> None:
     run(TWO_NODES, tmp_path, binary, OTEL_EXPORTER_OTLP_ENDPOINT=collector.endpoint, OTEL_EXPORTER_OTLP_PROTOCOL="http/protobuf")
-    (submit,), (queue,), (ran,) = (collector.named(f"{what} __main__.far") for what in ("submit", "queue", "run"))
+    (submit,), (ran,) = (collector.named(f"{what} __main__.far") for what in ("submit", "run"))
+    queue, home = sorted(collector.named("queue __main__.far", 2), key=lambda span: "mobula.sent_to" in attributes(span))
     (inner,) = collector.named("run __main__.near")
     assert submit.trace_id == queue.trace_id == ran.trace_id == inner.trace_id
-    assert (queue.parent_span_id, ran.parent_span_id) == (submit.span_id, queue.span_id)
+    assert (home.parent_span_id, queue.parent_span_id, ran.parent_span_id) == (submit.span_id, home.span_id, queue.span_id)
     assert attributes(submit)["mobula.node.id"] != attributes(queue)["mobula.node.id"] == attributes(ran)["mobula.node.id"]
