@@ -82,7 +82,7 @@ func TestGoCallsTypeScript(t *testing.T) { //nolint:paralleltest // it changes t
 		t.Errorf("got %v, want the error of the function", err)
 	}
 	_, err = mobula.TypeScriptFunction[any]("./tools.mjs", "word").Remote(ctx).Get(ctx)
-	if err == nil || !strings.Contains(err.Error(), "it has Counter, fail, letters, words") {
+	if err == nil || !strings.Contains(err.Error(), "it has words, fail, Counter, letters") {
 		t.Errorf("got %v, want what there is", err)
 	}
 	if _, err := mobula.TypeScriptFunction[any]("", "word").Remote(ctx).Get(ctx); err == nil {
