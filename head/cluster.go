@@ -32,8 +32,8 @@ type Cluster interface {
 	Connect(ctx context.Context, local *grpc.ClientConn) (control grpc.ClientConnInterface, led bool, err error)
 	// Configure gives the node manager its network.
 	Configure(*service.Config)
-	// Serve lets other nodes reach the node manager, and begins to beat.
-	Serve(*service.Node, *service.State)
+	// Serve lets other nodes reach the node manager, and begins to beat. With led it waits for the first beat, a few seconds at most.
+	Serve(node *service.Node, state *service.State, led bool)
 	// Invitation returns with what others join, or nil. Any goroutine may call it.
 	Invitation() *Join
 	// MayLeave says why the cluster cannot go on without this node, or nil. Any goroutine may call it.

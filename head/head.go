@@ -194,7 +194,7 @@ func (h *Head) open(ctx context.Context) error {
 	}
 	state.Attach(h.node)
 	if h.cluster != nil {
-		h.cluster.Serve(h.node, state)
+		h.cluster.Serve(h.node, state, led)
 	}
 	if err := h.openMetrics(state); err != nil {
 		return err

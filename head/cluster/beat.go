@@ -65,7 +65,7 @@ var ErrNextLife = errors.New("its server goes on, with the next life of the node
 
 // beat tells the control plane that the node lives and what it has free, until the context ends. A node that the cluster has given up, or that has not
 // reached it for a lease, shall end: that is before the others take it for dead, and do its work again.
-func (c *cluster) beat(ctx context.Context) {
+func (c *cluster) beat(ctx context.Context, heard func()) {
 	p := pulse{heard: time.Now(), answered: time.Now(), suspended: suspended(), behind: true, bound: c.server == nil}
 	c.extend(&p, p.heard)
 	p.now.free, p.now.queued = c.node.Load()
@@ -74,6 +74,9 @@ func (c *cluster) beat(ctx context.Context) {
 	for why == nil && ctx.Err() == nil {
 		if p.wake(suspended()); p.due() {
 			why = c.beatOnce(ctx, &p)
+		}
+		if p.known {
+			heard()
 		}
 		if why == nil {
 			why = c.rest(ctx, &p)

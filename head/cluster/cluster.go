@@ -22,6 +22,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -239,12 +240,19 @@ func (c *cluster) Dial(ctx context.Context, node id.Node, address, protocol stri
 }
 
 // Serve implements head.Cluster.
-func (c *cluster) Serve(node *service.Node, state *service.State) {
+func (c *cluster) Serve(node *service.Node, state *service.State, led bool) {
 	c.node, c.answers = node, c.serveRPC(state.Register)
 	close(c.served)
-	c.running.Go(func() { c.beat(c.ctx) })
+	heard := make(chan struct{})
+	c.running.Go(func() { c.beat(c.ctx, sync.OnceFunc(func() { close(heard) })) })
 	c.running.Go(func() { c.keepCertified(c.ctx) })
 	c.running.Go(c.keepAddresses)
+	if led { // when a node says that it is ready, all others can see what it has
+		select {
+		case <-heard:
+		case <-time.After(beatTimeout):
+		}
+	}
 }
 
 // learn takes note of who the servers are.

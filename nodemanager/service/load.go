@@ -47,11 +47,14 @@ func (n *Node) loads(ctx context.Context) (map[id.Node]*mobulav1.NodeLoad, error
 	return loads, nil
 }
 
-// otherNode describes another node by its record and its last beat, which may be nil.
+// otherNode describes another node by its record and its last beat. A new leader has heard none yet: nothing is known to be free then.
 func otherNode(record *mobulav1.NodeRecord, last *mobulav1.NodeLoad) *mobulav1.NodeInfo {
 	info := &mobulav1.NodeInfo{Record: record}
-	if record.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DEAD || last.GetRef().GetEpoch() != record.GetRef().GetEpoch() {
+	if record.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DEAD {
 		return info
+	}
+	if last.GetRef().GetEpoch() != record.GetRef().GetEpoch() {
+		last = nil
 	}
 	info.Queued, info.HeardNs = last.GetQueued(), last.GetAgeNs()
 	free := make(map[string]int64, len(last.GetFree()))
@@ -75,8 +78,8 @@ func rank(name string) int {
 	return 3
 }
 
-// Reserved tells when a placement group has got or given back what it reserves here. The control plane, which keeps room for groups until it hears of the node, is
-// to know at once, or one group after the other waits for a beat.
+// Reserved tells when the next beat should not wait: the node has been registered, or a placement group has got or given back what it reserves here. The control
+// plane keeps room for groups until it hears of the node.
 func (n *Node) Reserved() <-chan struct{} { return n.reserved }
 
 func (n *Node) tellReserved() {

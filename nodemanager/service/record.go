@@ -248,7 +248,7 @@ func (n *Node) recordNode() {
 	for _, name := range slices.Sorted(maps.Keys(n.labels)) {
 		m.Labels = append(m.Labels, &mobulav1.NodeLabel{Name: name, Value: n.labels[name]})
 	}
-	n.record(&mobulav1.Command{Kind: &mobulav1.Command_RegisterNode{RegisterNode: m}}, nil)
+	n.record(&mobulav1.Command{Kind: &mobulav1.Command_RegisterNode{RegisterNode: m}}, func(*mobulav1.CommandResult, *mobulav1.ErrorValue) { n.tellReserved() })
 }
 
 // signatureMax is the longest signature of a function that the control plane takes; a longer one is recorded without its last structures.

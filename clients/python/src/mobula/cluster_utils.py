@@ -268,8 +268,7 @@ class Cluster:
         """
         deadline = time.monotonic() + timeout
         while self.head_node is not None:
-            # What a node has is known with its first beat, a moment after it is alive.
-            alive = sum(n["state"] == "alive" and bool(n.get("resources")) for n in list_nodes(self.head_node.directory))
+            alive = sum(n["state"] == "alive" for n in list_nodes(self.head_node.directory))
             if alive == len(self._order):
                 return
             if time.monotonic() > deadline:
