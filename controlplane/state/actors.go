@@ -146,6 +146,34 @@ func mayRestart(a *mobulav1.ActorRecord, kind mobulav1.CauseKind) bool {
 	}
 }
 
+// inheritActor gives an actor to another node. The loss of its own may be known already, and the actor buried.
+func (s *State) inheritActor(c *mobulav1.InheritActor) *mobulav1.CommandResult {
+	actor, _ := s.actors.get(string(c.GetActorId()))
+	if _, refused := s.alive(c.GetActorId()); refused != nil && actor.GetCause().GetKind() != mobulav1.CauseKind_CAUSE_KIND_NODE_LOST {
+		return refused
+	}
+	if _, refused := s.running(actor.GetJobId()); refused != nil {
+		return refused
+	}
+	heir, refused := s.living(c.GetNode())
+	if refused != nil {
+		return refused
+	}
+	name, _ := s.names.get(pair(actor.GetNamespace(), actor.GetName()))
+	switch from := string(c.GetFrom()); {
+	case string(actor.GetHome().GetNodeId()) != from || string(actor.GetNode().GetNodeId()) != from:
+		return refuse(mobulav1.ResultCode_RESULT_CODE_CONFLICT, "actor %x is another node's, or lives there", c.GetActorId())
+	case !mayRestart(actor, mobulav1.CauseKind_CAUSE_KIND_NODE_LOST):
+		return refuse(mobulav1.ResultCode_RESULT_CODE_ENDED, "actor %x has no restarts left", c.GetActorId())
+	case actor.GetName() != "" && string(name.GetActorId()) != string(c.GetActorId()):
+		return refuse(mobulav1.ResultCode_RESULT_CODE_ALREADY_EXISTS, "actor %x has lost its name %q", c.GetActorId(), actor.GetName())
+	}
+	cause := &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_NODE_LOST, Message: lifeText(actor.GetNode()) + " was lost", Node: actor.GetNode()}
+	actor = proto.CloneOf(actor)
+	actor.Home, actor.EndedUnixNs, actor.EndedRevision = heir.GetRef(), 0, 0
+	return about(ok(), s.restartActor(actor, cause, heir.GetRef()))
+}
+
 // endActor asks the actor's node to end its incarnation.
 func (s *State) endActor(c *mobulav1.EndActor) *mobulav1.CommandResult {
 	actor, refused := s.alive(c.GetActorId())

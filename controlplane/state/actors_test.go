@@ -168,3 +168,40 @@ func TestRestartsForTheSakeOfDrainedNodesDoNotCount(t *testing.T) {
 		}
 	}
 }
+
+func TestAnActorHasOneHeir(t *testing.T) {
+	t.Parallel()
+	inherit := func(actor, heir int) *mobulav1.Command {
+		return &mobulav1.Command{Kind: &mobulav1.Command_InheritActor{InheritActor: &mobulav1.InheritActor{ActorId: id16(actor), From: id16(2), Node: ref(heir, 1)}}}
+	}
+	for _, buried := range []bool{false, true} {
+		r := newRig(t)
+		for node := 1; node <= 3; node++ {
+			r.ok(register(node, 1))
+		}
+		r.ok(startJob(10, 1, 1))
+		const named, elsewhere, ended, mortal = 20, 21, 22, 23
+		for actor, restarts := range map[int]int32{named: 1, elsewhere: 1, ended: 1, mortal: 0} {
+			c := createActor(actor, 10, 2, 1, string(id16(actor)))
+			c.MaxRestarts = restarts
+			r.ok(create(c))
+		}
+		r.ok(actorAlive(elsewhere, 1, 3, 1))
+		r.ok(actorDead(ended, 1, exited))
+		if buried {
+			r.ok(nodeDead(2, 1))
+		}
+		if got := r.ok(inherit(named, 1)); got.GetIncarnation() != 2 {
+			t.Errorf("the heir is told %v", got)
+		}
+		r.want(mobulav1.ResultCode_RESULT_CODE_CONFLICT, inherit(named, 3))
+		r.want(mobulav1.ResultCode_RESULT_CODE_CONFLICT, inherit(elsewhere, 1))
+		r.want(codeEnded, inherit(ended, 1))
+		r.want(codeEnded, inherit(mortal, 1))
+		r.apply(nodeDead(2, 1))
+		r.ok(actorAlive(named, 2, 1, 1))
+		if got := r.restore().name(string(id16(named))).GetActor(); got.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_ALIVE {
+			t.Errorf("its name leads to %v", got)
+		}
+	}
+}

@@ -18,6 +18,8 @@ func actorOf(c *mobulav1.Command) []byte {
 		return k.MarkActorAlive.GetActorId()
 	case *mobulav1.Command_MarkActorDead:
 		return k.MarkActorDead.GetActorId()
+	case *mobulav1.Command_InheritActor:
+		return k.InheritActor.GetActorId()
 	case *mobulav1.Command_EndActor:
 		return k.EndActor.GetActorId()
 	default:

@@ -196,6 +196,8 @@ func (s *State) dispatch(c *mobulav1.Command) *mobulav1.CommandResult {
 		return s.markActorAlive(k.MarkActorAlive)
 	case *mobulav1.Command_MarkActorDead:
 		return s.markActorDead(k.MarkActorDead)
+	case *mobulav1.Command_InheritActor:
+		return s.inheritActor(k.InheritActor)
 	case *mobulav1.Command_EndActor:
 		return s.endActor(k.EndActor)
 	case *mobulav1.Command_PutFunctions:

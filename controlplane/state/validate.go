@@ -67,6 +67,9 @@ func validateCommand(c *mobulav1.Command) error {
 	case *mobulav1.Command_MarkActorDead:
 		m := k.MarkActorDead
 		return first(checkID("actor_id", m.GetActorId()), checkIncarnation(m.GetIncarnation()), checkCause(m.GetCause()))
+	case *mobulav1.Command_InheritActor:
+		m := k.InheritActor
+		return first(checkID("actor_id", m.GetActorId()), checkID("from", m.GetFrom()), checkLife(m.GetNode()))
 	case *mobulav1.Command_EndActor:
 		return first(checkID("actor_id", k.EndActor.GetActorId()), checkMessage("reason", k.EndActor.GetReason()))
 	case *mobulav1.Command_PutFunctions:

@@ -106,9 +106,13 @@ func (l *Life) EndAway(j *Job, tasks []*Task, now int64) {
 // elsewhere is the class of all actors that are other nodes': what theirs says is decided there.
 var elsewhere = Class{Capacity: Window}
 
-// InitForeign begins the life of an actor for those who call it from here, while it is another node's.
+// InitForeign begins the life of an actor for those who call it from here, while it is another node's. Without an executor it is suspended.
 func (a *Actor) InitForeign(x *Executor, record fmt.Stringer) {
 	a.Record, a.class, a.state, a.incarnation, a.on = record, &elsewhere, Alive, 1, x
+	if x == nil {
+		a.state = Restarting
+		return
+	}
 	x.actors = append(x.actors, a)
 }
 

@@ -106,7 +106,7 @@ func (l *Life) extend(t *Task) *Rare {
 // Init begins the life of a task, which Await, if it waits for something, and Schedule or Call follow.
 func (t *Task) Init(spec *Spec) { t.Spec, t.attempt, t.retries = spec, 1, spec.Retries }
 
-// Remakes says that the task makes a later incarnation of an actor that lived at another node. It follows Init.
+// Remakes says that the task is a later attempt of another, or makes a later incarnation of an actor that lived at another node. It follows Init.
 func (t *Task) Remakes(incarnation uint32) { t.attempt = max(1, incarnation) }
 
 // Await notes one more thing that must be there before the task can run: the event Arrived follows.

@@ -17,12 +17,13 @@ import (
 
 // foreign is the maker of an object that another node owns, as far as this one knows.
 type foreign struct {
-	object ownership.Object
-	job    *job
-	asked  bool   // its outcome comes as soon as the other node has it
-	again  int    // how often it was asked for again
-	giver  string // the function in whose result a ref to it came, if it came so
-	stamp  uint64 // of its bytes, once they are here
+	object  ownership.Object
+	job     *job
+	asked   bool   // its outcome comes as soon as the other node has it
+	claimed bool   // its owner is lost, whose wills are being read
+	again   int    // how often it was asked for again
+	giver   string // the function in whose result a ref to it came, if it came so
+	stamp   uint64 // of its bytes, once they are here
 }
 
 // abroad is what this node knows of an object that another one owns, or of a result of its own whose bytes lie there.
@@ -80,6 +81,7 @@ func (n *Node) adopt(t *task, index uint32, o *ownership.Object) bool {
 				m.job.refund(len(v.Encoded))
 			}
 			n.dir.Lose(o)
+		case t.from.conn == nil: // an heir runs its task for the sake of another result
 		default:
 			return false
 		}
@@ -169,7 +171,8 @@ const askAgainMax = 10
 // made again.
 func (n *Node) askAgain(o *ownership.Object, x *abroad, err error) bool {
 	f, ok := o.Maker.(*foreign)
-	if !ok || f.again == askAgainMax || x.link.session == nil || !errors.Is(err, transfer.ErrGone) && !errors.Is(err, transfer.ErrSize) {
+	gone := errors.Is(err, transfer.ErrGone) || errors.Is(err, transfer.ErrSize)
+	if !ok || f.again == askAgainMax || x.link.session == nil || !gone && !n.testate(x.link) { // the end of the link may be noticed next
 		return false
 	}
 	n.dir.Lose(o)
@@ -228,17 +231,22 @@ func (n *Node) keepAbroad(l *link, o *ownership.Object, v *ownership.Value, hand
 	}
 }
 
-// abroadGone deals with the objects of a node that is lost, and with those whose bytes were there: they are made again, or have an error.
-func (n *Node) abroadGone(l *link, cause *mobulav1.ErrorValue) {
-	var gone []id.Object
+// abroadAt returns the objects that another node owns, or of which it has the bytes, in the order of their ids.
+func (n *Node) abroadAt(l *link) []id.Object {
+	var there []id.Object
 	for oid, x := range n.abroad {
 		if x.link == l {
-			gone = append(gone, oid)
+			there = append(there, oid)
 		}
 	}
-	slices.SortFunc(gone, func(a, b id.Object) int { return bytes.Compare(a[:], b[:]) })
+	slices.SortFunc(there, func(a, b id.Object) int { return bytes.Compare(a[:], b[:]) })
+	return there
+}
+
+// abroadGone deals with them when that node is lost: they are made again, or have an error.
+func (n *Node) abroadGone(l *link, cause *mobulav1.ErrorValue) {
 	var again []*ownership.Object
-	for _, oid := range gone {
+	for _, oid := range n.abroadAt(l) {
 		o := n.dir.Lookup(oid)
 		delete(n.abroad, oid)
 		if o == nil || o.Value() != nil && !o.Value().Stored { // all of it is here, or it is an actor's handle: its life has its own rules

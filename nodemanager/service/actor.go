@@ -29,6 +29,9 @@ type actor struct {
 	mourned     bool              // its death is for another node to record
 	retained    bool              // the node holds its handle, because it is detached
 	drained     bool              // the node where it lived was drained: its restart does not count
+	killed      bool              // somebody has asked for its end
+	dormant     bool              // it is dead, and its spec is kept for a double
+	lineages    int               // of its calls
 	name        string
 	namespace   string
 	alias       *actor // the actor of that name that existed before
@@ -77,12 +80,10 @@ func (n *Node) createActor(t *task) {
 		for _, r := range a.specRefs {
 			n.dir.Retain(r)
 		}
-		if t.from.link != nil {
-			a.takeCheckpoint()
-		}
+		a.takeCheckpoint()
 	}
 	switch {
-	case t.from.link != nil: // the node that has it made has recorded it, and claimed its name
+	case t.from.link != nil || t.HasRun(): // the node that has it made, or had, has recorded it, and claimed its name
 		n.schedule(t)
 	case a.name != "":
 		n.claimName(a)
@@ -101,7 +102,7 @@ func (n *Node) callActor(s *session, t *task, actorID []byte) {
 	}
 	a, handle := n.actors[aid], n.lookup(s, aid.Object(0))
 	if a == nil && handle != nil {
-		a = n.actorAbroad(aid, handle, t.tmpl)
+		a = n.actorAbroad(aid, handle, t.tmpl.frame.GetClass())
 	} else if a != nil && a.before != nil && s.link == nil {
 		a = n.inTurn(a)
 	}
@@ -202,13 +203,9 @@ func (n *Node) actorEnded(a *actor, death *mobulav1.ErrorValue) {
 	if o := a.creation.object(); o.Value() == nil {
 		n.resolve(o, failedValue(n.describe(a.creation, a.DeathOf(mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED))))
 	}
-	for _, r := range a.specRefs {
-		n.dir.Drop(r)
-	}
-	a.spec, a.specRefs = nil, nil
-	n.dropCheckpoint(&a.saved)
+	n.revokeWill(a.job, a.handle.ID)
 	n.dropCheckpoint(&a.newest)
-	n.unuse(a.tmpl)
+	n.dropSpec(a)
 	if !a.Left() && !a.mourned {
 		n.recordDeath(a, death, true)
 		n.deadActors = appendBounded(n.deadActors, a)

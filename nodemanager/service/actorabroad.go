@@ -12,17 +12,19 @@ import (
 // that order; all else is decided there.
 
 // actorAbroad returns the record of an actor whose handle came from another node, nil when the actor is none of that.
-func (n *Node) actorAbroad(aid id.Actor, handle *ownership.Object, call *template) *actor {
+func (n *Node) actorAbroad(aid id.Actor, handle *ownership.Object, class string) *actor {
 	f, ok := handle.Maker.(*foreign)
-	x := n.abroad[handle.ID]
-	if !ok || x == nil || x.link.session == nil {
+	var at *life.Executor
+	if x := n.abroad[handle.ID]; x != nil && x.link.session != nil {
+		at = &x.link.Executor
+	}
+	if !ok || at == nil && !f.claimed {
 		return nil
 	}
-	class := call.frame.GetClass()
 	a := &actor{id: aid, job: f.job, handle: handle, tmpl: &template{
 		job: f.job, name: class, kind: mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR, frame: &mobulav1.Template{Class: class}, options: new(mobulav1.Options),
 	}}
-	a.InitForeign(&x.link.Executor, a)
+	a.InitForeign(at, a)
 	n.actors[aid] = a
 	return a
 }

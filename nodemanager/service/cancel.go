@@ -6,6 +6,7 @@ import (
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/errorvalue"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/wire"
 	"github.com/mobula-dev/mobula/nodemanager/life"
@@ -25,12 +26,17 @@ func (n *Node) onCancel(s *session, m *mobulav1.Cancel) error {
 	if o := n.lookup(s, oid); o != nil {
 		switch maker := o.Maker.(type) {
 		case *task:
-			n.cancel(maker, m.GetForce(), m.GetRecursive())
+			n.cancel(maker.latest(), m.GetForce(), m.GetRecursive())
 		case *item:
-			n.cancel(maker.task, m.GetForce(), m.GetRecursive())
+			n.cancel(maker.task.latest(), m.GetForce(), m.GetRecursive())
 		case *foreign:
 			if x := n.abroad[oid]; x != nil && o.Value() == nil {
 				n.send(x.link.session, mobulav1.FrameKind_FRAME_KIND_CANCEL, m)
+			} else if vacant(o) {
+				n.resolveForeign(o, failedValue(errorvalue.Encode(&mobulav1.ErrorValue{
+					Kind: mobulav1.ErrorKind_ERROR_KIND_CANCELLED, Message: "the task was cancelled after its node was lost",
+					Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
+				})))
 			}
 		}
 	}
@@ -67,11 +73,16 @@ func (n *Node) onKillActor(s *session, m *mobulav1.KillActor) error {
 	if err != nil {
 		return &wire.ProtocolError{Reason: err.Error()}
 	}
-	if n.killAbroad(s, m, aid) {
+	a, handle := n.actors[aid], n.lookup(s, aid.Object(0))
+	switch {
+	case handle == nil, claimed(handle) && !m.GetNoRestart():
 		return nil
+	case a == nil && claimed(handle):
+		a = n.actorAbroad(aid, handle, "") // as a dead one it is not taken over
+	case a != nil && m.GetNoRestart():
+		a.killed = true
 	}
-	a := n.actors[aid]
-	if a == nil || a.State() == life.Dead || n.lookup(s, aid.Object(0)) == nil {
+	if n.killAbroad(s, m, aid) || a == nil || a.State() == life.Dead {
 		return nil
 	}
 	n.life.KillActor(&a.Actor, &mobulav1.ErrorValue{Message: fmt.Sprintf("actor %s was killed", a)}, !m.GetNoRestart(), n.now)

@@ -71,6 +71,7 @@ func (n *Node) keepCheckpoint(a *actor, o *ownership.Object) {
 	}
 	n.dropCheckpoint(&a.saved)
 	a.saved = o
+	n.revokeWill(a.job, a.handle.ID) // an heir would begin without it
 }
 
 func (n *Node) dropCheckpoint(saved **ownership.Object) {

@@ -21,6 +21,7 @@ type control struct {
 	others                             []id.Node          // that have room
 	alone                              map[string]id.Node // which node has room for what needs a resource; others have none of it
 	deaths                             chan id.Node
+	lineage                            *sync.Map // of *mobulav1.LineageRecord; nodes may share it
 
 	mu       sync.Mutex // guards the fields below
 	commands []*mobulav1.Command
@@ -34,7 +35,7 @@ type control struct {
 func newControl() *control {
 	return &control{
 		effects: make(chan *mobulav1.Effect, 16), deaths: make(chan id.Node, 1), names: make(map[string]*mobulav1.ActorRecord),
-		actors: make(map[string]*mobulav1.ActorRecord), keys: make(map[string]*mobulav1.KeyRecord), ended: make(map[string]bool),
+		actors: make(map[string]*mobulav1.ActorRecord), keys: make(map[string]*mobulav1.KeyRecord), ended: make(map[string]bool), lineage: new(sync.Map),
 	}
 }
 
@@ -98,6 +99,16 @@ func (c *control) apply(command *mobulav1.Command) *mobulav1.CommandResult {
 				c.endActor(aid)
 			}
 		}
+	case *mobulav1.Command_InheritActor:
+		ok.Incarnation = 2
+	case *mobulav1.Command_PutLineage:
+		for _, r := range k.PutLineage.GetRecords() {
+			c.lineage.LoadOrStore(string(r.GetTaskId()), r)
+		}
+	case *mobulav1.Command_DeleteLineage:
+		for key := range slices.Chunk(k.DeleteLineage.GetTaskIds(), id.TaskSize) {
+			c.lineage.Delete(string(key))
+		}
 	case *mobulav1.Command_PutKey:
 		return c.putKey(k.PutKey, ok)
 	}
@@ -159,6 +170,10 @@ func (c *control) GetRecords(ctx context.Context, r *mobulav1.GetRecordsRequest,
 		}
 		if k.GetTable() == mobulav1.Table_TABLE_NODES && slices.Contains(c.others, id.Node(k.GetId())) {
 			record = nodeRecord(id.Node(k.GetId()))
+		}
+		found, _ := c.lineage.Load(string(k.GetId()))
+		if r, ok := found.(*mobulav1.LineageRecord); ok {
+			record.Kind = &mobulav1.Record_Lineage{Lineage: r}
 		}
 		if k.GetTable() == mobulav1.Table_TABLE_KEYS && c.keys[name] != nil {
 			record.Kind = &mobulav1.Record_Key{Key: c.keys[name]}

@@ -185,7 +185,7 @@ func (n *Node) mayLeave(values int, size uint64) bool {
 	n.leaving.held = held
 	quiet := true
 	for _, s := range n.sessions {
-		quiet = quiet && (s.link == nil || s.link.quiet)
+		quiet = quiet && (s.link == nil || s.link.quiet && s.withheld == nil)
 	}
 	return n.leaving.last && quiet && len(held) == 0
 }

@@ -189,6 +189,9 @@ func (n *Node) answerNode(s *session, o *ownership.Object, sequence uint64) {
 		r.Index = o.ID.Index()
 	}
 	n.cross(n.jobOf(o), s.job, v.Refs)
+	if len(v.Refs) > 0 && s.link == s.job.home {
+		n.bequeath(s.job, v.Refs)
+	}
 	n.send(s, mobulav1.FrameKind_FRAME_KIND_RESULT, r)
 	if sequence == 0 {
 		return

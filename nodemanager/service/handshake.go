@@ -284,8 +284,11 @@ func (n *Node) sessionEnded(s *session, err error) {
 			n.cfg.OwnerGone() // the whole node ends: nothing needs to be given back
 			return
 		}
-		n.templatesGone(s)
-		n.dir.SessionGone(s.id)
+		testate := n.testate(s.link)
+		if !testate {
+			n.templatesGone(s)
+			n.dir.SessionGone(s.id)
+		}
 		n.settle() // frees what it held before the store forgets it
 		n.store.SessionGone(objectstore.Session(s.id))
 		for _, a := range n.actors {
@@ -293,7 +296,7 @@ func (n *Node) sessionEnded(s *session, err error) {
 		}
 		switch w := s.worker; {
 		case s.link != nil:
-			n.linkEnded(s.link, err)
+			n.linkEnded(s.link, testate, err)
 		case w == nil:
 			n.driverGone(s.job, err)
 		default:

@@ -44,9 +44,10 @@ type job struct {
 	answered     bool                 // a task has succeeded: what speeds up later workers no longer competes with the first result
 	told         map[string]bool      // demands of which the driver knows that no node can meet them
 
-	bytes    uint64 // of specs and inline values
-	lineage  int    // bytes of specs that are kept to make lost results again
-	turn     uint64 // of the last task of which one was kept
+	bytes    uint64              // of specs and inline values
+	lineage  int                 // bytes of specs that are kept to make lost results again
+	turn     uint64              // of the last task of which one was kept
+	wills    map[id.Object]*will // of a guest; they count as lineage
 	tasks    int
 	errands  int // those of the tasks that are here for other nodes
 	maxTasks int

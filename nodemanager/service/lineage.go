@@ -13,13 +13,14 @@ import (
 
 // Results whose bytes lie at another node are lost with it. This node, which owns the task, keeps its spec until the bytes are here or nobody needs them, and
 // runs it again if they are lost: with it, those that made its arguments, if these are lost too. The call of an actor is made again likewise, if it may run more
-// than once and the actor lives, wherever that is by then.
+// than once and the actor lives, wherever that is by then, or can have a double (double.go).
 
 // lineage is how the results of a task are made again.
 type lineage struct {
 	raw  []byte
 	refs []*ownership.Object // held
 	args uint16
+	runs uint32 // attempts so far
 	left int32  // how often; -1 is without limit
 	turn uint64 // in which the job's tasks ended: an actor has its calls again in that order
 }
@@ -30,7 +31,10 @@ const lineageShare = 4
 // settleLineage keeps how a task is run again, which is about to end, while the bytes of some of its results lie at another node, and forgets it otherwise.
 func (n *Node) settleLineage(t *task) {
 	owner, j := t.owner(), t.tmpl.job
-	away := false
+	if owner.latest() == t && owner != t {
+		owner.extend().again = nil
+	}
+	away := owner.Stream() != nil && owner.extend().itemsAway > 0
 	for o := range owner.results {
 		away = away || n.abroad[o.ID] != nil && o.Value() != nil && o.Value().Stored
 	}
@@ -41,13 +45,33 @@ func (n *Node) settleLineage(t *task) {
 	case kept || !away || t.Repeats() == 0 || t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR || j.lineage+len(t.raw) > int(j.MaxBytes/lineageShare):
 	default:
 		j.turn++
-		owner.extend().lineage = &lineage{raw: t.raw, refs: append([]*ownership.Object(nil), t.refs...), args: t.Args, left: t.Repeats(), turn: j.turn}
+		owner.extend().lineage = &lineage{raw: t.raw, refs: append([]*ownership.Object(nil), t.refs...), args: t.Args, runs: t.Attempt(), left: t.Repeats(), turn: j.turn}
 		for _, o := range t.refs {
 			n.dir.Retain(o)
 		}
 		j.lineage += len(t.raw)
 		t.tmpl.uses++
+		if a := owner.actor(); a != nil {
+			a.lineages++
+		}
 	}
+}
+
+// latest returns the task that makes the lost results of this one again, or else this one.
+func (t *task) latest() *task {
+	if t.Rare != nil && t.extend().again != nil {
+		return t.extend().again
+	}
+	return t
+}
+
+// taskOfObject returns the task whose result or item an object is, or nil.
+func taskOfObject(o *ownership.Object) *task {
+	if x, ok := o.Maker.(*item); ok {
+		return x.task
+	}
+	t, _ := o.Maker.(*task)
+	return t
 }
 
 // owner returns the task whose results this one makes: itself, unless it runs to make lost ones again.
@@ -62,8 +86,11 @@ func (t *task) owner() *task {
 
 // cameHome takes note that the bytes of a result are here, or lost for good, or that nobody needs them.
 func (n *Node) cameHome(o *ownership.Object) {
-	t, ok := o.Maker.(*task)
-	if !ok || t.Rare == nil || t.extend().lineage == nil {
+	if x, ok := o.Maker.(*item); ok {
+		x.setAway(false)
+	}
+	t := taskOfObject(o)
+	if t == nil || t.Rare == nil || t.extend().lineage == nil || t.extend().itemsAway > 0 {
 		return
 	}
 	for r := range t.results {
@@ -83,16 +110,21 @@ func (n *Node) dropLineage(t *task) {
 	}
 	t.tmpl.job.lineage -= len(x.raw)
 	n.unuse(t.tmpl)
+	if a := t.actor(); a != nil {
+		if a.lineages--; a.dormant {
+			n.dropSpec(a)
+		}
+	}
 }
 
 // recoverable reports whether a lost result can be made again.
 func (n *Node) recoverable(o *ownership.Object) bool {
-	t, ok := o.Maker.(*task)
-	if !ok || t.tmpl.job.Ended() || t.Rare == nil || t.extend().lineage == nil || t.extend().lineage.left == 0 {
+	t := taskOfObject(o)
+	if t == nil || t.Stream() != nil && t.latest() != t || t.tmpl.job.Ended() || t.Rare == nil || t.extend().lineage == nil || t.extend().lineage.left == 0 {
 		return false
 	}
 	a := t.actor()
-	return a == nil || a.callable()
+	return a == nil || a.callable() || a.revivable()
 }
 
 // callable reports whether an actor can have calls: it is not dead, and will not end for want of a handle.
@@ -100,63 +132,91 @@ func (a *actor) callable() bool { return a.State() != life.Dead && a.handle.Live
 
 // recover runs the tasks again that made lost objects. All of them must be pending by then: they may be each other's arguments.
 func (n *Node) recover(lost []*ownership.Object) {
+	var tasks []*task
 	running := make(map[*task]bool)
+	for _, o := range lost {
+		if t := taskOfObject(o); !running[t] {
+			running[t] = true
+			tasks = append(tasks, t)
+		}
+	}
+	slices.SortFunc(tasks, func(a, b *task) int { return cmp.Compare(a.extend().lineage.turn, b.extend().lineage.turn) })
 	var actors []*actor // in a set order
 	calls := make(map[*actor][]*task)
-	for _, o := range lost {
-		t, ok := o.Maker.(*task)
-		if !ok || running[t] {
-			continue
-		}
-		running[t] = true
-		x := t.extend().lineage
-		if x.left > 0 {
-			x.left--
-		}
-		again := &task{
-			first: ownership.Object{ID: t.first.ID, CallSite: t.first.CallSite}, tmpl: t.tmpl, from: t.from, raw: x.raw,
-			refs: append([]*ownership.Object(nil), x.refs...), submitted: n.now,
-		}
-		again.Sched.Record, again.Args = again, x.args
-		again.Init(&t.tmpl.life)
-		again.Outlives = t.Outlives
-		again.extend().recovers = t
-		t.tmpl.job.charge(len(again.raw))
-		t.tmpl.job.count(t, 1)
-		t.tmpl.uses++
-		for i, r := range again.refs {
-			n.dir.Retain(r)
-			if i < int(again.Args) && n.dir.Wait(r, again) {
-				again.Await()
-			} else if i < int(again.Args) && r.Value().Failed {
-				again.Spoilt = true
-			}
-		}
+	for _, t := range tasks {
 		n.log.Info("a task runs again, because its results were lost with their node", "function", t.tmpl.name, "task", t.id())
-		if a := t.actor(); a != nil {
-			n.dir.Retain(a.handle) // a call holds the actor until it is done
-			if len(calls[a]) == 0 {
-				actors = append(actors, a)
-			}
-			calls[a] = append(calls[a], again)
+		again, a := n.rerun(t), t.actor()
+		if a == nil {
+			n.schedule(again)
 			continue
 		}
-		n.schedule(again)
+		if len(calls[a]) == 0 {
+			actors = append(actors, a)
+		}
+		calls[a] = append(calls[a], again)
 	}
 	for _, a := range actors {
 		n.callAgain(a, calls[a])
 	}
 }
 
-// callAgain gives an actor calls once more, in the order in which they had ended.
+// rerun enters the task that makes the results of one again, by its lineage.
+func (n *Node) rerun(t *task) *task {
+	x := t.extend().lineage
+	if x.runs++; x.left > 0 {
+		x.left--
+	}
+	again := &task{
+		first: ownership.Object{ID: t.first.ID, CallSite: t.first.CallSite}, tmpl: t.tmpl, from: t.from, raw: x.raw,
+		refs: append([]*ownership.Object(nil), x.refs...), submitted: n.now,
+	}
+	again.Sched.Record, again.Args = again, x.args
+	again.Init(&t.tmpl.life)
+	again.Remakes(x.runs)
+	again.Outlives = t.Outlives
+	again.extend().recovers, t.extend().again = t, again
+	if t.Stream() != nil {
+		again.extend().Stream = new(life.Stream)
+	}
+	t.tmpl.job.charge(len(again.raw))
+	t.tmpl.job.count(t, 1)
+	t.tmpl.uses++
+	for i, r := range again.refs {
+		n.dir.Retain(r)
+		if i < int(again.Args) && n.dir.Wait(r, again) {
+			again.Await()
+		} else if i < int(again.Args) && r.Value().Failed {
+			again.Spoilt = true
+		}
+	}
+	return again
+}
+
+// callAgain gives calls once more to an actor, or to its double.
 func (n *Node) callAgain(a *actor, again []*task) {
-	turn := func(t *task) uint64 { return t.owner().extend().lineage.turn }
-	slices.SortFunc(again, func(a, b *task) int { return cmp.Compare(turn(a), turn(b)) })
+	callee := a
+	if !a.callable() {
+		s := n.standIn(a.job)
+		defer n.dir.SessionGone(s.id)
+		callee = n.makeDouble(s, a)
+	}
+	if callee == nil {
+		for _, t := range again {
+			n.fail(t, unknownActor(a.id))
+		}
+		return
+	}
 	lives := make([]*life.Task, len(again))
 	for i, t := range again {
+		if callee != a {
+			t.tmpl.job.refund(len(t.raw))
+			t.raw = amended(t.raw, &mobulav1.Submit{ActorId: callee.id[:]})
+			t.tmpl.job.charge(len(t.raw))
+		}
+		n.dir.Retain(callee.handle) // a call holds the actor until it is done
 		lives[i] = &t.Task
 	}
-	n.life.CallAgain(&a.Actor, lives, n.now)
+	n.life.CallAgain(&callee.Actor, lives, n.now)
 	n.carry()
 }
 
@@ -185,8 +245,8 @@ const noAttempts, noLineage = "its task has no retries left", "its job had no ro
 
 // explainLoss adds to the error of a result that is lost for good where it was asked for, and which limit keeps it from being made again.
 func explainLoss(o *ownership.Object, e *mobulav1.ErrorValue) {
-	t, ok := o.Maker.(*task)
-	if !ok {
+	t := taskOfObject(o)
+	if t == nil {
 		return
 	}
 	e.CallSite = t.from.callSite(t.first.CallSite)
@@ -221,7 +281,7 @@ func (n *Node) lose(o *ownership.Object, e *mobulav1.ErrorValue) (again bool) {
 		n.dir.Lose(o)
 		n.chargeItem(o, v, false)
 	}
-	if !again && !n.awaitItem(o, e) {
+	if awaited := n.awaitItem(o, e, again); !again && !awaited {
 		explainLoss(o, e)
 		n.resolve(o, failedValue(errorvalue.Encode(e)))
 		n.cameHome(o)

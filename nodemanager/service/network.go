@@ -60,6 +60,7 @@ type link struct {
 	refused error         // set before that
 
 	draining, quiet bool // the other node is about to leave; it has said that nothing more comes from it
+	gaveRefs        bool // to objects that are not this node's, inside values
 	questions       questionsAway
 }
 
@@ -288,9 +289,9 @@ func (n *Node) linkFrame(s *session, kind mobulav1.FrameKind, payload []byte) (b
 	}
 }
 
-// linkEnded deals with the end of a link: with what the other node had to do, and with what lay there.
-func (n *Node) linkEnded(l *link, err error) {
-	j := l.job
+// linkEnded deals with the end of a link: with what the other node had to do, with what lay there, and with its wills if it may have left any.
+func (n *Node) linkEnded(l *link, testate bool, err error) {
+	j, s := l.job, l.session
 	j.unlink(l)
 	l.session = nil
 	n.shun(j, l.node)
@@ -302,6 +303,9 @@ func (n *Node) linkEnded(l *link, err error) {
 		for _, a := range l.Actors() {
 			actorOf(a).drained = true
 		}
+	}
+	if testate {
+		n.succeed(l, s, cause)
 	}
 	n.errandsGone(l, cause)
 	n.abroadGone(l, cause)

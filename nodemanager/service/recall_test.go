@@ -78,7 +78,7 @@ func TestALostResultOfACallThatIsNotMadeAgainSaysWhy(t *testing.T) {
 	}{
 		"it runs once":        {[]func(*mobulav1.Template){restarts(1)}, false, "max_task_retries"},
 		"its actor is dead":   {[]func(*mobulav1.Template){always}, false, "max_restarts"},
-		"its actor had ended": {[]func(*mobulav1.Template){always, restarts(1)}, true, "keep a handle"},
+		"its actor had ended": {[]func(*mobulav1.Template){always}, true, "keep a handle"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -101,4 +101,27 @@ func TestALostResultOfACallThatIsNotMadeAgainSaysWhy(t *testing.T) {
 			there.quiescent()
 		})
 	}
+}
+
+func TestLostResultsOfAnActorThatHasEndedAreMadeByADouble(t *testing.T) {
+	t.Parallel()
+	here, there := openTwo(t, onlyThere)
+	d := here.driver()
+	actor, calls := keeping(t, d, there, []func(*mobulav1.Template){restarts(1), options(func(o *mobulav1.Options) { o.MaxTaskRetries = new(int32(1)) })}, nil)
+	d.release(actor.object(0))
+	d.silence()
+	there.cut()
+	here.alone()
+	d.get(calls[1].object(0))
+	far := there.worker()
+	far.done(far.execute(), "the double")
+	far.done(far.executes(calls[0]), "first")
+	far.done(far.executes(calls[1]), "second")
+	if got := d.answer(calls[1].object(0)); got != "second" {
+		t.Errorf("the driver has %q", got)
+	}
+	expect[*mobulav1.ActorGone](far)
+	d.goodbye()
+	here.quiescent()
+	there.quiescent()
 }

@@ -36,6 +36,7 @@ type recorder struct {
 	clientID [16]byte
 	sequence uint64 // of the last command that was queued
 	answered uint64 // of the last command whose result is known
+	overdue  uint64 // of the last command for which frames have waited in vain
 	waiting  []barrier
 	queue    []record
 	dropped  uint64
@@ -100,6 +101,14 @@ func (n *Node) recorded(ctx context.Context) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+}
+
+// last returns the command at the end of the queue, to which more may be added; nil when there is none.
+func (r *recorder) last() *mobulav1.Command {
+	if len(r.queue) == 0 {
+		return nil
+	}
+	return r.queue[len(r.queue)-1].command
 }
 
 // next takes the next batch off the queue.

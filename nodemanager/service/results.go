@@ -63,13 +63,17 @@ func (n *Node) deliver(s *session, e ownership.Effect) {
 
 // freed gives back what a freed object occupied.
 func (n *Node) freed(o *ownership.Object) {
+	j := n.jobOf(o)
+	if j != nil && len(j.wills) > 0 {
+		n.outliveObject(j, o.ID)
+	}
 	if v := o.Value(); v != nil {
 		n.chargeItem(o, v, false)
 		if f, ok := o.Maker.(*foreign); ok && v.Stored && f.stamp != 0 {
 			n.spare(o, f.stamp)
 		} else if v.Stored {
 			n.store.Free(o.ID)
-		} else if j := n.jobOf(o); j != nil {
+		} else if j != nil {
 			j.refund(len(v.Encoded))
 			n.feed(j)
 		}
@@ -146,7 +150,7 @@ func (n *Node) onPut(s *session, payload []byte) error {
 	if err != nil {
 		return &wire.ProtocolError{Reason: err.Error()}
 	}
-	if existing := n.dir.Lookup(oid); existing != nil {
+	if existing := n.dir.Lookup(oid); existing != nil && !vacant(existing) {
 		if n.jobOf(existing) != s.job {
 			return &wire.ProtocolError{Reason: "put of an object of another job"}
 		}
@@ -157,19 +161,31 @@ func (n *Node) onPut(s *session, payload []byte) error {
 		}
 		return nil
 	}
-	p := &put{job: s.job, from: s}
-	p.object.Maker, p.object.CallSite = p, m.GetCallSite()
-	if err := n.dir.Create(&p.object, oid); err != nil {
+	o, err := n.enterPut(s, oid, m.GetCallSite())
+	if err != nil {
 		return &wire.ProtocolError{Reason: err.Error()}
 	}
-	n.dir.Hold(&p.object, s.id)
 	v, err := n.value(s, oid, m.GetValue())
 	if err != nil {
-		n.resolve(&p.object, failedValue(errorvalue.Encode(unknownObject(oid)))) // or it would stay for ever
-		return err
+		v = failedValue(errorvalue.Encode(unknownObject(oid))) // or it would stay for ever
 	}
-	n.resolve(&p.object, v)
-	return nil
+	n.resolve(o, v)
+	return err
+}
+
+// enterPut returns the pending object for a value of a session, which holds it. It may be one that a lost node has left.
+func (n *Node) enterPut(s *session, oid id.Object, callSite uint32) (*ownership.Object, error) {
+	p := &put{job: s.job, from: s}
+	o := &p.object
+	if err := n.dir.Create(o, oid); err != nil {
+		if o = n.lookup(s, oid); o == nil || !vacant(o) {
+			return nil, err
+		}
+		n.dir.Retain(o)
+	}
+	o.Maker, o.CallSite = p, callSite
+	n.dir.Hold(o, s.id)
+	return o, nil
 }
 
 // resolve gives an object its outcome and charges an inline one to the job's budget.
@@ -209,6 +225,9 @@ func (n *Node) value(s *session, oid id.Object, encoded []byte) (*ownership.Valu
 			if o == nil {
 				n.giveBack(s, encoded)
 				return n.lostInside(oid, r), nil
+			}
+			if _, ok := o.Maker.(*foreign); ok && s.link != nil {
+				s.link.gaveRefs = true
 			}
 			v.Refs = append(v.Refs, o)
 		}

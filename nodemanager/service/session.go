@@ -14,7 +14,7 @@ import (
 // session is one client's connection. Its fields are guarded by the node's mu; the connection has locks of its own.
 type session struct {
 	id         ownership.Session
-	conn       *wire.Conn
+	conn       *wire.Conn // nil for a stand-in
 	pid        int32
 	job        *job
 	worker     *worker // nil for a driver
@@ -34,6 +34,7 @@ type session struct {
 	sent     map[uint32]bool // templates that the worker has, by the node's number
 	segments map[uint32]bool // segments whose descriptor the client has
 	lent     lent
+	withheld *withheld // nil while frames go at once
 }
 
 // begin makes a session one on a connection.
@@ -183,6 +184,10 @@ func (s *session) String() string {
 // send appends a frame for the session. A connection that has failed is noticed by its reader.
 func (n *Node) send(s *session, kind mobulav1.FrameKind, m wire.Message) {
 	if s == nil {
+		return
+	}
+	if s.withheld != nil {
+		s.withheld.add(kind, m)
 		return
 	}
 	if err := s.conn.Send(kind, m); err != nil {

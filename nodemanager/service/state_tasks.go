@@ -68,10 +68,12 @@ func (n *Node) eachTask(ctx context.Context, visit func(tid []byte, tmpl *templa
 	}
 	return scan(ctx, n, n.dir.All(), scanPiece, func(o *ownership.Object) {
 		t, ok := o.Maker.(*task)
-		if !ok || !t.listedBy(o) || t.Done() && known[t.id()] || t.tmpl.options.GetNoTaskEvents() {
+		if !ok || !t.listedBy(o) || t.tmpl.options.GetNoTaskEvents() {
 			return
 		}
-		visit(t.idBytes(), t.tmpl, t.submitted, t)
+		if t = t.latest(); !t.Done() || !known[t.id()] {
+			visit(t.idBytes(), t.tmpl, t.submitted, t)
+		}
 	}, between)
 }
 

@@ -12,7 +12,9 @@ import (
 
 // item is one item of a stream.
 type item struct {
-	object ownership.Object
+	object *ownership.Object // own, unless it was known here before its task came from another node
+	own    ownership.Object
+	away   bool // its bytes lie at another node, or are lost
 	task   *task
 	lost   *mobulav1.ErrorValue // while it waits for the next run of its task
 }
@@ -41,13 +43,17 @@ func (n *Node) onYield(s *session, payload []byte) error {
 	if err != nil {
 		return &wire.ProtocolError{Reason: err.Error()}
 	}
-	return n.yield(s, t, m.GetIndex(), m.GetValue(), wanted)
+	if n.repeated(t, m.GetIndex()) && n.lostItem(t, m.GetIndex()) == nil {
+		n.giveBack(s, m.GetValue())
+		return nil
+	}
+	return n.yield(s, t.owner(), m.GetIndex(), m.GetValue(), wanted)
 }
 
 // streamSent says that a task is on its way to its executor, if its results are a stream.
 func (n *Node) streamSent(t *task) {
 	if t.Stream() != nil {
-		n.life.StreamSent(&t.Task, n.sessions[t.from.id] == t.from)
+		n.life.StreamSent(&t.Task, n.sessions[t.from.id] == t.from || t.owner() != t)
 		n.carry()
 	}
 }
@@ -60,8 +66,8 @@ func (n *Node) onItem(l *link, e *errand, m *mobulav1.Result) error {
 		if err != nil {
 			return &wire.ProtocolError{Reason: err.Error()}
 		}
-		if wanted || n.lostItem(e.task, m.GetIndex()) != nil {
-			return n.yield(l.session, e.task, m.GetIndex(), m.GetValue(), wanted)
+		if !n.repeated(e.task, m.GetIndex()) && wanted || n.lostItem(e.task, m.GetIndex()) != nil {
+			return n.yield(l.session, e.task.owner(), m.GetIndex(), m.GetValue(), wanted)
 		}
 	}
 	oid := e.id.Object(m.GetIndex())
@@ -85,37 +91,63 @@ func (n *Node) sizeOf(encoded []byte) (uint64, error) {
 // yield enters an item and tells the submitter of it if it is wanted, who then has a hold on it.
 func (n *Node) yield(s *session, t *task, index uint32, encoded []byte, wanted bool) error {
 	oid := t.id().Object(index)
-	if old := n.dir.Lookup(oid); old != nil {
-		if x, ok := old.Maker.(*item); ok && x.task == t {
-			if x.lost != nil {
-				return n.replaceItem(s, x, encoded)
-			}
-			_, err := n.value(s, oid, encoded) // gives the place of the second copy back
-			return err
+	o := n.dir.Lookup(oid)
+	if o != nil {
+		x, _ := o.Maker.(*item)
+		own := x != nil && x.task == t
+		if own && x.lost != nil {
+			return n.replaceItem(s, x, encoded)
 		}
-		n.dir.Supersede(old) // of a task with this id that failed
+		if v := o.Value(); own || t.errand() && v != nil && v.Stored && n.abroad[oid] == nil { // the latter: this node has read what an earlier run gave
+			n.giveBack(s, encoded)
+			n.offerItem(t, o, wanted && !own)
+			return nil
+		}
 	}
-	x := &item{task: t}
-	x.object.Maker, x.object.CallSite = x, t.first.CallSite
-	if err := n.dir.Create(&x.object, oid); err != nil {
-		return &wire.ProtocolError{Reason: err.Error()}
-	}
-	n.dir.Retain(&x.object)
-	defer n.dir.Drop(&x.object) // frees what nobody wants
+	x := n.enterItem(t, oid, o)
+	n.dir.Retain(x.object)
+	defer n.dir.Drop(x.object) // frees what nobody wants
 	if s.link != nil {
-		n.abroad[oid] = &abroad{link: s.link, object: &x.object, held: true}
+		n.abroad[oid] = &abroad{link: s.link, object: x.object, held: true}
 	}
 	v, err := n.value(s, oid, encoded)
 	if err != nil {
-		n.resolve(&x.object, emptyValue()) // or it would stay for ever
+		n.resolve(x.object, emptyValue()) // or it would stay for ever
 		return err
 	}
-	if wanted {
-		n.dir.Hold(&x.object, t.from.id)
-		n.dir.Subscribe(&x.object, t.from.id, t.Stream().Sequence, false)
-	}
-	n.resolve(&x.object, v)
+	x.setAway(s.link != nil && v.Stored)
+	n.offerItem(t, x.object, wanted)
+	n.resolve(x.object, v)
 	return nil
+}
+
+// enterItem enters a pending item. old is the object that has its id, or nil: who waits here for another node's hears of this one.
+func (n *Node) enterItem(t *task, oid id.Object, old *ownership.Object) *item {
+	x := &item{task: t, object: old}
+	switch there := n.abroad[oid]; {
+	case there == nil || there.object != old || taskOfObject(old) != nil || old.Value() != nil && !old.Value().Stored:
+		if x.object = &x.own; old != nil {
+			n.dir.Supersede(old) // of a task with this id that failed
+		}
+		if err := n.dir.Create(x.object, oid); err != nil {
+			panic("invariant: " + err.Error())
+		}
+		if old != nil {
+			n.dir.MoveHolds(old, x.object)
+		}
+	default:
+		n.dir.Lose(old)
+		n.leaveAbroad(oid)
+	}
+	x.object.Maker, x.object.CallSite = x, t.first.CallSite
+	return x
+}
+
+func (n *Node) offerItem(t *task, o *ownership.Object, wanted bool) {
+	if wanted {
+		n.dir.Hold(o, t.from.id)
+		n.dir.Subscribe(o, t.from.id, t.Stream().Sequence, false)
+	}
 }
 
 // chargeItem enters what an object occupies if it is an item of a stream, or takes it back.

@@ -39,6 +39,8 @@ type extras struct {
 
 	recovers  *task                        // whose lost results it makes again
 	lineage   *lineage                     // how its own are made again
+	again     *task                        // which does that now
+	itemsAway int                          // of its stream, whose bytes lie at another node or are lost
 	lostItems []*item                      // of its stream, which its next run gives again
 	adopted   map[uint32]*ownership.Object // its results that were known here before it came from another node, in place of first and more
 }
@@ -399,10 +401,13 @@ func (n *Node) schedule(t *task) {
 // how many nanoseconds it ran there, 0 when it did not run to its end.
 func (n *Node) finish(t *task, last *life.Executor, ran int64) {
 	n.history.add(n, t, last, ran)
+	n.giveUpItems(t.owner())
 	if len(n.abroad) > 0 || t.owner() != t {
 		n.settleLineage(t)
 	}
-	n.giveUpItems(t)
+	if t.tmpl.job.home != nil && !t.errand() {
+		n.settleWills(t)
+	}
 	t.stopTimer()
 	if len(n.memory.waiting) > 0 {
 		n.endPause(t)

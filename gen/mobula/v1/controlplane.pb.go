@@ -660,7 +660,7 @@ func (x PutKey_Condition) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PutKey_Condition.Descriptor instead.
 func (PutKey_Condition) EnumDescriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{24, 0}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{25, 0}
 }
 
 // RecordKey names a record, or the records that begin with it.
@@ -1873,14 +1873,87 @@ func (x *KeyRecord) GetVersion() uint64 {
 	return 0
 }
 
-// LineageRecord says how a task whose refs left their node is run again.
+// Will says how an object is made when its owner is lost. It has a value, a submission or a template.
+type Will struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The encoded Value of a short object.
+	Value []byte `protobuf:"bytes,1,opt,name=value,proto3" json:"value,omitempty"`
+	// The encoded Submit of the task that makes it, or of the actor whose handle it is.
+	Submit []byte `protobuf:"bytes,2,opt,name=submit,proto3" json:"submit,omitempty"`
+	// An encoded Template, which many submissions share.
+	Template []byte `protobuf:"bytes,3,opt,name=template,proto3" json:"template,omitempty"`
+	// The objects that it refers to, 20 bytes each. The first of a submission stands for its template.
+	Needs         []byte `protobuf:"bytes,4,opt,name=needs,proto3" json:"needs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Will) Reset() {
+	*x = Will{}
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Will) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Will) ProtoMessage() {}
+
+func (x *Will) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Will.ProtoReflect.Descriptor instead.
+func (*Will) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *Will) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
+func (x *Will) GetSubmit() []byte {
+	if x != nil {
+		return x.Submit
+	}
+	return nil
+}
+
+func (x *Will) GetTemplate() []byte {
+	if x != nil {
+		return x.Template
+	}
+	return nil
+}
+
+func (x *Will) GetNeeds() []byte {
+	if x != nil {
+		return x.Needs
+	}
+	return nil
+}
+
+// LineageRecord has a piece of the Will of a task, an actor or an object whose refs left their node.
 type LineageRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The task, 16 bytes.
+	// Its key, 16 bytes.
 	TaskId []byte `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
 	// The job, 16 bytes; its lineage goes soon after it ends.
 	JobId []byte `protobuf:"bytes,2,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
-	// How to run it; opaque here; at most 4 KiB.
+	// The piece; opaque here; at most 4 KiB.
 	Spec          []byte `protobuf:"bytes,3,opt,name=spec,proto3" json:"spec,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1888,7 +1961,7 @@ type LineageRecord struct {
 
 func (x *LineageRecord) Reset() {
 	*x = LineageRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[12]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1900,7 +1973,7 @@ func (x *LineageRecord) String() string {
 func (*LineageRecord) ProtoMessage() {}
 
 func (x *LineageRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[12]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1913,7 +1986,7 @@ func (x *LineageRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LineageRecord.ProtoReflect.Descriptor instead.
 func (*LineageRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{12}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *LineageRecord) GetTaskId() []byte {
@@ -1966,6 +2039,7 @@ type Command struct {
 	//	*Command_Split
 	//	*Command_Adopt
 	//	*Command_Mirror
+	//	*Command_InheritActor
 	Kind          isCommand_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1973,7 +2047,7 @@ type Command struct {
 
 func (x *Command) Reset() {
 	*x = Command{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[13]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1985,7 +2059,7 @@ func (x *Command) String() string {
 func (*Command) ProtoMessage() {}
 
 func (x *Command) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[13]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1998,7 +2072,7 @@ func (x *Command) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Command.ProtoReflect.Descriptor instead.
 func (*Command) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{13}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Command) GetSequence() uint64 {
@@ -2195,6 +2269,15 @@ func (x *Command) GetMirror() *Mirror {
 	return nil
 }
 
+func (x *Command) GetInheritActor() *InheritActor {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_InheritActor); ok {
+			return x.InheritActor
+		}
+	}
+	return nil
+}
+
 type isCommand_Kind interface {
 	isCommand_Kind()
 }
@@ -2299,6 +2382,11 @@ type Command_Mirror struct {
 	Mirror *Mirror `protobuf:"bytes,21,opt,name=mirror,proto3,oneof"`
 }
 
+type Command_InheritActor struct {
+	// An actor has a new owner.
+	InheritActor *InheritActor `protobuf:"bytes,22,opt,name=inherit_actor,json=inheritActor,proto3,oneof"`
+}
+
 func (*Command_RegisterNode) isCommand_Kind() {}
 
 func (*Command_DrainNode) isCommand_Kind() {}
@@ -2339,6 +2427,8 @@ func (*Command_Adopt) isCommand_Kind() {}
 
 func (*Command_Mirror) isCommand_Kind() {}
 
+func (*Command_InheritActor) isCommand_Kind() {}
+
 // RegisterNode starts a life of a node. An older life of the same node that was not dead dies with it: its jobs fail, its actors
 // are dead.
 type RegisterNode struct {
@@ -2364,7 +2454,7 @@ type RegisterNode struct {
 
 func (x *RegisterNode) Reset() {
 	*x = RegisterNode{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[14]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2376,7 +2466,7 @@ func (x *RegisterNode) String() string {
 func (*RegisterNode) ProtoMessage() {}
 
 func (x *RegisterNode) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[14]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2389,7 +2479,7 @@ func (x *RegisterNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterNode.ProtoReflect.Descriptor instead.
 func (*RegisterNode) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{14}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RegisterNode) GetRef() *NodeRef {
@@ -2454,7 +2544,7 @@ type DrainNode struct {
 
 func (x *DrainNode) Reset() {
 	*x = DrainNode{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[15]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2466,7 +2556,7 @@ func (x *DrainNode) String() string {
 func (*DrainNode) ProtoMessage() {}
 
 func (x *DrainNode) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[15]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2479,7 +2569,7 @@ func (x *DrainNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNode.ProtoReflect.Descriptor instead.
 func (*DrainNode) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{15}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DrainNode) GetRef() *NodeRef {
@@ -2509,7 +2599,7 @@ type MarkNodeDead struct {
 
 func (x *MarkNodeDead) Reset() {
 	*x = MarkNodeDead{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[16]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2521,7 +2611,7 @@ func (x *MarkNodeDead) String() string {
 func (*MarkNodeDead) ProtoMessage() {}
 
 func (x *MarkNodeDead) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[16]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2534,7 +2624,7 @@ func (x *MarkNodeDead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkNodeDead.ProtoReflect.Descriptor instead.
 func (*MarkNodeDead) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{16}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *MarkNodeDead) GetRef() *NodeRef {
@@ -2572,7 +2662,7 @@ type StartJob struct {
 
 func (x *StartJob) Reset() {
 	*x = StartJob{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[17]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2584,7 +2674,7 @@ func (x *StartJob) String() string {
 func (*StartJob) ProtoMessage() {}
 
 func (x *StartJob) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[17]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2597,7 +2687,7 @@ func (x *StartJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartJob.ProtoReflect.Descriptor instead.
 func (*StartJob) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{17}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *StartJob) GetJobId() []byte {
@@ -2657,7 +2747,7 @@ type FinishJob struct {
 
 func (x *FinishJob) Reset() {
 	*x = FinishJob{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[18]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2669,7 +2759,7 @@ func (x *FinishJob) String() string {
 func (*FinishJob) ProtoMessage() {}
 
 func (x *FinishJob) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[18]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2682,7 +2772,7 @@ func (x *FinishJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishJob.ProtoReflect.Descriptor instead.
 func (*FinishJob) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{18}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *FinishJob) GetJobId() []byte {
@@ -2736,7 +2826,7 @@ type CreateActor struct {
 
 func (x *CreateActor) Reset() {
 	*x = CreateActor{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[19]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2748,7 +2838,7 @@ func (x *CreateActor) String() string {
 func (*CreateActor) ProtoMessage() {}
 
 func (x *CreateActor) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[19]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2761,7 +2851,7 @@ func (x *CreateActor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateActor.ProtoReflect.Descriptor instead.
 func (*CreateActor) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{19}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *CreateActor) GetActorId() []byte {
@@ -2853,7 +2943,7 @@ type MarkActorAlive struct {
 
 func (x *MarkActorAlive) Reset() {
 	*x = MarkActorAlive{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[20]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2865,7 +2955,7 @@ func (x *MarkActorAlive) String() string {
 func (*MarkActorAlive) ProtoMessage() {}
 
 func (x *MarkActorAlive) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[20]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2878,7 +2968,7 @@ func (x *MarkActorAlive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkActorAlive.ProtoReflect.Descriptor instead.
 func (*MarkActorAlive) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{20}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *MarkActorAlive) GetActorId() []byte {
@@ -2934,7 +3024,7 @@ type MarkActorDead struct {
 
 func (x *MarkActorDead) Reset() {
 	*x = MarkActorDead{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[21]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2946,7 +3036,7 @@ func (x *MarkActorDead) String() string {
 func (*MarkActorDead) ProtoMessage() {}
 
 func (x *MarkActorDead) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[21]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2959,7 +3049,7 @@ func (x *MarkActorDead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkActorDead.ProtoReflect.Descriptor instead.
 func (*MarkActorDead) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{21}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *MarkActorDead) GetActorId() []byte {
@@ -3005,7 +3095,7 @@ type EndActor struct {
 
 func (x *EndActor) Reset() {
 	*x = EndActor{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[22]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3017,7 +3107,7 @@ func (x *EndActor) String() string {
 func (*EndActor) ProtoMessage() {}
 
 func (x *EndActor) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[22]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3030,7 +3120,7 @@ func (x *EndActor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndActor.ProtoReflect.Descriptor instead.
 func (*EndActor) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{22}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *EndActor) GetActorId() []byte {
@@ -3066,7 +3156,7 @@ type PutFunctions struct {
 
 func (x *PutFunctions) Reset() {
 	*x = PutFunctions{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[23]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3078,7 +3168,7 @@ func (x *PutFunctions) String() string {
 func (*PutFunctions) ProtoMessage() {}
 
 func (x *PutFunctions) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[23]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3091,7 +3181,7 @@ func (x *PutFunctions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutFunctions.ProtoReflect.Descriptor instead.
 func (*PutFunctions) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{23}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *PutFunctions) GetFunctions() []*FunctionRecord {
@@ -3120,7 +3210,7 @@ type PutKey struct {
 
 func (x *PutKey) Reset() {
 	*x = PutKey{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[24]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3132,7 +3222,7 @@ func (x *PutKey) String() string {
 func (*PutKey) ProtoMessage() {}
 
 func (x *PutKey) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[24]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3145,7 +3235,7 @@ func (x *PutKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutKey.ProtoReflect.Descriptor instead.
 func (*PutKey) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{24}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *PutKey) GetNamespace() string {
@@ -3198,7 +3288,7 @@ type DeleteKey struct {
 
 func (x *DeleteKey) Reset() {
 	*x = DeleteKey{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[25]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3210,7 +3300,7 @@ func (x *DeleteKey) String() string {
 func (*DeleteKey) ProtoMessage() {}
 
 func (x *DeleteKey) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[25]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3223,7 +3313,7 @@ func (x *DeleteKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteKey.ProtoReflect.Descriptor instead.
 func (*DeleteKey) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{25}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *DeleteKey) GetNamespace() string {
@@ -3247,6 +3337,70 @@ func (x *DeleteKey) GetVersion() uint64 {
 	return 0
 }
 
+// InheritActor begins the next incarnation of an actor that has lived at the node of its maker, which is lost. The result has the incarnation.
+type InheritActor struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The actor, 16 bytes. It must have a restart left, and its name must still lead to it.
+	ActorId []byte `protobuf:"bytes,1,opt,name=actor_id,json=actorId,proto3" json:"actor_id,omitempty"`
+	// The lost node, 16 bytes.
+	From []byte `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`
+	// The heir; it must be alive.
+	Node          *NodeRef `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *InheritActor) Reset() {
+	*x = InheritActor{}
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *InheritActor) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*InheritActor) ProtoMessage() {}
+
+func (x *InheritActor) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use InheritActor.ProtoReflect.Descriptor instead.
+func (*InheritActor) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *InheritActor) GetActorId() []byte {
+	if x != nil {
+		return x.ActorId
+	}
+	return nil
+}
+
+func (x *InheritActor) GetFrom() []byte {
+	if x != nil {
+		return x.From
+	}
+	return nil
+}
+
+func (x *InheritActor) GetNode() *NodeRef {
+	if x != nil {
+		return x.Node
+	}
+	return nil
+}
+
 // PutLineage records lineage. A record that exists is left as it is: a task's lineage never changes.
 type PutLineage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3258,7 +3412,7 @@ type PutLineage struct {
 
 func (x *PutLineage) Reset() {
 	*x = PutLineage{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[26]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3270,7 +3424,7 @@ func (x *PutLineage) String() string {
 func (*PutLineage) ProtoMessage() {}
 
 func (x *PutLineage) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[26]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3283,7 +3437,7 @@ func (x *PutLineage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutLineage.ProtoReflect.Descriptor instead.
 func (*PutLineage) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{26}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *PutLineage) GetRecords() []*LineageRecord {
@@ -3304,7 +3458,7 @@ type DeleteLineage struct {
 
 func (x *DeleteLineage) Reset() {
 	*x = DeleteLineage{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[27]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3316,7 +3470,7 @@ func (x *DeleteLineage) String() string {
 func (*DeleteLineage) ProtoMessage() {}
 
 func (x *DeleteLineage) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[27]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3329,7 +3483,7 @@ func (x *DeleteLineage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteLineage.ProtoReflect.Descriptor instead.
 func (*DeleteLineage) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{27}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *DeleteLineage) GetTaskIds() []byte {
@@ -3352,7 +3506,7 @@ type AckEffects struct {
 
 func (x *AckEffects) Reset() {
 	*x = AckEffects{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[28]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3364,7 +3518,7 @@ func (x *AckEffects) String() string {
 func (*AckEffects) ProtoMessage() {}
 
 func (x *AckEffects) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[28]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3377,7 +3531,7 @@ func (x *AckEffects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AckEffects.ProtoReflect.Descriptor instead.
 func (*AckEffects) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{28}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *AckEffects) GetNode() *NodeRef {
@@ -3426,7 +3580,7 @@ type StateLimits struct {
 
 func (x *StateLimits) Reset() {
 	*x = StateLimits{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[29]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3438,7 +3592,7 @@ func (x *StateLimits) String() string {
 func (*StateLimits) ProtoMessage() {}
 
 func (x *StateLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[29]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3451,7 +3605,7 @@ func (x *StateLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateLimits.ProtoReflect.Descriptor instead.
 func (*StateLimits) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{29}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *StateLimits) GetDeadNodes() uint32 {
@@ -3542,7 +3696,7 @@ type SetLimits struct {
 
 func (x *SetLimits) Reset() {
 	*x = SetLimits{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[30]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3554,7 +3708,7 @@ func (x *SetLimits) String() string {
 func (*SetLimits) ProtoMessage() {}
 
 func (x *SetLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[30]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3567,7 +3721,7 @@ func (x *SetLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLimits.ProtoReflect.Descriptor instead.
 func (*SetLimits) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{30}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SetLimits) GetLimits() *StateLimits {
@@ -3594,7 +3748,7 @@ type ServerRecord struct {
 
 func (x *ServerRecord) Reset() {
 	*x = ServerRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[31]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3606,7 +3760,7 @@ func (x *ServerRecord) String() string {
 func (*ServerRecord) ProtoMessage() {}
 
 func (x *ServerRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[31]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3619,7 +3773,7 @@ func (x *ServerRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerRecord.ProtoReflect.Descriptor instead.
 func (*ServerRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{31}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ServerRecord) GetId() string {
@@ -3667,7 +3821,7 @@ type Layout struct {
 
 func (x *Layout) Reset() {
 	*x = Layout{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[32]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3679,7 +3833,7 @@ func (x *Layout) String() string {
 func (*Layout) ProtoMessage() {}
 
 func (x *Layout) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[32]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3692,7 +3846,7 @@ func (x *Layout) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Layout.ProtoReflect.Descriptor instead.
 func (*Layout) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{32}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Layout) GetVersion() uint64 {
@@ -3736,7 +3890,7 @@ type ShardRecord struct {
 
 func (x *ShardRecord) Reset() {
 	*x = ShardRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[33]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3748,7 +3902,7 @@ func (x *ShardRecord) String() string {
 func (*ShardRecord) ProtoMessage() {}
 
 func (x *ShardRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[33]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3761,7 +3915,7 @@ func (x *ShardRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardRecord.ProtoReflect.Descriptor instead.
 func (*ShardRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{33}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ShardRecord) GetFounders() []string {
@@ -3789,7 +3943,7 @@ type SetLayout struct {
 
 func (x *SetLayout) Reset() {
 	*x = SetLayout{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[34]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3801,7 +3955,7 @@ func (x *SetLayout) String() string {
 func (*SetLayout) ProtoMessage() {}
 
 func (x *SetLayout) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[34]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3814,7 +3968,7 @@ func (x *SetLayout) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLayout.ProtoReflect.Descriptor instead.
 func (*SetLayout) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{34}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *SetLayout) GetLayout() *Layout {
@@ -3837,7 +3991,7 @@ type Split struct {
 
 func (x *Split) Reset() {
 	*x = Split{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[35]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3849,7 +4003,7 @@ func (x *Split) String() string {
 func (*Split) ProtoMessage() {}
 
 func (x *Split) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[35]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3862,7 +4016,7 @@ func (x *Split) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Split.ProtoReflect.Descriptor instead.
 func (*Split) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{35}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Split) GetChild() uint32 {
@@ -3894,7 +4048,7 @@ type Adopt struct {
 
 func (x *Adopt) Reset() {
 	*x = Adopt{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[36]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3906,7 +4060,7 @@ func (x *Adopt) String() string {
 func (*Adopt) ProtoMessage() {}
 
 func (x *Adopt) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[36]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3919,7 +4073,7 @@ func (x *Adopt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Adopt.ProtoReflect.Descriptor instead.
 func (*Adopt) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{36}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Adopt) GetAttempt() uint64 {
@@ -3960,7 +4114,7 @@ type Mirror struct {
 
 func (x *Mirror) Reset() {
 	*x = Mirror{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[37]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3972,7 +4126,7 @@ func (x *Mirror) String() string {
 func (*Mirror) ProtoMessage() {}
 
 func (x *Mirror) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[37]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3985,7 +4139,7 @@ func (x *Mirror) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mirror.ProtoReflect.Descriptor instead.
 func (*Mirror) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{37}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Mirror) GetRevision() uint64 {
@@ -4041,7 +4195,7 @@ type CommandResult struct {
 
 func (x *CommandResult) Reset() {
 	*x = CommandResult{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[38]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4053,7 +4207,7 @@ func (x *CommandResult) String() string {
 func (*CommandResult) ProtoMessage() {}
 
 func (x *CommandResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[38]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4066,7 +4220,7 @@ func (x *CommandResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandResult.ProtoReflect.Descriptor instead.
 func (*CommandResult) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{38}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *CommandResult) GetCode() ResultCode {
@@ -4140,7 +4294,7 @@ type Batch struct {
 
 func (x *Batch) Reset() {
 	*x = Batch{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[39]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4152,7 +4306,7 @@ func (x *Batch) String() string {
 func (*Batch) ProtoMessage() {}
 
 func (x *Batch) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[39]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4165,7 +4319,7 @@ func (x *Batch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Batch.ProtoReflect.Descriptor instead.
 func (*Batch) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{39}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Batch) GetClientId() []byte {
@@ -4200,7 +4354,7 @@ type BatchResult struct {
 
 func (x *BatchResult) Reset() {
 	*x = BatchResult{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[40]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4212,7 +4366,7 @@ func (x *BatchResult) String() string {
 func (*BatchResult) ProtoMessage() {}
 
 func (x *BatchResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[40]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4225,7 +4379,7 @@ func (x *BatchResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchResult.ProtoReflect.Descriptor instead.
 func (*BatchResult) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{40}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *BatchResult) GetResults() []*CommandResult {
@@ -4250,7 +4404,7 @@ type LogEntry struct {
 
 func (x *LogEntry) Reset() {
 	*x = LogEntry{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[41]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4262,7 +4416,7 @@ func (x *LogEntry) String() string {
 func (*LogEntry) ProtoMessage() {}
 
 func (x *LogEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[41]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4275,7 +4429,7 @@ func (x *LogEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogEntry.ProtoReflect.Descriptor instead.
 func (*LogEntry) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{41}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *LogEntry) GetVersion() uint32 {
@@ -4320,7 +4474,7 @@ type Effect struct {
 
 func (x *Effect) Reset() {
 	*x = Effect{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[42]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4332,7 +4486,7 @@ func (x *Effect) String() string {
 func (*Effect) ProtoMessage() {}
 
 func (x *Effect) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[42]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4345,7 +4499,7 @@ func (x *Effect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Effect.ProtoReflect.Descriptor instead.
 func (*Effect) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{42}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Effect) GetId() uint64 {
@@ -4432,7 +4586,7 @@ type DrainEffect struct {
 
 func (x *DrainEffect) Reset() {
 	*x = DrainEffect{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[43]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4444,7 +4598,7 @@ func (x *DrainEffect) String() string {
 func (*DrainEffect) ProtoMessage() {}
 
 func (x *DrainEffect) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[43]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4457,7 +4611,7 @@ func (x *DrainEffect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainEffect.ProtoReflect.Descriptor instead.
 func (*DrainEffect) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{43}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *DrainEffect) GetReason() string {
@@ -4482,7 +4636,7 @@ type EndActorEffect struct {
 
 func (x *EndActorEffect) Reset() {
 	*x = EndActorEffect{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[44]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4494,7 +4648,7 @@ func (x *EndActorEffect) String() string {
 func (*EndActorEffect) ProtoMessage() {}
 
 func (x *EndActorEffect) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[44]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4507,7 +4661,7 @@ func (x *EndActorEffect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndActorEffect.ProtoReflect.Descriptor instead.
 func (*EndActorEffect) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{44}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *EndActorEffect) GetActorId() []byte {
@@ -4542,7 +4696,7 @@ type EndJobEffect struct {
 
 func (x *EndJobEffect) Reset() {
 	*x = EndJobEffect{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[45]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4554,7 +4708,7 @@ func (x *EndJobEffect) String() string {
 func (*EndJobEffect) ProtoMessage() {}
 
 func (x *EndJobEffect) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[45]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4567,7 +4721,7 @@ func (x *EndJobEffect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndJobEffect.ProtoReflect.Descriptor instead.
 func (*EndJobEffect) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{45}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *EndJobEffect) GetJobId() []byte {
@@ -4594,7 +4748,7 @@ type ClientRecord struct {
 
 func (x *ClientRecord) Reset() {
 	*x = ClientRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[46]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4606,7 +4760,7 @@ func (x *ClientRecord) String() string {
 func (*ClientRecord) ProtoMessage() {}
 
 func (x *ClientRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[46]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4619,7 +4773,7 @@ func (x *ClientRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientRecord.ProtoReflect.Descriptor instead.
 func (*ClientRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{46}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ClientRecord) GetClientId() []byte {
@@ -4665,7 +4819,7 @@ type ResultRecord struct {
 
 func (x *ResultRecord) Reset() {
 	*x = ResultRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[47]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4677,7 +4831,7 @@ func (x *ResultRecord) String() string {
 func (*ResultRecord) ProtoMessage() {}
 
 func (x *ResultRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[47]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4690,7 +4844,7 @@ func (x *ResultRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultRecord.ProtoReflect.Descriptor instead.
 func (*ResultRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{47}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ResultRecord) GetClientId() []byte {
@@ -4745,7 +4899,7 @@ type StateHeader struct {
 
 func (x *StateHeader) Reset() {
 	*x = StateHeader{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[48]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4757,7 +4911,7 @@ func (x *StateHeader) String() string {
 func (*StateHeader) ProtoMessage() {}
 
 func (x *StateHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[48]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4770,7 +4924,7 @@ func (x *StateHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateHeader.ProtoReflect.Descriptor instead.
 func (*StateHeader) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{48}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *StateHeader) GetShard() uint32 {
@@ -4871,7 +5025,7 @@ type SnapshotRecord struct {
 
 func (x *SnapshotRecord) Reset() {
 	*x = SnapshotRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[49]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4883,7 +5037,7 @@ func (x *SnapshotRecord) String() string {
 func (*SnapshotRecord) ProtoMessage() {}
 
 func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[49]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4896,7 +5050,7 @@ func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRecord.ProtoReflect.Descriptor instead.
 func (*SnapshotRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{49}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *SnapshotRecord) GetKind() isSnapshotRecord_Kind {
@@ -5035,7 +5189,7 @@ type SnapshotTrailer struct {
 
 func (x *SnapshotTrailer) Reset() {
 	*x = SnapshotTrailer{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[50]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5047,7 +5201,7 @@ func (x *SnapshotTrailer) String() string {
 func (*SnapshotTrailer) ProtoMessage() {}
 
 func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[50]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5060,7 +5214,7 @@ func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTrailer.ProtoReflect.Descriptor instead.
 func (*SnapshotTrailer) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{50}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *SnapshotTrailer) GetFrames() uint64 {
@@ -5088,7 +5242,7 @@ type ApplyCommandsRequest struct {
 
 func (x *ApplyCommandsRequest) Reset() {
 	*x = ApplyCommandsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[51]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5100,7 +5254,7 @@ func (x *ApplyCommandsRequest) String() string {
 func (*ApplyCommandsRequest) ProtoMessage() {}
 
 func (x *ApplyCommandsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[51]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5113,7 +5267,7 @@ func (x *ApplyCommandsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyCommandsRequest.ProtoReflect.Descriptor instead.
 func (*ApplyCommandsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{51}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ApplyCommandsRequest) GetBatch() *Batch {
@@ -5134,7 +5288,7 @@ type ApplyCommandsResponse struct {
 
 func (x *ApplyCommandsResponse) Reset() {
 	*x = ApplyCommandsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[52]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5146,7 +5300,7 @@ func (x *ApplyCommandsResponse) String() string {
 func (*ApplyCommandsResponse) ProtoMessage() {}
 
 func (x *ApplyCommandsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[52]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5159,7 +5313,7 @@ func (x *ApplyCommandsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyCommandsResponse.ProtoReflect.Descriptor instead.
 func (*ApplyCommandsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{52}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ApplyCommandsResponse) GetResult() *BatchResult {
@@ -5182,7 +5336,7 @@ type GetRecordsRequest struct {
 
 func (x *GetRecordsRequest) Reset() {
 	*x = GetRecordsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[53]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5194,7 +5348,7 @@ func (x *GetRecordsRequest) String() string {
 func (*GetRecordsRequest) ProtoMessage() {}
 
 func (x *GetRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[53]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5207,7 +5361,7 @@ func (x *GetRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRecordsRequest.ProtoReflect.Descriptor instead.
 func (*GetRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{53}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *GetRecordsRequest) GetConsistency() Consistency {
@@ -5237,7 +5391,7 @@ type GetRecordsResponse struct {
 
 func (x *GetRecordsResponse) Reset() {
 	*x = GetRecordsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[54]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5249,7 +5403,7 @@ func (x *GetRecordsResponse) String() string {
 func (*GetRecordsResponse) ProtoMessage() {}
 
 func (x *GetRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[54]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5262,7 +5416,7 @@ func (x *GetRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRecordsResponse.ProtoReflect.Descriptor instead.
 func (*GetRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{54}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *GetRecordsResponse) GetRecords() []*Record {
@@ -5303,7 +5457,7 @@ type ListRecordsRequest struct {
 
 func (x *ListRecordsRequest) Reset() {
 	*x = ListRecordsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[55]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5315,7 +5469,7 @@ func (x *ListRecordsRequest) String() string {
 func (*ListRecordsRequest) ProtoMessage() {}
 
 func (x *ListRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[55]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5328,7 +5482,7 @@ func (x *ListRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRecordsRequest.ProtoReflect.Descriptor instead.
 func (*ListRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{55}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ListRecordsRequest) GetConsistency() Consistency {
@@ -5395,7 +5549,7 @@ type ListRecordsResponse struct {
 
 func (x *ListRecordsResponse) Reset() {
 	*x = ListRecordsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[56]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5407,7 +5561,7 @@ func (x *ListRecordsResponse) String() string {
 func (*ListRecordsResponse) ProtoMessage() {}
 
 func (x *ListRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[56]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5420,7 +5574,7 @@ func (x *ListRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRecordsResponse.ProtoReflect.Descriptor instead.
 func (*ListRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{56}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ListRecordsResponse) GetRecords() []*Record {
@@ -5463,7 +5617,7 @@ type WatchRecordsRequest struct {
 
 func (x *WatchRecordsRequest) Reset() {
 	*x = WatchRecordsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[57]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5475,7 +5629,7 @@ func (x *WatchRecordsRequest) String() string {
 func (*WatchRecordsRequest) ProtoMessage() {}
 
 func (x *WatchRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[57]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5488,7 +5642,7 @@ func (x *WatchRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRecordsRequest.ProtoReflect.Descriptor instead.
 func (*WatchRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{57}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *WatchRecordsRequest) GetPrefix() *RecordKey {
@@ -5537,7 +5691,7 @@ type WatchRecordsResponse struct {
 
 func (x *WatchRecordsResponse) Reset() {
 	*x = WatchRecordsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[58]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5549,7 +5703,7 @@ func (x *WatchRecordsResponse) String() string {
 func (*WatchRecordsResponse) ProtoMessage() {}
 
 func (x *WatchRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[58]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5562,7 +5716,7 @@ func (x *WatchRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRecordsResponse.ProtoReflect.Descriptor instead.
 func (*WatchRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{58}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *WatchRecordsResponse) GetEvents() []*RecordEvent {
@@ -5610,7 +5764,7 @@ type RecordEvent struct {
 
 func (x *RecordEvent) Reset() {
 	*x = RecordEvent{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[59]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5622,7 +5776,7 @@ func (x *RecordEvent) String() string {
 func (*RecordEvent) ProtoMessage() {}
 
 func (x *RecordEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[59]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5635,7 +5789,7 @@ func (x *RecordEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordEvent.ProtoReflect.Descriptor instead.
 func (*RecordEvent) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{59}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *RecordEvent) GetType() EventType {
@@ -5677,7 +5831,7 @@ type WatchEffectsRequest struct {
 
 func (x *WatchEffectsRequest) Reset() {
 	*x = WatchEffectsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[60]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5689,7 +5843,7 @@ func (x *WatchEffectsRequest) String() string {
 func (*WatchEffectsRequest) ProtoMessage() {}
 
 func (x *WatchEffectsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[60]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5702,7 +5856,7 @@ func (x *WatchEffectsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEffectsRequest.ProtoReflect.Descriptor instead.
 func (*WatchEffectsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{60}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *WatchEffectsRequest) GetNode() *NodeRef {
@@ -5723,7 +5877,7 @@ type WatchEffectsResponse struct {
 
 func (x *WatchEffectsResponse) Reset() {
 	*x = WatchEffectsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[61]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5735,7 +5889,7 @@ func (x *WatchEffectsResponse) String() string {
 func (*WatchEffectsResponse) ProtoMessage() {}
 
 func (x *WatchEffectsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[61]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5748,7 +5902,7 @@ func (x *WatchEffectsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEffectsResponse.ProtoReflect.Descriptor instead.
 func (*WatchEffectsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{61}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *WatchEffectsResponse) GetEffects() []*Effect {
@@ -5771,7 +5925,7 @@ type GetShardRequest struct {
 
 func (x *GetShardRequest) Reset() {
 	*x = GetShardRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[62]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5783,7 +5937,7 @@ func (x *GetShardRequest) String() string {
 func (*GetShardRequest) ProtoMessage() {}
 
 func (x *GetShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[62]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5796,7 +5950,7 @@ func (x *GetShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetShardRequest.ProtoReflect.Descriptor instead.
 func (*GetShardRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{62}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *GetShardRequest) GetWithHash() bool {
@@ -5840,7 +5994,7 @@ type GetShardResponse struct {
 
 func (x *GetShardResponse) Reset() {
 	*x = GetShardResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[63]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5852,7 +6006,7 @@ func (x *GetShardResponse) String() string {
 func (*GetShardResponse) ProtoMessage() {}
 
 func (x *GetShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[63]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5865,7 +6019,7 @@ func (x *GetShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetShardResponse.ProtoReflect.Descriptor instead.
 func (*GetShardResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{63}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *GetShardResponse) GetShard() uint32 {
@@ -5946,7 +6100,7 @@ type BeatRequest struct {
 
 func (x *BeatRequest) Reset() {
 	*x = BeatRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[64]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5958,7 +6112,7 @@ func (x *BeatRequest) String() string {
 func (*BeatRequest) ProtoMessage() {}
 
 func (x *BeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[64]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5971,7 +6125,7 @@ func (x *BeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeatRequest.ProtoReflect.Descriptor instead.
 func (*BeatRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{64}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *BeatRequest) GetRef() *NodeRef {
@@ -6008,7 +6162,7 @@ type BeatResponse struct {
 
 func (x *BeatResponse) Reset() {
 	*x = BeatResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[65]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6020,7 +6174,7 @@ func (x *BeatResponse) String() string {
 func (*BeatResponse) ProtoMessage() {}
 
 func (x *BeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[65]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6033,7 +6187,7 @@ func (x *BeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeatResponse.ProtoReflect.Descriptor instead.
 func (*BeatResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{65}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *BeatResponse) GetLeaseNs() int64 {
@@ -6073,7 +6227,7 @@ type FindRoomRequest struct {
 
 func (x *FindRoomRequest) Reset() {
 	*x = FindRoomRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[66]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6085,7 +6239,7 @@ func (x *FindRoomRequest) String() string {
 func (*FindRoomRequest) ProtoMessage() {}
 
 func (x *FindRoomRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[66]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6098,7 +6252,7 @@ func (x *FindRoomRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRoomRequest.ProtoReflect.Descriptor instead.
 func (*FindRoomRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{66}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *FindRoomRequest) GetFrom() *NodeRef {
@@ -6161,7 +6315,7 @@ type FindRoomResponse struct {
 
 func (x *FindRoomResponse) Reset() {
 	*x = FindRoomResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[67]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6173,7 +6327,7 @@ func (x *FindRoomResponse) String() string {
 func (*FindRoomResponse) ProtoMessage() {}
 
 func (x *FindRoomResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[67]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6186,7 +6340,7 @@ func (x *FindRoomResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRoomResponse.ProtoReflect.Descriptor instead.
 func (*FindRoomResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{67}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *FindRoomResponse) GetRooms() []*Room {
@@ -6213,7 +6367,7 @@ type Room struct {
 
 func (x *Room) Reset() {
 	*x = Room{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[68]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6225,7 +6379,7 @@ func (x *Room) String() string {
 func (*Room) ProtoMessage() {}
 
 func (x *Room) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[68]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6238,7 +6392,7 @@ func (x *Room) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Room.ProtoReflect.Descriptor instead.
 func (*Room) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{68}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Room) GetRef() *NodeRef {
@@ -6289,7 +6443,7 @@ type PlaceBundlesRequest struct {
 
 func (x *PlaceBundlesRequest) Reset() {
 	*x = PlaceBundlesRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[69]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6301,7 +6455,7 @@ func (x *PlaceBundlesRequest) String() string {
 func (*PlaceBundlesRequest) ProtoMessage() {}
 
 func (x *PlaceBundlesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[69]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6314,7 +6468,7 @@ func (x *PlaceBundlesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlaceBundlesRequest.ProtoReflect.Descriptor instead.
 func (*PlaceBundlesRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{69}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *PlaceBundlesRequest) GetFrom() *NodeRef {
@@ -6363,7 +6517,7 @@ type BundleDemand struct {
 
 func (x *BundleDemand) Reset() {
 	*x = BundleDemand{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[70]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6375,7 +6529,7 @@ func (x *BundleDemand) String() string {
 func (*BundleDemand) ProtoMessage() {}
 
 func (x *BundleDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[70]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6388,7 +6542,7 @@ func (x *BundleDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BundleDemand.ProtoReflect.Descriptor instead.
 func (*BundleDemand) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{70}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *BundleDemand) GetDemand() []*Quantity {
@@ -6413,7 +6567,7 @@ type PlaceBundlesResponse struct {
 
 func (x *PlaceBundlesResponse) Reset() {
 	*x = PlaceBundlesResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[71]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6425,7 +6579,7 @@ func (x *PlaceBundlesResponse) String() string {
 func (*PlaceBundlesResponse) ProtoMessage() {}
 
 func (x *PlaceBundlesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[71]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6438,7 +6592,7 @@ func (x *PlaceBundlesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlaceBundlesResponse.ProtoReflect.Descriptor instead.
 func (*PlaceBundlesResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{71}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *PlaceBundlesResponse) GetRooms() []*Room {
@@ -6471,7 +6625,7 @@ type GetLoadsRequest struct {
 
 func (x *GetLoadsRequest) Reset() {
 	*x = GetLoadsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[72]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6483,7 +6637,7 @@ func (x *GetLoadsRequest) String() string {
 func (*GetLoadsRequest) ProtoMessage() {}
 
 func (x *GetLoadsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[72]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6496,7 +6650,7 @@ func (x *GetLoadsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoadsRequest.ProtoReflect.Descriptor instead.
 func (*GetLoadsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{72}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{74}
 }
 
 // GetLoadsResponse has a row for each node that beats.
@@ -6510,7 +6664,7 @@ type GetLoadsResponse struct {
 
 func (x *GetLoadsResponse) Reset() {
 	*x = GetLoadsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[73]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6522,7 +6676,7 @@ func (x *GetLoadsResponse) String() string {
 func (*GetLoadsResponse) ProtoMessage() {}
 
 func (x *GetLoadsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[73]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6535,7 +6689,7 @@ func (x *GetLoadsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoadsResponse.ProtoReflect.Descriptor instead.
 func (*GetLoadsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{73}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *GetLoadsResponse) GetLoads() []*NodeLoad {
@@ -6562,7 +6716,7 @@ type NodeLoad struct {
 
 func (x *NodeLoad) Reset() {
 	*x = NodeLoad{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[74]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6574,7 +6728,7 @@ func (x *NodeLoad) String() string {
 func (*NodeLoad) ProtoMessage() {}
 
 func (x *NodeLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[74]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6587,7 +6741,7 @@ func (x *NodeLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeLoad.ProtoReflect.Descriptor instead.
 func (*NodeLoad) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{74}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *NodeLoad) GetRef() *NodeRef {
@@ -6637,7 +6791,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[75]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6649,7 +6803,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[75]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6662,7 +6816,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{75}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *JoinRequest) GetProtocol() uint32 {
@@ -6715,7 +6869,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[76]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6727,7 +6881,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[76]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6740,7 +6894,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{76}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *JoinResponse) GetCertificate() []byte {
@@ -6775,7 +6929,7 @@ type RenewRequest struct {
 
 func (x *RenewRequest) Reset() {
 	*x = RenewRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[77]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6787,7 +6941,7 @@ func (x *RenewRequest) String() string {
 func (*RenewRequest) ProtoMessage() {}
 
 func (x *RenewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[77]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6800,7 +6954,7 @@ func (x *RenewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewRequest.ProtoReflect.Descriptor instead.
 func (*RenewRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{77}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *RenewRequest) GetSigningRequest() []byte {
@@ -6821,7 +6975,7 @@ type RenewResponse struct {
 
 func (x *RenewResponse) Reset() {
 	*x = RenewResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[78]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6833,7 +6987,7 @@ func (x *RenewResponse) String() string {
 func (*RenewResponse) ProtoMessage() {}
 
 func (x *RenewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[78]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6846,7 +7000,7 @@ func (x *RenewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewResponse.ProtoReflect.Descriptor instead.
 func (*RenewResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{78}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *RenewResponse) GetCertificate() []byte {
@@ -6955,11 +7109,16 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x03 \x01(\fR\x05value\x12\x18\n" +
-	"\aversion\x18\x04 \x01(\x04R\aversion\"S\n" +
+	"\aversion\x18\x04 \x01(\x04R\aversion\"f\n" +
+	"\x04Will\x12\x14\n" +
+	"\x05value\x18\x01 \x01(\fR\x05value\x12\x16\n" +
+	"\x06submit\x18\x02 \x01(\fR\x06submit\x12\x1a\n" +
+	"\btemplate\x18\x03 \x01(\fR\btemplate\x12\x14\n" +
+	"\x05needs\x18\x04 \x01(\fR\x05needs\"S\n" +
 	"\rLineageRecord\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\fR\x06taskId\x12\x15\n" +
 	"\x06job_id\x18\x02 \x01(\fR\x05jobId\x12\x12\n" +
-	"\x04spec\x18\x03 \x01(\fR\x04spec\"\x97\t\n" +
+	"\x04spec\x18\x03 \x01(\fR\x04spec\"\xd7\t\n" +
 	"\aCommand\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12>\n" +
 	"\rregister_node\x18\x02 \x01(\v2\x17.mobula.v1.RegisterNodeH\x00R\fregisterNode\x125\n" +
@@ -6989,7 +7148,8 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"set_layout\x18\x12 \x01(\v2\x14.mobula.v1.SetLayoutH\x00R\tsetLayout\x12(\n" +
 	"\x05split\x18\x13 \x01(\v2\x10.mobula.v1.SplitH\x00R\x05split\x12(\n" +
 	"\x05adopt\x18\x14 \x01(\v2\x10.mobula.v1.AdoptH\x00R\x05adopt\x12+\n" +
-	"\x06mirror\x18\x15 \x01(\v2\x11.mobula.v1.MirrorH\x00R\x06mirrorB\x06\n" +
+	"\x06mirror\x18\x15 \x01(\v2\x11.mobula.v1.MirrorH\x00R\x06mirror\x12>\n" +
+	"\rinherit_actor\x18\x16 \x01(\v2\x17.mobula.v1.InheritActorH\x00R\finheritActorB\x06\n" +
 	"\x04kind\"\xf3\x01\n" +
 	"\fRegisterNode\x12$\n" +
 	"\x03ref\x18\x01 \x01(\v2\x12.mobula.v1.NodeRefR\x03ref\x12\x18\n" +
@@ -7060,7 +7220,11 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\tDeleteKey\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x18\n" +
-	"\aversion\x18\x03 \x01(\x04R\aversion\"@\n" +
+	"\aversion\x18\x03 \x01(\x04R\aversion\"e\n" +
+	"\fInheritActor\x12\x19\n" +
+	"\bactor_id\x18\x01 \x01(\fR\aactorId\x12\x12\n" +
+	"\x04from\x18\x02 \x01(\fR\x04from\x12&\n" +
+	"\x04node\x18\x03 \x01(\v2\x12.mobula.v1.NodeRefR\x04node\"@\n" +
 	"\n" +
 	"PutLineage\x122\n" +
 	"\arecords\x18\x01 \x03(\v2\x18.mobula.v1.LineageRecordR\arecords\"*\n" +
@@ -7398,7 +7562,7 @@ func file_mobula_v1_controlplane_proto_rawDescGZIP() []byte {
 }
 
 var file_mobula_v1_controlplane_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_mobula_v1_controlplane_proto_msgTypes = make([]protoimpl.MessageInfo, 79)
+var file_mobula_v1_controlplane_proto_msgTypes = make([]protoimpl.MessageInfo, 81)
 var file_mobula_v1_controlplane_proto_goTypes = []any{
 	(Table)(0),                    // 0: mobula.v1.Table
 	(CauseKind)(0),                // 1: mobula.v1.CauseKind
@@ -7422,75 +7586,77 @@ var file_mobula_v1_controlplane_proto_goTypes = []any{
 	(*NameRecord)(nil),            // 19: mobula.v1.NameRecord
 	(*FunctionRecord)(nil),        // 20: mobula.v1.FunctionRecord
 	(*KeyRecord)(nil),             // 21: mobula.v1.KeyRecord
-	(*LineageRecord)(nil),         // 22: mobula.v1.LineageRecord
-	(*Command)(nil),               // 23: mobula.v1.Command
-	(*RegisterNode)(nil),          // 24: mobula.v1.RegisterNode
-	(*DrainNode)(nil),             // 25: mobula.v1.DrainNode
-	(*MarkNodeDead)(nil),          // 26: mobula.v1.MarkNodeDead
-	(*StartJob)(nil),              // 27: mobula.v1.StartJob
-	(*FinishJob)(nil),             // 28: mobula.v1.FinishJob
-	(*CreateActor)(nil),           // 29: mobula.v1.CreateActor
-	(*MarkActorAlive)(nil),        // 30: mobula.v1.MarkActorAlive
-	(*MarkActorDead)(nil),         // 31: mobula.v1.MarkActorDead
-	(*EndActor)(nil),              // 32: mobula.v1.EndActor
-	(*PutFunctions)(nil),          // 33: mobula.v1.PutFunctions
-	(*PutKey)(nil),                // 34: mobula.v1.PutKey
-	(*DeleteKey)(nil),             // 35: mobula.v1.DeleteKey
-	(*PutLineage)(nil),            // 36: mobula.v1.PutLineage
-	(*DeleteLineage)(nil),         // 37: mobula.v1.DeleteLineage
-	(*AckEffects)(nil),            // 38: mobula.v1.AckEffects
-	(*StateLimits)(nil),           // 39: mobula.v1.StateLimits
-	(*SetLimits)(nil),             // 40: mobula.v1.SetLimits
-	(*ServerRecord)(nil),          // 41: mobula.v1.ServerRecord
-	(*Layout)(nil),                // 42: mobula.v1.Layout
-	(*ShardRecord)(nil),           // 43: mobula.v1.ShardRecord
-	(*SetLayout)(nil),             // 44: mobula.v1.SetLayout
-	(*Split)(nil),                 // 45: mobula.v1.Split
-	(*Adopt)(nil),                 // 46: mobula.v1.Adopt
-	(*Mirror)(nil),                // 47: mobula.v1.Mirror
-	(*CommandResult)(nil),         // 48: mobula.v1.CommandResult
-	(*Batch)(nil),                 // 49: mobula.v1.Batch
-	(*BatchResult)(nil),           // 50: mobula.v1.BatchResult
-	(*LogEntry)(nil),              // 51: mobula.v1.LogEntry
-	(*Effect)(nil),                // 52: mobula.v1.Effect
-	(*DrainEffect)(nil),           // 53: mobula.v1.DrainEffect
-	(*EndActorEffect)(nil),        // 54: mobula.v1.EndActorEffect
-	(*EndJobEffect)(nil),          // 55: mobula.v1.EndJobEffect
-	(*ClientRecord)(nil),          // 56: mobula.v1.ClientRecord
-	(*ResultRecord)(nil),          // 57: mobula.v1.ResultRecord
-	(*StateHeader)(nil),           // 58: mobula.v1.StateHeader
-	(*SnapshotRecord)(nil),        // 59: mobula.v1.SnapshotRecord
-	(*SnapshotTrailer)(nil),       // 60: mobula.v1.SnapshotTrailer
-	(*ApplyCommandsRequest)(nil),  // 61: mobula.v1.ApplyCommandsRequest
-	(*ApplyCommandsResponse)(nil), // 62: mobula.v1.ApplyCommandsResponse
-	(*GetRecordsRequest)(nil),     // 63: mobula.v1.GetRecordsRequest
-	(*GetRecordsResponse)(nil),    // 64: mobula.v1.GetRecordsResponse
-	(*ListRecordsRequest)(nil),    // 65: mobula.v1.ListRecordsRequest
-	(*ListRecordsResponse)(nil),   // 66: mobula.v1.ListRecordsResponse
-	(*WatchRecordsRequest)(nil),   // 67: mobula.v1.WatchRecordsRequest
-	(*WatchRecordsResponse)(nil),  // 68: mobula.v1.WatchRecordsResponse
-	(*RecordEvent)(nil),           // 69: mobula.v1.RecordEvent
-	(*WatchEffectsRequest)(nil),   // 70: mobula.v1.WatchEffectsRequest
-	(*WatchEffectsResponse)(nil),  // 71: mobula.v1.WatchEffectsResponse
-	(*GetShardRequest)(nil),       // 72: mobula.v1.GetShardRequest
-	(*GetShardResponse)(nil),      // 73: mobula.v1.GetShardResponse
-	(*BeatRequest)(nil),           // 74: mobula.v1.BeatRequest
-	(*BeatResponse)(nil),          // 75: mobula.v1.BeatResponse
-	(*FindRoomRequest)(nil),       // 76: mobula.v1.FindRoomRequest
-	(*FindRoomResponse)(nil),      // 77: mobula.v1.FindRoomResponse
-	(*Room)(nil),                  // 78: mobula.v1.Room
-	(*PlaceBundlesRequest)(nil),   // 79: mobula.v1.PlaceBundlesRequest
-	(*BundleDemand)(nil),          // 80: mobula.v1.BundleDemand
-	(*PlaceBundlesResponse)(nil),  // 81: mobula.v1.PlaceBundlesResponse
-	(*GetLoadsRequest)(nil),       // 82: mobula.v1.GetLoadsRequest
-	(*GetLoadsResponse)(nil),      // 83: mobula.v1.GetLoadsResponse
-	(*NodeLoad)(nil),              // 84: mobula.v1.NodeLoad
-	(*JoinRequest)(nil),           // 85: mobula.v1.JoinRequest
-	(*JoinResponse)(nil),          // 86: mobula.v1.JoinResponse
-	(*RenewRequest)(nil),          // 87: mobula.v1.RenewRequest
-	(*RenewResponse)(nil),         // 88: mobula.v1.RenewResponse
-	(Language)(0),                 // 89: mobula.v1.Language
-	(PlacementGroupStrategy)(0),   // 90: mobula.v1.PlacementGroupStrategy
+	(*Will)(nil),                  // 22: mobula.v1.Will
+	(*LineageRecord)(nil),         // 23: mobula.v1.LineageRecord
+	(*Command)(nil),               // 24: mobula.v1.Command
+	(*RegisterNode)(nil),          // 25: mobula.v1.RegisterNode
+	(*DrainNode)(nil),             // 26: mobula.v1.DrainNode
+	(*MarkNodeDead)(nil),          // 27: mobula.v1.MarkNodeDead
+	(*StartJob)(nil),              // 28: mobula.v1.StartJob
+	(*FinishJob)(nil),             // 29: mobula.v1.FinishJob
+	(*CreateActor)(nil),           // 30: mobula.v1.CreateActor
+	(*MarkActorAlive)(nil),        // 31: mobula.v1.MarkActorAlive
+	(*MarkActorDead)(nil),         // 32: mobula.v1.MarkActorDead
+	(*EndActor)(nil),              // 33: mobula.v1.EndActor
+	(*PutFunctions)(nil),          // 34: mobula.v1.PutFunctions
+	(*PutKey)(nil),                // 35: mobula.v1.PutKey
+	(*DeleteKey)(nil),             // 36: mobula.v1.DeleteKey
+	(*InheritActor)(nil),          // 37: mobula.v1.InheritActor
+	(*PutLineage)(nil),            // 38: mobula.v1.PutLineage
+	(*DeleteLineage)(nil),         // 39: mobula.v1.DeleteLineage
+	(*AckEffects)(nil),            // 40: mobula.v1.AckEffects
+	(*StateLimits)(nil),           // 41: mobula.v1.StateLimits
+	(*SetLimits)(nil),             // 42: mobula.v1.SetLimits
+	(*ServerRecord)(nil),          // 43: mobula.v1.ServerRecord
+	(*Layout)(nil),                // 44: mobula.v1.Layout
+	(*ShardRecord)(nil),           // 45: mobula.v1.ShardRecord
+	(*SetLayout)(nil),             // 46: mobula.v1.SetLayout
+	(*Split)(nil),                 // 47: mobula.v1.Split
+	(*Adopt)(nil),                 // 48: mobula.v1.Adopt
+	(*Mirror)(nil),                // 49: mobula.v1.Mirror
+	(*CommandResult)(nil),         // 50: mobula.v1.CommandResult
+	(*Batch)(nil),                 // 51: mobula.v1.Batch
+	(*BatchResult)(nil),           // 52: mobula.v1.BatchResult
+	(*LogEntry)(nil),              // 53: mobula.v1.LogEntry
+	(*Effect)(nil),                // 54: mobula.v1.Effect
+	(*DrainEffect)(nil),           // 55: mobula.v1.DrainEffect
+	(*EndActorEffect)(nil),        // 56: mobula.v1.EndActorEffect
+	(*EndJobEffect)(nil),          // 57: mobula.v1.EndJobEffect
+	(*ClientRecord)(nil),          // 58: mobula.v1.ClientRecord
+	(*ResultRecord)(nil),          // 59: mobula.v1.ResultRecord
+	(*StateHeader)(nil),           // 60: mobula.v1.StateHeader
+	(*SnapshotRecord)(nil),        // 61: mobula.v1.SnapshotRecord
+	(*SnapshotTrailer)(nil),       // 62: mobula.v1.SnapshotTrailer
+	(*ApplyCommandsRequest)(nil),  // 63: mobula.v1.ApplyCommandsRequest
+	(*ApplyCommandsResponse)(nil), // 64: mobula.v1.ApplyCommandsResponse
+	(*GetRecordsRequest)(nil),     // 65: mobula.v1.GetRecordsRequest
+	(*GetRecordsResponse)(nil),    // 66: mobula.v1.GetRecordsResponse
+	(*ListRecordsRequest)(nil),    // 67: mobula.v1.ListRecordsRequest
+	(*ListRecordsResponse)(nil),   // 68: mobula.v1.ListRecordsResponse
+	(*WatchRecordsRequest)(nil),   // 69: mobula.v1.WatchRecordsRequest
+	(*WatchRecordsResponse)(nil),  // 70: mobula.v1.WatchRecordsResponse
+	(*RecordEvent)(nil),           // 71: mobula.v1.RecordEvent
+	(*WatchEffectsRequest)(nil),   // 72: mobula.v1.WatchEffectsRequest
+	(*WatchEffectsResponse)(nil),  // 73: mobula.v1.WatchEffectsResponse
+	(*GetShardRequest)(nil),       // 74: mobula.v1.GetShardRequest
+	(*GetShardResponse)(nil),      // 75: mobula.v1.GetShardResponse
+	(*BeatRequest)(nil),           // 76: mobula.v1.BeatRequest
+	(*BeatResponse)(nil),          // 77: mobula.v1.BeatResponse
+	(*FindRoomRequest)(nil),       // 78: mobula.v1.FindRoomRequest
+	(*FindRoomResponse)(nil),      // 79: mobula.v1.FindRoomResponse
+	(*Room)(nil),                  // 80: mobula.v1.Room
+	(*PlaceBundlesRequest)(nil),   // 81: mobula.v1.PlaceBundlesRequest
+	(*BundleDemand)(nil),          // 82: mobula.v1.BundleDemand
+	(*PlaceBundlesResponse)(nil),  // 83: mobula.v1.PlaceBundlesResponse
+	(*GetLoadsRequest)(nil),       // 84: mobula.v1.GetLoadsRequest
+	(*GetLoadsResponse)(nil),      // 85: mobula.v1.GetLoadsResponse
+	(*NodeLoad)(nil),              // 86: mobula.v1.NodeLoad
+	(*JoinRequest)(nil),           // 87: mobula.v1.JoinRequest
+	(*JoinResponse)(nil),          // 88: mobula.v1.JoinResponse
+	(*RenewRequest)(nil),          // 89: mobula.v1.RenewRequest
+	(*RenewResponse)(nil),         // 90: mobula.v1.RenewResponse
+	(Language)(0),                 // 91: mobula.v1.Language
+	(PlacementGroupStrategy)(0),   // 92: mobula.v1.PlacementGroupStrategy
 }
 var file_mobula_v1_controlplane_proto_depIdxs = []int32{
 	0,   // 0: mobula.v1.RecordKey.table:type_name -> mobula.v1.Table
@@ -7500,7 +7666,7 @@ var file_mobula_v1_controlplane_proto_depIdxs = []int32{
 	19,  // 4: mobula.v1.Record.name:type_name -> mobula.v1.NameRecord
 	20,  // 5: mobula.v1.Record.function:type_name -> mobula.v1.FunctionRecord
 	21,  // 6: mobula.v1.Record.key:type_name -> mobula.v1.KeyRecord
-	22,  // 7: mobula.v1.Record.lineage:type_name -> mobula.v1.LineageRecord
+	23,  // 7: mobula.v1.Record.lineage:type_name -> mobula.v1.LineageRecord
 	1,   // 8: mobula.v1.Cause.kind:type_name -> mobula.v1.CauseKind
 	12,  // 9: mobula.v1.Cause.node:type_name -> mobula.v1.NodeRef
 	12,  // 10: mobula.v1.NodeRecord.ref:type_name -> mobula.v1.NodeRef
@@ -7509,7 +7675,7 @@ var file_mobula_v1_controlplane_proto_depIdxs = []int32{
 	15,  // 13: mobula.v1.NodeRecord.labels:type_name -> mobula.v1.NodeLabel
 	13,  // 14: mobula.v1.NodeRecord.cause:type_name -> mobula.v1.Cause
 	3,   // 15: mobula.v1.JobRecord.status:type_name -> mobula.v1.JobStatus
-	89,  // 16: mobula.v1.JobRecord.language:type_name -> mobula.v1.Language
+	91,  // 16: mobula.v1.JobRecord.language:type_name -> mobula.v1.Language
 	12,  // 17: mobula.v1.JobRecord.node:type_name -> mobula.v1.NodeRef
 	13,  // 18: mobula.v1.JobRecord.cause:type_name -> mobula.v1.Cause
 	4,   // 19: mobula.v1.ActorRecord.status:type_name -> mobula.v1.ActorStatus
@@ -7517,131 +7683,133 @@ var file_mobula_v1_controlplane_proto_depIdxs = []int32{
 	13,  // 21: mobula.v1.ActorRecord.cause:type_name -> mobula.v1.Cause
 	12,  // 22: mobula.v1.ActorRecord.home:type_name -> mobula.v1.NodeRef
 	18,  // 23: mobula.v1.NameRecord.actor:type_name -> mobula.v1.ActorRecord
-	89,  // 24: mobula.v1.FunctionRecord.language:type_name -> mobula.v1.Language
-	24,  // 25: mobula.v1.Command.register_node:type_name -> mobula.v1.RegisterNode
-	25,  // 26: mobula.v1.Command.drain_node:type_name -> mobula.v1.DrainNode
-	26,  // 27: mobula.v1.Command.mark_node_dead:type_name -> mobula.v1.MarkNodeDead
-	27,  // 28: mobula.v1.Command.start_job:type_name -> mobula.v1.StartJob
-	28,  // 29: mobula.v1.Command.finish_job:type_name -> mobula.v1.FinishJob
-	29,  // 30: mobula.v1.Command.create_actor:type_name -> mobula.v1.CreateActor
-	30,  // 31: mobula.v1.Command.mark_actor_alive:type_name -> mobula.v1.MarkActorAlive
-	31,  // 32: mobula.v1.Command.mark_actor_dead:type_name -> mobula.v1.MarkActorDead
-	32,  // 33: mobula.v1.Command.end_actor:type_name -> mobula.v1.EndActor
-	33,  // 34: mobula.v1.Command.put_functions:type_name -> mobula.v1.PutFunctions
-	34,  // 35: mobula.v1.Command.put_key:type_name -> mobula.v1.PutKey
-	35,  // 36: mobula.v1.Command.delete_key:type_name -> mobula.v1.DeleteKey
-	36,  // 37: mobula.v1.Command.put_lineage:type_name -> mobula.v1.PutLineage
-	37,  // 38: mobula.v1.Command.delete_lineage:type_name -> mobula.v1.DeleteLineage
-	38,  // 39: mobula.v1.Command.ack_effects:type_name -> mobula.v1.AckEffects
-	40,  // 40: mobula.v1.Command.set_limits:type_name -> mobula.v1.SetLimits
-	44,  // 41: mobula.v1.Command.set_layout:type_name -> mobula.v1.SetLayout
-	45,  // 42: mobula.v1.Command.split:type_name -> mobula.v1.Split
-	46,  // 43: mobula.v1.Command.adopt:type_name -> mobula.v1.Adopt
-	47,  // 44: mobula.v1.Command.mirror:type_name -> mobula.v1.Mirror
-	12,  // 45: mobula.v1.RegisterNode.ref:type_name -> mobula.v1.NodeRef
-	14,  // 46: mobula.v1.RegisterNode.resources:type_name -> mobula.v1.Quantity
-	15,  // 47: mobula.v1.RegisterNode.labels:type_name -> mobula.v1.NodeLabel
-	12,  // 48: mobula.v1.DrainNode.ref:type_name -> mobula.v1.NodeRef
-	12,  // 49: mobula.v1.MarkNodeDead.ref:type_name -> mobula.v1.NodeRef
-	13,  // 50: mobula.v1.MarkNodeDead.cause:type_name -> mobula.v1.Cause
-	89,  // 51: mobula.v1.StartJob.language:type_name -> mobula.v1.Language
-	12,  // 52: mobula.v1.StartJob.node:type_name -> mobula.v1.NodeRef
-	3,   // 53: mobula.v1.FinishJob.status:type_name -> mobula.v1.JobStatus
-	13,  // 54: mobula.v1.FinishJob.cause:type_name -> mobula.v1.Cause
-	12,  // 55: mobula.v1.CreateActor.node:type_name -> mobula.v1.NodeRef
-	12,  // 56: mobula.v1.MarkActorAlive.node:type_name -> mobula.v1.NodeRef
-	13,  // 57: mobula.v1.MarkActorDead.cause:type_name -> mobula.v1.Cause
-	20,  // 58: mobula.v1.PutFunctions.functions:type_name -> mobula.v1.FunctionRecord
-	9,   // 59: mobula.v1.PutKey.condition:type_name -> mobula.v1.PutKey.Condition
-	22,  // 60: mobula.v1.PutLineage.records:type_name -> mobula.v1.LineageRecord
-	12,  // 61: mobula.v1.AckEffects.node:type_name -> mobula.v1.NodeRef
-	39,  // 62: mobula.v1.SetLimits.limits:type_name -> mobula.v1.StateLimits
-	5,   // 63: mobula.v1.ServerRecord.status:type_name -> mobula.v1.ServerStatus
-	41,  // 64: mobula.v1.Layout.servers:type_name -> mobula.v1.ServerRecord
-	43,  // 65: mobula.v1.Layout.shards:type_name -> mobula.v1.ShardRecord
-	42,  // 66: mobula.v1.SetLayout.layout:type_name -> mobula.v1.Layout
-	59,  // 67: mobula.v1.Adopt.records:type_name -> mobula.v1.SnapshotRecord
-	11,  // 68: mobula.v1.Mirror.records:type_name -> mobula.v1.Record
-	39,  // 69: mobula.v1.Mirror.limits:type_name -> mobula.v1.StateLimits
-	6,   // 70: mobula.v1.CommandResult.code:type_name -> mobula.v1.ResultCode
-	23,  // 71: mobula.v1.Batch.commands:type_name -> mobula.v1.Command
-	48,  // 72: mobula.v1.BatchResult.results:type_name -> mobula.v1.CommandResult
-	49,  // 73: mobula.v1.LogEntry.batches:type_name -> mobula.v1.Batch
-	12,  // 74: mobula.v1.Effect.node:type_name -> mobula.v1.NodeRef
-	53,  // 75: mobula.v1.Effect.drain:type_name -> mobula.v1.DrainEffect
-	54,  // 76: mobula.v1.Effect.end_actor:type_name -> mobula.v1.EndActorEffect
-	55,  // 77: mobula.v1.Effect.end_job:type_name -> mobula.v1.EndJobEffect
-	48,  // 78: mobula.v1.ResultRecord.result:type_name -> mobula.v1.CommandResult
-	39,  // 79: mobula.v1.StateHeader.limits:type_name -> mobula.v1.StateLimits
-	42,  // 80: mobula.v1.StateHeader.layout:type_name -> mobula.v1.Layout
-	58,  // 81: mobula.v1.SnapshotRecord.header:type_name -> mobula.v1.StateHeader
-	11,  // 82: mobula.v1.SnapshotRecord.record:type_name -> mobula.v1.Record
-	56,  // 83: mobula.v1.SnapshotRecord.client:type_name -> mobula.v1.ClientRecord
-	57,  // 84: mobula.v1.SnapshotRecord.result:type_name -> mobula.v1.ResultRecord
-	52,  // 85: mobula.v1.SnapshotRecord.effect:type_name -> mobula.v1.Effect
-	60,  // 86: mobula.v1.SnapshotRecord.trailer:type_name -> mobula.v1.SnapshotTrailer
-	69,  // 87: mobula.v1.SnapshotRecord.journal:type_name -> mobula.v1.RecordEvent
-	49,  // 88: mobula.v1.ApplyCommandsRequest.batch:type_name -> mobula.v1.Batch
-	50,  // 89: mobula.v1.ApplyCommandsResponse.result:type_name -> mobula.v1.BatchResult
-	7,   // 90: mobula.v1.GetRecordsRequest.consistency:type_name -> mobula.v1.Consistency
-	10,  // 91: mobula.v1.GetRecordsRequest.keys:type_name -> mobula.v1.RecordKey
-	11,  // 92: mobula.v1.GetRecordsResponse.records:type_name -> mobula.v1.Record
-	7,   // 93: mobula.v1.ListRecordsRequest.consistency:type_name -> mobula.v1.Consistency
-	10,  // 94: mobula.v1.ListRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
-	11,  // 95: mobula.v1.ListRecordsResponse.records:type_name -> mobula.v1.Record
-	10,  // 96: mobula.v1.WatchRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
-	69,  // 97: mobula.v1.WatchRecordsResponse.events:type_name -> mobula.v1.RecordEvent
-	8,   // 98: mobula.v1.RecordEvent.type:type_name -> mobula.v1.EventType
-	10,  // 99: mobula.v1.RecordEvent.key:type_name -> mobula.v1.RecordKey
-	11,  // 100: mobula.v1.RecordEvent.record:type_name -> mobula.v1.Record
-	12,  // 101: mobula.v1.WatchEffectsRequest.node:type_name -> mobula.v1.NodeRef
-	52,  // 102: mobula.v1.WatchEffectsResponse.effects:type_name -> mobula.v1.Effect
-	39,  // 103: mobula.v1.GetShardResponse.limits:type_name -> mobula.v1.StateLimits
-	12,  // 104: mobula.v1.BeatRequest.ref:type_name -> mobula.v1.NodeRef
-	14,  // 105: mobula.v1.BeatRequest.free:type_name -> mobula.v1.Quantity
-	12,  // 106: mobula.v1.FindRoomRequest.from:type_name -> mobula.v1.NodeRef
-	14,  // 107: mobula.v1.FindRoomRequest.demand:type_name -> mobula.v1.Quantity
-	15,  // 108: mobula.v1.FindRoomRequest.labels:type_name -> mobula.v1.NodeLabel
-	78,  // 109: mobula.v1.FindRoomResponse.rooms:type_name -> mobula.v1.Room
-	12,  // 110: mobula.v1.Room.ref:type_name -> mobula.v1.NodeRef
-	12,  // 111: mobula.v1.PlaceBundlesRequest.from:type_name -> mobula.v1.NodeRef
-	80,  // 112: mobula.v1.PlaceBundlesRequest.bundles:type_name -> mobula.v1.BundleDemand
-	90,  // 113: mobula.v1.PlaceBundlesRequest.strategy:type_name -> mobula.v1.PlacementGroupStrategy
-	14,  // 114: mobula.v1.BundleDemand.demand:type_name -> mobula.v1.Quantity
-	78,  // 115: mobula.v1.PlaceBundlesResponse.rooms:type_name -> mobula.v1.Room
-	84,  // 116: mobula.v1.GetLoadsResponse.loads:type_name -> mobula.v1.NodeLoad
-	12,  // 117: mobula.v1.NodeLoad.ref:type_name -> mobula.v1.NodeRef
-	14,  // 118: mobula.v1.NodeLoad.free:type_name -> mobula.v1.Quantity
-	12,  // 119: mobula.v1.JoinRequest.ref:type_name -> mobula.v1.NodeRef
-	61,  // 120: mobula.v1.ControlPlaneService.ApplyCommands:input_type -> mobula.v1.ApplyCommandsRequest
-	63,  // 121: mobula.v1.ControlPlaneService.GetRecords:input_type -> mobula.v1.GetRecordsRequest
-	65,  // 122: mobula.v1.ControlPlaneService.ListRecords:input_type -> mobula.v1.ListRecordsRequest
-	67,  // 123: mobula.v1.ControlPlaneService.WatchRecords:input_type -> mobula.v1.WatchRecordsRequest
-	70,  // 124: mobula.v1.ControlPlaneService.WatchEffects:input_type -> mobula.v1.WatchEffectsRequest
-	72,  // 125: mobula.v1.ControlPlaneService.GetShard:input_type -> mobula.v1.GetShardRequest
-	74,  // 126: mobula.v1.ControlPlaneService.Beat:input_type -> mobula.v1.BeatRequest
-	76,  // 127: mobula.v1.ControlPlaneService.FindRoom:input_type -> mobula.v1.FindRoomRequest
-	79,  // 128: mobula.v1.ControlPlaneService.PlaceBundles:input_type -> mobula.v1.PlaceBundlesRequest
-	82,  // 129: mobula.v1.ControlPlaneService.GetLoads:input_type -> mobula.v1.GetLoadsRequest
-	85,  // 130: mobula.v1.ClusterService.Join:input_type -> mobula.v1.JoinRequest
-	87,  // 131: mobula.v1.ClusterService.Renew:input_type -> mobula.v1.RenewRequest
-	62,  // 132: mobula.v1.ControlPlaneService.ApplyCommands:output_type -> mobula.v1.ApplyCommandsResponse
-	64,  // 133: mobula.v1.ControlPlaneService.GetRecords:output_type -> mobula.v1.GetRecordsResponse
-	66,  // 134: mobula.v1.ControlPlaneService.ListRecords:output_type -> mobula.v1.ListRecordsResponse
-	68,  // 135: mobula.v1.ControlPlaneService.WatchRecords:output_type -> mobula.v1.WatchRecordsResponse
-	71,  // 136: mobula.v1.ControlPlaneService.WatchEffects:output_type -> mobula.v1.WatchEffectsResponse
-	73,  // 137: mobula.v1.ControlPlaneService.GetShard:output_type -> mobula.v1.GetShardResponse
-	75,  // 138: mobula.v1.ControlPlaneService.Beat:output_type -> mobula.v1.BeatResponse
-	77,  // 139: mobula.v1.ControlPlaneService.FindRoom:output_type -> mobula.v1.FindRoomResponse
-	81,  // 140: mobula.v1.ControlPlaneService.PlaceBundles:output_type -> mobula.v1.PlaceBundlesResponse
-	83,  // 141: mobula.v1.ControlPlaneService.GetLoads:output_type -> mobula.v1.GetLoadsResponse
-	86,  // 142: mobula.v1.ClusterService.Join:output_type -> mobula.v1.JoinResponse
-	88,  // 143: mobula.v1.ClusterService.Renew:output_type -> mobula.v1.RenewResponse
-	132, // [132:144] is the sub-list for method output_type
-	120, // [120:132] is the sub-list for method input_type
-	120, // [120:120] is the sub-list for extension type_name
-	120, // [120:120] is the sub-list for extension extendee
-	0,   // [0:120] is the sub-list for field type_name
+	91,  // 24: mobula.v1.FunctionRecord.language:type_name -> mobula.v1.Language
+	25,  // 25: mobula.v1.Command.register_node:type_name -> mobula.v1.RegisterNode
+	26,  // 26: mobula.v1.Command.drain_node:type_name -> mobula.v1.DrainNode
+	27,  // 27: mobula.v1.Command.mark_node_dead:type_name -> mobula.v1.MarkNodeDead
+	28,  // 28: mobula.v1.Command.start_job:type_name -> mobula.v1.StartJob
+	29,  // 29: mobula.v1.Command.finish_job:type_name -> mobula.v1.FinishJob
+	30,  // 30: mobula.v1.Command.create_actor:type_name -> mobula.v1.CreateActor
+	31,  // 31: mobula.v1.Command.mark_actor_alive:type_name -> mobula.v1.MarkActorAlive
+	32,  // 32: mobula.v1.Command.mark_actor_dead:type_name -> mobula.v1.MarkActorDead
+	33,  // 33: mobula.v1.Command.end_actor:type_name -> mobula.v1.EndActor
+	34,  // 34: mobula.v1.Command.put_functions:type_name -> mobula.v1.PutFunctions
+	35,  // 35: mobula.v1.Command.put_key:type_name -> mobula.v1.PutKey
+	36,  // 36: mobula.v1.Command.delete_key:type_name -> mobula.v1.DeleteKey
+	38,  // 37: mobula.v1.Command.put_lineage:type_name -> mobula.v1.PutLineage
+	39,  // 38: mobula.v1.Command.delete_lineage:type_name -> mobula.v1.DeleteLineage
+	40,  // 39: mobula.v1.Command.ack_effects:type_name -> mobula.v1.AckEffects
+	42,  // 40: mobula.v1.Command.set_limits:type_name -> mobula.v1.SetLimits
+	46,  // 41: mobula.v1.Command.set_layout:type_name -> mobula.v1.SetLayout
+	47,  // 42: mobula.v1.Command.split:type_name -> mobula.v1.Split
+	48,  // 43: mobula.v1.Command.adopt:type_name -> mobula.v1.Adopt
+	49,  // 44: mobula.v1.Command.mirror:type_name -> mobula.v1.Mirror
+	37,  // 45: mobula.v1.Command.inherit_actor:type_name -> mobula.v1.InheritActor
+	12,  // 46: mobula.v1.RegisterNode.ref:type_name -> mobula.v1.NodeRef
+	14,  // 47: mobula.v1.RegisterNode.resources:type_name -> mobula.v1.Quantity
+	15,  // 48: mobula.v1.RegisterNode.labels:type_name -> mobula.v1.NodeLabel
+	12,  // 49: mobula.v1.DrainNode.ref:type_name -> mobula.v1.NodeRef
+	12,  // 50: mobula.v1.MarkNodeDead.ref:type_name -> mobula.v1.NodeRef
+	13,  // 51: mobula.v1.MarkNodeDead.cause:type_name -> mobula.v1.Cause
+	91,  // 52: mobula.v1.StartJob.language:type_name -> mobula.v1.Language
+	12,  // 53: mobula.v1.StartJob.node:type_name -> mobula.v1.NodeRef
+	3,   // 54: mobula.v1.FinishJob.status:type_name -> mobula.v1.JobStatus
+	13,  // 55: mobula.v1.FinishJob.cause:type_name -> mobula.v1.Cause
+	12,  // 56: mobula.v1.CreateActor.node:type_name -> mobula.v1.NodeRef
+	12,  // 57: mobula.v1.MarkActorAlive.node:type_name -> mobula.v1.NodeRef
+	13,  // 58: mobula.v1.MarkActorDead.cause:type_name -> mobula.v1.Cause
+	20,  // 59: mobula.v1.PutFunctions.functions:type_name -> mobula.v1.FunctionRecord
+	9,   // 60: mobula.v1.PutKey.condition:type_name -> mobula.v1.PutKey.Condition
+	12,  // 61: mobula.v1.InheritActor.node:type_name -> mobula.v1.NodeRef
+	23,  // 62: mobula.v1.PutLineage.records:type_name -> mobula.v1.LineageRecord
+	12,  // 63: mobula.v1.AckEffects.node:type_name -> mobula.v1.NodeRef
+	41,  // 64: mobula.v1.SetLimits.limits:type_name -> mobula.v1.StateLimits
+	5,   // 65: mobula.v1.ServerRecord.status:type_name -> mobula.v1.ServerStatus
+	43,  // 66: mobula.v1.Layout.servers:type_name -> mobula.v1.ServerRecord
+	45,  // 67: mobula.v1.Layout.shards:type_name -> mobula.v1.ShardRecord
+	44,  // 68: mobula.v1.SetLayout.layout:type_name -> mobula.v1.Layout
+	61,  // 69: mobula.v1.Adopt.records:type_name -> mobula.v1.SnapshotRecord
+	11,  // 70: mobula.v1.Mirror.records:type_name -> mobula.v1.Record
+	41,  // 71: mobula.v1.Mirror.limits:type_name -> mobula.v1.StateLimits
+	6,   // 72: mobula.v1.CommandResult.code:type_name -> mobula.v1.ResultCode
+	24,  // 73: mobula.v1.Batch.commands:type_name -> mobula.v1.Command
+	50,  // 74: mobula.v1.BatchResult.results:type_name -> mobula.v1.CommandResult
+	51,  // 75: mobula.v1.LogEntry.batches:type_name -> mobula.v1.Batch
+	12,  // 76: mobula.v1.Effect.node:type_name -> mobula.v1.NodeRef
+	55,  // 77: mobula.v1.Effect.drain:type_name -> mobula.v1.DrainEffect
+	56,  // 78: mobula.v1.Effect.end_actor:type_name -> mobula.v1.EndActorEffect
+	57,  // 79: mobula.v1.Effect.end_job:type_name -> mobula.v1.EndJobEffect
+	50,  // 80: mobula.v1.ResultRecord.result:type_name -> mobula.v1.CommandResult
+	41,  // 81: mobula.v1.StateHeader.limits:type_name -> mobula.v1.StateLimits
+	44,  // 82: mobula.v1.StateHeader.layout:type_name -> mobula.v1.Layout
+	60,  // 83: mobula.v1.SnapshotRecord.header:type_name -> mobula.v1.StateHeader
+	11,  // 84: mobula.v1.SnapshotRecord.record:type_name -> mobula.v1.Record
+	58,  // 85: mobula.v1.SnapshotRecord.client:type_name -> mobula.v1.ClientRecord
+	59,  // 86: mobula.v1.SnapshotRecord.result:type_name -> mobula.v1.ResultRecord
+	54,  // 87: mobula.v1.SnapshotRecord.effect:type_name -> mobula.v1.Effect
+	62,  // 88: mobula.v1.SnapshotRecord.trailer:type_name -> mobula.v1.SnapshotTrailer
+	71,  // 89: mobula.v1.SnapshotRecord.journal:type_name -> mobula.v1.RecordEvent
+	51,  // 90: mobula.v1.ApplyCommandsRequest.batch:type_name -> mobula.v1.Batch
+	52,  // 91: mobula.v1.ApplyCommandsResponse.result:type_name -> mobula.v1.BatchResult
+	7,   // 92: mobula.v1.GetRecordsRequest.consistency:type_name -> mobula.v1.Consistency
+	10,  // 93: mobula.v1.GetRecordsRequest.keys:type_name -> mobula.v1.RecordKey
+	11,  // 94: mobula.v1.GetRecordsResponse.records:type_name -> mobula.v1.Record
+	7,   // 95: mobula.v1.ListRecordsRequest.consistency:type_name -> mobula.v1.Consistency
+	10,  // 96: mobula.v1.ListRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
+	11,  // 97: mobula.v1.ListRecordsResponse.records:type_name -> mobula.v1.Record
+	10,  // 98: mobula.v1.WatchRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
+	71,  // 99: mobula.v1.WatchRecordsResponse.events:type_name -> mobula.v1.RecordEvent
+	8,   // 100: mobula.v1.RecordEvent.type:type_name -> mobula.v1.EventType
+	10,  // 101: mobula.v1.RecordEvent.key:type_name -> mobula.v1.RecordKey
+	11,  // 102: mobula.v1.RecordEvent.record:type_name -> mobula.v1.Record
+	12,  // 103: mobula.v1.WatchEffectsRequest.node:type_name -> mobula.v1.NodeRef
+	54,  // 104: mobula.v1.WatchEffectsResponse.effects:type_name -> mobula.v1.Effect
+	41,  // 105: mobula.v1.GetShardResponse.limits:type_name -> mobula.v1.StateLimits
+	12,  // 106: mobula.v1.BeatRequest.ref:type_name -> mobula.v1.NodeRef
+	14,  // 107: mobula.v1.BeatRequest.free:type_name -> mobula.v1.Quantity
+	12,  // 108: mobula.v1.FindRoomRequest.from:type_name -> mobula.v1.NodeRef
+	14,  // 109: mobula.v1.FindRoomRequest.demand:type_name -> mobula.v1.Quantity
+	15,  // 110: mobula.v1.FindRoomRequest.labels:type_name -> mobula.v1.NodeLabel
+	80,  // 111: mobula.v1.FindRoomResponse.rooms:type_name -> mobula.v1.Room
+	12,  // 112: mobula.v1.Room.ref:type_name -> mobula.v1.NodeRef
+	12,  // 113: mobula.v1.PlaceBundlesRequest.from:type_name -> mobula.v1.NodeRef
+	82,  // 114: mobula.v1.PlaceBundlesRequest.bundles:type_name -> mobula.v1.BundleDemand
+	92,  // 115: mobula.v1.PlaceBundlesRequest.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	14,  // 116: mobula.v1.BundleDemand.demand:type_name -> mobula.v1.Quantity
+	80,  // 117: mobula.v1.PlaceBundlesResponse.rooms:type_name -> mobula.v1.Room
+	86,  // 118: mobula.v1.GetLoadsResponse.loads:type_name -> mobula.v1.NodeLoad
+	12,  // 119: mobula.v1.NodeLoad.ref:type_name -> mobula.v1.NodeRef
+	14,  // 120: mobula.v1.NodeLoad.free:type_name -> mobula.v1.Quantity
+	12,  // 121: mobula.v1.JoinRequest.ref:type_name -> mobula.v1.NodeRef
+	63,  // 122: mobula.v1.ControlPlaneService.ApplyCommands:input_type -> mobula.v1.ApplyCommandsRequest
+	65,  // 123: mobula.v1.ControlPlaneService.GetRecords:input_type -> mobula.v1.GetRecordsRequest
+	67,  // 124: mobula.v1.ControlPlaneService.ListRecords:input_type -> mobula.v1.ListRecordsRequest
+	69,  // 125: mobula.v1.ControlPlaneService.WatchRecords:input_type -> mobula.v1.WatchRecordsRequest
+	72,  // 126: mobula.v1.ControlPlaneService.WatchEffects:input_type -> mobula.v1.WatchEffectsRequest
+	74,  // 127: mobula.v1.ControlPlaneService.GetShard:input_type -> mobula.v1.GetShardRequest
+	76,  // 128: mobula.v1.ControlPlaneService.Beat:input_type -> mobula.v1.BeatRequest
+	78,  // 129: mobula.v1.ControlPlaneService.FindRoom:input_type -> mobula.v1.FindRoomRequest
+	81,  // 130: mobula.v1.ControlPlaneService.PlaceBundles:input_type -> mobula.v1.PlaceBundlesRequest
+	84,  // 131: mobula.v1.ControlPlaneService.GetLoads:input_type -> mobula.v1.GetLoadsRequest
+	87,  // 132: mobula.v1.ClusterService.Join:input_type -> mobula.v1.JoinRequest
+	89,  // 133: mobula.v1.ClusterService.Renew:input_type -> mobula.v1.RenewRequest
+	64,  // 134: mobula.v1.ControlPlaneService.ApplyCommands:output_type -> mobula.v1.ApplyCommandsResponse
+	66,  // 135: mobula.v1.ControlPlaneService.GetRecords:output_type -> mobula.v1.GetRecordsResponse
+	68,  // 136: mobula.v1.ControlPlaneService.ListRecords:output_type -> mobula.v1.ListRecordsResponse
+	70,  // 137: mobula.v1.ControlPlaneService.WatchRecords:output_type -> mobula.v1.WatchRecordsResponse
+	73,  // 138: mobula.v1.ControlPlaneService.WatchEffects:output_type -> mobula.v1.WatchEffectsResponse
+	75,  // 139: mobula.v1.ControlPlaneService.GetShard:output_type -> mobula.v1.GetShardResponse
+	77,  // 140: mobula.v1.ControlPlaneService.Beat:output_type -> mobula.v1.BeatResponse
+	79,  // 141: mobula.v1.ControlPlaneService.FindRoom:output_type -> mobula.v1.FindRoomResponse
+	83,  // 142: mobula.v1.ControlPlaneService.PlaceBundles:output_type -> mobula.v1.PlaceBundlesResponse
+	85,  // 143: mobula.v1.ControlPlaneService.GetLoads:output_type -> mobula.v1.GetLoadsResponse
+	88,  // 144: mobula.v1.ClusterService.Join:output_type -> mobula.v1.JoinResponse
+	90,  // 145: mobula.v1.ClusterService.Renew:output_type -> mobula.v1.RenewResponse
+	134, // [134:146] is the sub-list for method output_type
+	122, // [122:134] is the sub-list for method input_type
+	122, // [122:122] is the sub-list for extension type_name
+	122, // [122:122] is the sub-list for extension extendee
+	0,   // [0:122] is the sub-list for field type_name
 }
 
 func init() { file_mobula_v1_controlplane_proto_init() }
@@ -7660,7 +7828,7 @@ func file_mobula_v1_controlplane_proto_init() {
 		(*Record_Key)(nil),
 		(*Record_Lineage)(nil),
 	}
-	file_mobula_v1_controlplane_proto_msgTypes[13].OneofWrappers = []any{
+	file_mobula_v1_controlplane_proto_msgTypes[14].OneofWrappers = []any{
 		(*Command_RegisterNode)(nil),
 		(*Command_DrainNode)(nil),
 		(*Command_MarkNodeDead)(nil),
@@ -7681,13 +7849,14 @@ func file_mobula_v1_controlplane_proto_init() {
 		(*Command_Split)(nil),
 		(*Command_Adopt)(nil),
 		(*Command_Mirror)(nil),
+		(*Command_InheritActor)(nil),
 	}
-	file_mobula_v1_controlplane_proto_msgTypes[42].OneofWrappers = []any{
+	file_mobula_v1_controlplane_proto_msgTypes[44].OneofWrappers = []any{
 		(*Effect_Drain)(nil),
 		(*Effect_EndActor)(nil),
 		(*Effect_EndJob)(nil),
 	}
-	file_mobula_v1_controlplane_proto_msgTypes[49].OneofWrappers = []any{
+	file_mobula_v1_controlplane_proto_msgTypes[51].OneofWrappers = []any{
 		(*SnapshotRecord_Header)(nil),
 		(*SnapshotRecord_Record)(nil),
 		(*SnapshotRecord_Client)(nil),
@@ -7696,14 +7865,14 @@ func file_mobula_v1_controlplane_proto_init() {
 		(*SnapshotRecord_Trailer)(nil),
 		(*SnapshotRecord_Journal)(nil),
 	}
-	file_mobula_v1_controlplane_proto_msgTypes[57].OneofWrappers = []any{}
+	file_mobula_v1_controlplane_proto_msgTypes[59].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mobula_v1_controlplane_proto_rawDesc), len(file_mobula_v1_controlplane_proto_rawDesc)),
 			NumEnums:      10,
-			NumMessages:   79,
+			NumMessages:   81,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

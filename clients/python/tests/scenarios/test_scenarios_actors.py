@@ -92,7 +92,6 @@ def test_a11_an_actor_outlives_its_maker(one: Site, runs: Tally, gate: Tally) ->
     assert get(made.swap.remote(None)) == 7
 
 
-@pytest.mark.xfail(reason="No other node takes the actor over; its callers get an error, as in Ray.", strict=True, raises=exceptions.ActorDiedError)
 def test_a12_an_actor_outlives_its_makers_node(two: Site, runs: Tally, gate: Tally) -> None:
     """The same when the maker's node dies."""
     made = get(call.options(**FAR).remote(lambda refs: Counter.options(**LASTING).remote(refs[0]), [hold.remote(runs, gate, 7)]))
@@ -144,7 +143,6 @@ def test_a16_calls_do_not_wait_for_a_stuck_restart(two: Site, runs: Tally, gate:
         get(ref)
 
 
-@pytest.mark.xfail(reason="Such results are an `ObjectLostError`, which says to keep a handle.", strict=True, raises=exceptions.ObjectLostError)
 def test_a17_an_actor_is_revived_for_its_results(two: Site) -> None:
     """An actor that has ended with its last handle is made again when its results are lost."""
     counter = Counter.options(**FAR, **LASTING).remote()

@@ -163,7 +163,6 @@ def test_r16_a_dropped_argument(two: Site, runs: Tally) -> None:
     assert get(ref) == large(2)
 
 
-@pytest.mark.xfail(reason="The list has the first run only; the log of the node tells of the second.", strict=True, raises=AssertionError)
 def test_r17_second_runs_are_listed(two: Site, runs: Tally, gate: Tally) -> None:
     """The list of tasks shows a second run as running."""
     ref = call.options(**FAR).remote(lambda: (runs.add() == 1 or gate.wait()) and large())
@@ -224,9 +223,6 @@ def test_s04_dropped_streams_leave_nothing(one: Site) -> None:
         until(lambda: not any(one.nodes[0].status()["tasks"].values()) and not one.nodes[0].stored())
 
 
-@pytest.mark.xfail(
-    reason="A stream that has ended keeps no lineage; such items are an `ObjectLostError`.", strict=True, raises=exceptions.ObjectLostError
-)
 def test_s05_items_outlive_their_stream(two: Site, runs: Tally, gate: Tally) -> None:
     """Items are made again after their stream has ended and was dropped."""
     gate.add()

@@ -11,7 +11,6 @@ import pytest
 
 import mobula
 from mobula import exceptions
-from mobula.ray._private import internal_api
 from mobula.util import state
 
 from .rig import FAR, STORE_BYTES, Node, Site, finish, get, kill, until
@@ -142,11 +141,14 @@ def test_o15_all_copies_go(two: Site) -> None:
     emptied(two.nodes[0], two.far)
 
 
-@pytest.mark.xfail(reason="There is no `free`; an object goes with its last ref.", strict=True, raises=AttributeError)
 def test_o16_a_freed_object_is_lost(one: Site) -> None:
-    """An object that was freed by hand is lost, to `get` and to a task."""
-    ref = mobula.put(large())
-    internal_api.free([ref])
+    """An object that was freed is lost, to `get` and to a task.
+
+    It goes with its last ref, and is asked for by its id: there is no `free`, nor has Ray 2.60 one.
+    """
+    known = mobula.put(large()).binary()
+    until(lambda: known.hex() not in [o.object_id for o in state.list_objects()])
+    ref = mobula.ObjectRef(known)
     for use in (ref, call.remote(len, ref)):
         with pytest.raises(exceptions.ObjectLostError):
             get(use)

@@ -346,6 +346,18 @@ class KeyRecord(_message.Message):
     version: int
     def __init__(self, namespace: _Optional[str] = ..., key: _Optional[str] = ..., value: _Optional[bytes] = ..., version: _Optional[int] = ...) -> None: ...
 
+class Will(_message.Message):
+    __slots__ = ("value", "submit", "template", "needs")
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    SUBMIT_FIELD_NUMBER: _ClassVar[int]
+    TEMPLATE_FIELD_NUMBER: _ClassVar[int]
+    NEEDS_FIELD_NUMBER: _ClassVar[int]
+    value: bytes
+    submit: bytes
+    template: bytes
+    needs: bytes
+    def __init__(self, value: _Optional[bytes] = ..., submit: _Optional[bytes] = ..., template: _Optional[bytes] = ..., needs: _Optional[bytes] = ...) -> None: ...
+
 class LineageRecord(_message.Message):
     __slots__ = ("task_id", "job_id", "spec")
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
@@ -357,7 +369,7 @@ class LineageRecord(_message.Message):
     def __init__(self, task_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., spec: _Optional[bytes] = ...) -> None: ...
 
 class Command(_message.Message):
-    __slots__ = ("sequence", "register_node", "drain_node", "mark_node_dead", "start_job", "finish_job", "create_actor", "mark_actor_alive", "mark_actor_dead", "end_actor", "put_functions", "put_key", "delete_key", "put_lineage", "delete_lineage", "ack_effects", "set_limits", "set_layout", "split", "adopt", "mirror")
+    __slots__ = ("sequence", "register_node", "drain_node", "mark_node_dead", "start_job", "finish_job", "create_actor", "mark_actor_alive", "mark_actor_dead", "end_actor", "put_functions", "put_key", "delete_key", "put_lineage", "delete_lineage", "ack_effects", "set_limits", "set_layout", "split", "adopt", "mirror", "inherit_actor")
     SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     REGISTER_NODE_FIELD_NUMBER: _ClassVar[int]
     DRAIN_NODE_FIELD_NUMBER: _ClassVar[int]
@@ -379,6 +391,7 @@ class Command(_message.Message):
     SPLIT_FIELD_NUMBER: _ClassVar[int]
     ADOPT_FIELD_NUMBER: _ClassVar[int]
     MIRROR_FIELD_NUMBER: _ClassVar[int]
+    INHERIT_ACTOR_FIELD_NUMBER: _ClassVar[int]
     sequence: int
     register_node: RegisterNode
     drain_node: DrainNode
@@ -400,7 +413,8 @@ class Command(_message.Message):
     split: Split
     adopt: Adopt
     mirror: Mirror
-    def __init__(self, sequence: _Optional[int] = ..., register_node: _Optional[_Union[RegisterNode, _Mapping]] = ..., drain_node: _Optional[_Union[DrainNode, _Mapping]] = ..., mark_node_dead: _Optional[_Union[MarkNodeDead, _Mapping]] = ..., start_job: _Optional[_Union[StartJob, _Mapping]] = ..., finish_job: _Optional[_Union[FinishJob, _Mapping]] = ..., create_actor: _Optional[_Union[CreateActor, _Mapping]] = ..., mark_actor_alive: _Optional[_Union[MarkActorAlive, _Mapping]] = ..., mark_actor_dead: _Optional[_Union[MarkActorDead, _Mapping]] = ..., end_actor: _Optional[_Union[EndActor, _Mapping]] = ..., put_functions: _Optional[_Union[PutFunctions, _Mapping]] = ..., put_key: _Optional[_Union[PutKey, _Mapping]] = ..., delete_key: _Optional[_Union[DeleteKey, _Mapping]] = ..., put_lineage: _Optional[_Union[PutLineage, _Mapping]] = ..., delete_lineage: _Optional[_Union[DeleteLineage, _Mapping]] = ..., ack_effects: _Optional[_Union[AckEffects, _Mapping]] = ..., set_limits: _Optional[_Union[SetLimits, _Mapping]] = ..., set_layout: _Optional[_Union[SetLayout, _Mapping]] = ..., split: _Optional[_Union[Split, _Mapping]] = ..., adopt: _Optional[_Union[Adopt, _Mapping]] = ..., mirror: _Optional[_Union[Mirror, _Mapping]] = ...) -> None: ...
+    inherit_actor: InheritActor
+    def __init__(self, sequence: _Optional[int] = ..., register_node: _Optional[_Union[RegisterNode, _Mapping]] = ..., drain_node: _Optional[_Union[DrainNode, _Mapping]] = ..., mark_node_dead: _Optional[_Union[MarkNodeDead, _Mapping]] = ..., start_job: _Optional[_Union[StartJob, _Mapping]] = ..., finish_job: _Optional[_Union[FinishJob, _Mapping]] = ..., create_actor: _Optional[_Union[CreateActor, _Mapping]] = ..., mark_actor_alive: _Optional[_Union[MarkActorAlive, _Mapping]] = ..., mark_actor_dead: _Optional[_Union[MarkActorDead, _Mapping]] = ..., end_actor: _Optional[_Union[EndActor, _Mapping]] = ..., put_functions: _Optional[_Union[PutFunctions, _Mapping]] = ..., put_key: _Optional[_Union[PutKey, _Mapping]] = ..., delete_key: _Optional[_Union[DeleteKey, _Mapping]] = ..., put_lineage: _Optional[_Union[PutLineage, _Mapping]] = ..., delete_lineage: _Optional[_Union[DeleteLineage, _Mapping]] = ..., ack_effects: _Optional[_Union[AckEffects, _Mapping]] = ..., set_limits: _Optional[_Union[SetLimits, _Mapping]] = ..., set_layout: _Optional[_Union[SetLayout, _Mapping]] = ..., split: _Optional[_Union[Split, _Mapping]] = ..., adopt: _Optional[_Union[Adopt, _Mapping]] = ..., mirror: _Optional[_Union[Mirror, _Mapping]] = ..., inherit_actor: _Optional[_Union[InheritActor, _Mapping]] = ...) -> None: ...
 
 class RegisterNode(_message.Message):
     __slots__ = ("ref", "address", "hostname", "build", "pid", "resources", "labels")
@@ -558,6 +572,15 @@ class DeleteKey(_message.Message):
     key: str
     version: int
     def __init__(self, namespace: _Optional[str] = ..., key: _Optional[str] = ..., version: _Optional[int] = ...) -> None: ...
+
+class InheritActor(_message.Message):
+    __slots__ = ("actor_id", "node")
+    ACTOR_ID_FIELD_NUMBER: _ClassVar[int]
+    FROM_FIELD_NUMBER: _ClassVar[int]
+    NODE_FIELD_NUMBER: _ClassVar[int]
+    actor_id: bytes
+    node: NodeRef
+    def __init__(self, actor_id: _Optional[bytes] = ..., node: _Optional[_Union[NodeRef, _Mapping]] = ..., **kwargs) -> None: ...
 
 class PutLineage(_message.Message):
     __slots__ = ("records",)
