@@ -58,6 +58,9 @@ func (t *Task) Stream() *Stream {
 	return t.Rare.Stream
 }
 
+// Abandoned reports whether the reader has said that it reads no more.
+func (s *Stream) Abandoned() bool { return s.read == Nobody }
+
 // HasGiven reports whether a task, whose results are a stream, runs and is past an item.
 func (t *Task) HasGiven(index uint32) bool { return t.on != nil && index < t.Stream().next }
 

@@ -20,6 +20,7 @@ type foreign struct {
 	object  ownership.Object
 	job     *job
 	asked   bool   // its outcome comes as soon as the other node has it
+	stopped bool   // its task was cancelled from here, or its actor killed: its will is void
 	claimed bool   // its owner is lost, whose wills are being read
 	again   int    // how often it was asked for again
 	giver   string // the function in whose result a ref to it came, if it came so
@@ -87,6 +88,10 @@ func (n *Node) adopt(t *task, index uint32, o *ownership.Object) bool {
 		}
 		if !creation { // whoever has an actor made ends it unless somebody has its handle: answerNode lets go
 			n.leaveAbroad(o.ID)
+		}
+	case *put: // an heir has taken its value, and runs its task for the sake of another result
+		if t.from.conn != nil {
+			return false
 		}
 	case *task: // a call that went to the node that was to have its actor made, which is here
 		if t.from.link == nil || m.away() != t.from.link || o.Value() != nil {
@@ -193,7 +198,8 @@ func (n *Node) heard(s *session, m *mobulav1.Result) error {
 	if o == nil || o.Value() != nil {
 		return nil // nobody needs it any more, or it is known
 	}
-	if _, ok := o.Maker.(*foreign); !ok {
+	f, ok := o.Maker.(*foreign)
+	if !ok {
 		return nil
 	}
 	v, err := n.value(s, oid, m.GetValue())
@@ -201,6 +207,9 @@ func (n *Node) heard(s *session, m *mobulav1.Result) error {
 		return err
 	}
 	if v.Stored {
+		if f.claimed { // its owner is lost, and this node has a copy
+			f.claimed, n.abroad[oid] = false, &abroad{link: s.link, object: o}
+		}
 		n.holdAbroad(oid) // until its bytes are here
 	}
 	n.resolveForeign(o, v)

@@ -30,13 +30,15 @@ type actor struct {
 	retained    bool              // the node holds its handle, because it is detached
 	drained     bool              // the node where it lived was drained: its restart does not count
 	killed      bool              // somebody has asked for its end
+	bequeathed  bool              // it has a will
 	dormant     bool              // it is dead, and its spec is kept for a double
 	lineages    int               // of its calls
 	name        string
 	namespace   string
-	alias       *actor // the actor of that name that existed before
-	before      *actor // as clients here called it while another node was to have it made, until the last of those calls has ended
-	traceparent string // of the creation, to which calls are linked
+	alias       *actor   // the actor of that name that existed before
+	aliases     []*actor // of one that is another node's: those whose alias it is
+	before      *actor   // as clients here called it while another node was to have it made, until the last of those calls has ended
+	traceparent string   // of the creation, to which calls are linked
 }
 
 // actorOf is the node's record of an actor, nil for none.
@@ -179,6 +181,7 @@ func (n *Node) handleDropped(a *actor) {
 		return
 	case a.alias != nil:
 		n.forgetActor(a.id, a.alias)
+		a.alias.aliases = without(a.alias.aliases, a)
 		n.dir.Drop(a.alias.handle)
 		return
 	case a.State() == life.Dead:

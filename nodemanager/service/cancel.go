@@ -6,7 +6,6 @@ import (
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/internal/errorvalue"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/wire"
 	"github.com/mobula-dev/mobula/nodemanager/life"
@@ -30,13 +29,9 @@ func (n *Node) onCancel(s *session, m *mobulav1.Cancel) error {
 		case *item:
 			n.cancel(maker.task.latest(), m.GetForce(), m.GetRecursive())
 		case *foreign:
+			maker.stopped = maker.stopped || o.Value() == nil
 			if x := n.abroad[oid]; x != nil && o.Value() == nil {
 				n.send(x.link.session, mobulav1.FrameKind_FRAME_KIND_CANCEL, m)
-			} else if vacant(o) {
-				n.resolveForeign(o, failedValue(errorvalue.Encode(&mobulav1.ErrorValue{
-					Kind: mobulav1.ErrorKind_ERROR_KIND_CANCELLED, Message: "the task was cancelled after its node was lost",
-					Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
-				})))
 			}
 		}
 	}
@@ -74,12 +69,12 @@ func (n *Node) onKillActor(s *session, m *mobulav1.KillActor) error {
 		return &wire.ProtocolError{Reason: err.Error()}
 	}
 	a, handle := n.actors[aid], n.lookup(s, aid.Object(0))
-	switch {
-	case handle == nil, claimed(handle) && !m.GetNoRestart():
+	if handle == nil || claimed(handle) && !m.GetNoRestart() {
 		return nil
-	case a == nil && claimed(handle):
-		a = n.actorAbroad(aid, handle, "") // as a dead one it is not taken over
-	case a != nil && m.GetNoRestart():
+	}
+	if f, ok := handle.Maker.(*foreign); ok && m.GetNoRestart() {
+		f.stopped = true
+	} else if a != nil && m.GetNoRestart() {
 		a.killed = true
 	}
 	if n.killAbroad(s, m, aid) || a == nil || a.State() == life.Dead {

@@ -32,7 +32,7 @@ func (n *Node) onCheckpoint(s *session, m *mobulav1.Checkpoint) error {
 	if o == nil || o.Value() == nil || a == nil || !a.MayRestart() || a.State() == life.Dead {
 		return nil // nobody will need it
 	}
-	if l := a.creation.from.link; l != nil && l != s.link {
+	if l := a.creation.from.link; l != nil && l != s.link && l.session != nil {
 		n.dir.Hold(o, l.session.id)
 		n.cross(n.jobOf(o), l.job, o.Value().Refs)
 		n.send(l.session, mobulav1.FrameKind_FRAME_KIND_CHECKPOINT, &mobulav1.Checkpoint{ActorId: m.GetActorId(), ObjectId: m.GetObjectId(), Value: awayValue(o.Value())})
@@ -70,7 +70,7 @@ func (n *Node) keepCheckpoint(a *actor, o *ownership.Object) {
 		return
 	}
 	n.dropCheckpoint(&a.saved)
-	a.saved = o
+	a.saved, a.bequeathed = o, false
 	n.revokeWill(a.job, a.handle.ID) // an heir would begin without it
 }
 

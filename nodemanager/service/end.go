@@ -36,7 +36,7 @@ func (n *Node) orphaned(j *job) {
 func (j *job) unfinished(of func(*scheduler.Class) bool) []*task {
 	var tasks []*task
 	add := func(t *task) {
-		if !t.Done() && t.object().Live() {
+		if !t.Done() && (t.object().Live() || t.owner() != t) {
 			tasks = append(tasks, t)
 		}
 	}

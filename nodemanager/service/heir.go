@@ -134,6 +134,11 @@ func (n *Node) inherit(x *succession) {
 	j := x.link.job
 	x.over, x.self = true, n.standIn(j)
 	for _, o := range x.claimed {
+		if f, ok := o.Maker.(*foreign); ok && f.stopped {
+			delete(x.wills, o.ID)
+		}
+	}
+	for _, o := range x.claimed {
 		if o.Live() && !j.Ended() && !n.closed {
 			n.enact(x, o.ID)
 		}
@@ -254,6 +259,9 @@ func (n *Node) enactActor(x *succession, aid id.Actor, tmpl *template, spec []by
 	delete(x.actors, aid)
 	if before != nil {
 		n.life.Inherit(&before.Actor, t.Actor(), x.cause, n.now)
+		for _, other := range before.aliases {
+			other.alias, n.actors[other.id] = t.actor(), t.actor()
+		}
 		n.carry()
 	}
 	return true

@@ -162,3 +162,21 @@ func FuzzWill(f *testing.F) {
 		}
 	})
 }
+
+func TestWhatWasCancelledIsNotTakenOver(t *testing.T) {
+	t.Parallel()
+	b := openBequest(t)
+	child := b.far.submit(b.far.template(aFunction, noCPU))
+	b.give(child.object(0))
+	answer := b.here.control.hold()
+	b.there.cut()
+	b.here.alone()
+	b.d.cancel(child, false)
+	b.d.get(child.object(0))
+	b.d.silence()
+	answer()
+	if got := b.d.answer(child.object(0)); got != "ERROR_KIND_OBJECT_LOST" {
+		t.Errorf("the result is %q", got)
+	}
+	b.end()
+}

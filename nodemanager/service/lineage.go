@@ -42,7 +42,7 @@ func (n *Node) settleLineage(t *task) {
 	switch {
 	case kept && !away:
 		n.dropLineage(owner)
-	case kept || !away || t.Repeats() == 0 || t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR || j.lineage+len(t.raw) > int(j.MaxBytes/lineageShare):
+	case kept || !away || t.Stopped() != nil && t.Stream() != nil || t.Repeats() == 0 || t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR || j.lineage+len(t.raw) > int(j.MaxBytes/lineageShare):
 	default:
 		j.turn++
 		owner.extend().lineage = &lineage{raw: t.raw, refs: append([]*ownership.Object(nil), t.refs...), args: t.Args, runs: t.Attempt(), left: t.Repeats(), turn: j.turn}
@@ -120,7 +120,7 @@ func (n *Node) dropLineage(t *task) {
 // recoverable reports whether a lost result can be made again.
 func (n *Node) recoverable(o *ownership.Object) bool {
 	t := taskOfObject(o)
-	if t == nil || t.Stream() != nil && t.latest() != t || t.tmpl.job.Ended() || t.Rare == nil || t.extend().lineage == nil || t.extend().lineage.left == 0 {
+	if t == nil || t.Stream() != nil && t.latest() != t || t.tmpl.job.Ended() || t.tmpl.refused != nil || t.Rare == nil || t.extend().lineage == nil || t.extend().lineage.left == 0 {
 		return false
 	}
 	a := t.actor()
@@ -253,7 +253,7 @@ func explainLoss(o *ownership.Object, e *mobulav1.ErrorValue) {
 	switch kept := t.extras().lineage; {
 	case kept != nil && kept.left == 0, t.Repeats() == 0 && t.Attempt() > 1:
 		e.Message += "; " + noAttempts
-	case kept == nil && t.Repeats() != 0 && t.Done():
+	case kept == nil && t.Repeats() != 0 && t.Done() && t.Stopped() == nil:
 		e.Message += "; " + noLineage
 	}
 }

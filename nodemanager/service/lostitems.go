@@ -6,6 +6,7 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/errorvalue"
+	"github.com/mobula-dev/mobula/nodemanager/life"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
 )
 
@@ -51,7 +52,11 @@ func (n *Node) repeated(t *task, index uint32) bool {
 	if t.owner() == t {
 		return false
 	}
-	n.life.Read(&t.Task, uint64(index))
+	read := uint64(index)
+	if t.owner().Stream().Abandoned() && len(t.owner().extend().lostItems) == 0 {
+		read = life.Nobody // or an endless one would go on
+	}
+	n.life.Read(&t.Task, read)
 	n.carry()
 	return true
 }

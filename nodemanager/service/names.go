@@ -110,6 +110,9 @@ func (n *Node) useOther(a, target *actor) {
 		return
 	}
 	a.alias = target
+	if target.Foreign() {
+		target.aliases = append(target.aliases, a)
+	}
 	n.unuse(a.tmpl)
 	n.dir.Retain(target.handle)
 	n.letGo(a)

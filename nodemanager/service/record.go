@@ -325,6 +325,9 @@ func (n *Node) recordDeath(a *actor, cause *mobulav1.ErrorValue, final bool) {
 	if a.job.Ended() && !a.Outlives() {
 		return // its record ended with the job
 	}
+	if a.bequeathed && n.bereft(a.job) {
+		return // its heir goes on with it
+	}
 	kind := mobulav1.CauseKind_CAUSE_KIND_CRASHED
 	if a.drained && !final {
 		kind = mobulav1.CauseKind_CAUSE_KIND_DRAINED

@@ -98,7 +98,7 @@ func (n *Node) yield(s *session, t *task, index uint32, encoded []byte, wanted b
 		if own && x.lost != nil {
 			return n.replaceItem(s, x, encoded)
 		}
-		if v := o.Value(); own || t.errand() && v != nil && v.Stored && n.abroad[oid] == nil { // the latter: this node has read what an earlier run gave
+		if v := o.Value(); own || v != nil && v.Stored && n.abroad[oid] == nil { // the latter: what an earlier run gave is here
 			n.giveBack(s, encoded)
 			n.offerItem(t, o, wanted && !own)
 			return nil
@@ -125,7 +125,10 @@ func (n *Node) yield(s *session, t *task, index uint32, encoded []byte, wanted b
 func (n *Node) enterItem(t *task, oid id.Object, old *ownership.Object) *item {
 	x := &item{task: t, object: old}
 	switch there := n.abroad[oid]; {
-	case there == nil || there.object != old || taskOfObject(old) != nil || old.Value() != nil && !old.Value().Stored:
+	case old != nil && (vacant(old) || there != nil && there.object == old && taskOfObject(old) == nil && (old.Value() == nil || old.Value().Stored)):
+		n.dir.Lose(old)
+		n.leaveAbroad(oid)
+	default:
 		if x.object = &x.own; old != nil {
 			n.dir.Supersede(old) // of a task with this id that failed
 		}
@@ -135,9 +138,6 @@ func (n *Node) enterItem(t *task, oid id.Object, old *ownership.Object) *item {
 		if old != nil {
 			n.dir.MoveHolds(old, x.object)
 		}
-	default:
-		n.dir.Lose(old)
-		n.leaveAbroad(oid)
 	}
 	x.object.Maker, x.object.CallSite = x, t.first.CallSite
 	return x

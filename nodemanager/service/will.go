@@ -51,6 +51,12 @@ func (n *Node) bequeath(j *job, refs []*ownership.Object) {
 	}
 }
 
+// bereft reports whether the home of a guest job takes this node for lost, or is about to.
+func (n *Node) bereft(j *job) bool {
+	s := j.home.session
+	return n.closed || s == nil || n.sessions[s.id] != s
+}
+
 // bequeathable reports whether an object would end with this node.
 func (n *Node) bequeathable(j *job, o *ownership.Object) bool {
 	switch m := o.Maker.(type) {
@@ -88,6 +94,7 @@ func (n *Node) willOf(j *job, o *ownership.Object, valueMax uint64, depth int) *
 		// A detached actor may live on without the job's home, and the heir would not have a state that was saved.
 		if a := t.actor(); a != nil && !t.errand() && a.State() != life.Dead && a.MayRestart() && !a.Outlives() && a.saved == nil {
 			w = n.taskWill(o.ID, t.tmpl, a.spec, a.specRefs, depth)
+			a.bequeathed = w != nil
 		}
 	case v != nil && !v.Stored && v.Size <= valueMax:
 		w = n.makeWill(j, o.ID, &mobulav1.Will{Value: v.Encoded}, nil, v.Refs, depth)

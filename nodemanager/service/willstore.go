@@ -88,7 +88,7 @@ func (n *Node) eraseWill(j *job, w *will) {
 		return
 	}
 	delete(j.wills, w.id)
-	if s := j.home.session; !w.recorded || n.closed || s == nil || n.sessions[s.id] != s {
+	if !w.recorded || n.bereft(j) {
 		return
 	}
 	e := estate{j.id, n.id, j.home.node}

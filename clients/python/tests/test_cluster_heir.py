@@ -8,6 +8,7 @@ import mobula
 from mobula import exceptions
 from mobula.cluster_utils import Cluster
 from mobula.util import state
+from mobula.util.scheduling_strategies import NodeAffinitySchedulingStrategy
 
 FAR = {"num_cpus": 0, "resources": {"far": 0.25}}
 LASTING = {"max_restarts": -1, "max_task_retries": -1}
@@ -83,6 +84,22 @@ def test_one_of_two_results_was_read(lose):
     get(first)
     lose()
     assert get(far.remote(lambda a, b: a[:1] + b[:1], first, second)) == b"ab"
+
+
+def test_one_of_two_results_is_short(lose):
+    both = far.remote(lambda: made(far.options(num_returns=2).remote(lambda: (1, b"b" * LARGE))))
+    made([both])
+    lose()
+    assert get(get(both)[1]) == b"b" * LARGE
+    assert get(get(both)[0]) == 1
+
+
+def test_a_result_that_only_its_node_could_make_has_an_error(lose):
+    node = get(far.remote(lambda: mobula.get_runtime_context().get_node_id()))
+    refs = made([far.options(scheduling_strategy=NodeAffinitySchedulingStrategy(node, soft=False)).remote(bytes, LARGE)])
+    lose(graceful=True)
+    with pytest.raises(exceptions.TaskUnschedulableError):
+        get(refs)
 
 
 def test_what_may_not_run_again_is_lost(lose):

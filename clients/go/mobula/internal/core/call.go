@@ -222,8 +222,8 @@ func (c *Call) submit() ([]session.Object, *session.Stream, error) {
 		sub.TaskID = c.rt.Session.NextID()
 	} else {
 		sub.Parent = c.task.Handle
-		if c.task.MayRunAgain {
-			sub.TaskID = c.task.child(c.f, args, c.refs, c.f.Kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION && !c.f.Stream)
+		if c.task.MayRunAgain && c.f.Kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION && !c.f.Stream { // each attempt has actors, calls and streams of its own
+			sub.TaskID = c.task.child(c.f, args, c.refs)
 		} else {
 			sub.TaskID = c.rt.Session.NextID()
 		}

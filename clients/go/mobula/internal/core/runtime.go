@@ -138,16 +138,12 @@ func (t *Task) ExitActor() { t.exit.Store(true) }
 func (t *Task) Exits() bool { return t.exit.Load() }
 
 // child makes the id of a task that t submits: the same in each attempt for an equal call, so that a task that runs again finds the
-// work of the first attempt. Calls of actors are not shared: a new attempt makes new ones. The id is the hash of the parent, the
+// work of the first attempt. The id is the hash of the parent, the
 // function, the encoded arguments and the count of equal calls before it.
-func (t *Task) child(f *Func, args []byte, refs []session.RefArg, shared bool) id.Task {
+func (t *Task) child(f *Func, args []byte, refs []session.RefArg) id.Task {
 	h := sha256.New()
 	var n [8]byte
 	_, _ = h.Write(t.ID[:]) // a hash takes everything
-	if !shared {
-		binary.LittleEndian.PutUint32(n[:], t.Attempt)
-		_, _ = h.Write(n[:])
-	}
 	_, _ = h.Write([]byte(f.Name))
 	_, _ = h.Write(args)
 	for _, r := range refs {
