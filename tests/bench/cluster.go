@@ -193,6 +193,7 @@ func valuesBetweenNodes(ctx context.Context, r *runner, c *cluster) ([]row, erro
 		func() (time.Duration, error) { return tcp.run(2) },
 		func() (time.Duration, error) { return give(ctx, c, value, 1) },
 		func() (time.Duration, error) { return give(ctx, c, value, len(c.others)) },
+		func() (time.Duration, error) { return tcp.run(2 * len(c.others)) },
 	}
 	took := make([][]float64, len(ways))
 	const first = 2 // rounds that touch the memory: a node keeps the last value for a while
@@ -207,7 +208,7 @@ func valuesBetweenNodes(ctx context.Context, r *runner, c *cluster) ([]row, erro
 			}
 		}
 	}
-	rates := make([][]float64, 2)
+	rates := make([][]float64, len(ways))
 	for i := range rates {
 		for _, s := range took[i] {
 			rates[i] = append(rates[i], travelling/1e9/s)
@@ -217,6 +218,7 @@ func valuesBetweenNodes(ctx context.Context, r *runner, c *cluster) ([]row, erro
 		figuresOf(rates[0]).row("1 GiB over TCP, two connections, in plain text", "GB/s"),
 		figuresOf(rates[1]).row("1 GiB to another node", "GB/s"),
 		figuresOf(took[2]).row(fmt.Sprintf("1 GiB to %d other nodes at once", len(c.others)), "s"),
+		figuresOf(rates[3]).row(fmt.Sprintf("1 GiB over TCP, %d connections, in plain text", 2*len(c.others)), "GB/s"), // what the machine has for them all
 	}
 	rows[1].Want = 0.6 * rows[0].Mean
 	rows[2].Want, rows[2].AtMost = 2*travelling/1e9/rows[1].Mean, true

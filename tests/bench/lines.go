@@ -29,9 +29,9 @@ const sharedSuffix = " (shared process)"
 
 const (
 	noCallbacks    = "out-of-scope callbacks are not part of the Go API"
-	noAsyncActors  = "async methods come with Python; a Go actor with MaxConcurrency is the concurrent line"
-	noGroups       = "placement groups come with the cluster"
-	noRemoteDriver = "drivers over the network come with the cluster"
+	noAsyncActors  = "async methods are Python's; a Go actor with MaxConcurrency is the concurrent line"
+	noGroups       = "placement groups are not part of the Go API"
+	noRemoteDriver = "a driver needs a node on its machine"
 )
 
 const (

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 from mobula import _values
 from mobula._calls.call import is_coroutine
 from mobula._gen import session_pb2
+from mobula._session.parts import SessionLost
 from mobula._session.process import Task, current, process
 from mobula._worker import run, stdio
 
@@ -232,8 +233,6 @@ class Loop:
 
     def drain(self) -> None:
         """Begins the calls that have arrived."""
-        from mobula._session.parts import SessionLost
-
         worker = self._worker
         try:
             while (message := worker.work.next_execute(block=False)) is not None:
