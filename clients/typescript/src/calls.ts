@@ -332,7 +332,7 @@ function submit(
     actor: actor?.id,
     trace: submitted(called.name ?? "", running()?.trace ?? NO_TRACE),
   };
-  const entry = session.submit(called, call, [...uses, ...inside, ...put], others);
+  const entry = session.submit(called, call, inside.length + put.length > 0 ? [...uses, ...inside, ...put] : uses, others);
   for (const one of put) session.release(one); // the call holds them
   if (signal) {
     const cancel = () => session.cancel(entry, false, false);

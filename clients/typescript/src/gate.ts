@@ -12,7 +12,7 @@ export interface Gated {
   /** Undefined for as long as it is being made: all later frames wait for it. */
   payload: Uint8Array | undefined;
   /** Bytes that wait with it, if they are not the payload's. */
-  readonly size?: number;
+  readonly size?: number | undefined;
   /** Is called when the frame has gone out, or will never go. */
   readonly done?: () => void;
 }

@@ -86,8 +86,9 @@ export async function getValue(held: Held, patience: Patience, make: (session: S
   const { session, entry } = held;
   entry.holds++; // the program may drop its ref meanwhile
   try {
-    await session.until("value", entry, patience);
-    const value = unpack(await session.read(entry.value ?? new Uint8Array()), (named) => make(session, named));
+    if (!entry.value) await session.until("value", entry, patience);
+    const parts = session.read(entry.value ?? new Uint8Array());
+    const value = unpack(parts instanceof Promise ? await parts : parts, (named) => make(session, named));
     return held.read ? held.read(value) : value;
   } finally {
     session.release(entry);

@@ -93,6 +93,7 @@ export class Session {
   #ended: MobulaError | undefined;
   #closing: Promise<void> | undefined;
   #resolveClosed = () => {};
+  #latest = 0; // number of the template that was used last
   #waiting = 0;
   #ids = 0;
   #sequence = 0;
@@ -255,6 +256,7 @@ export class Session {
   /** Returns the number under which the node knows a template. */
   #number(template: Called): number {
     let number = this.#templates.get(template);
+    if (number === this.#latest) return number;
     if (number === undefined) {
       const [oldest] = this.#templates;
       if (this.#templates.size >= TEMPLATES && oldest) {
@@ -267,6 +269,7 @@ export class Session {
     }
     this.#templates.delete(template);
     this.#templates.set(template, number);
+    this.#latest = number;
     return number;
   }
 
@@ -282,7 +285,7 @@ export class Session {
       for (const entry of uses) this.release(entry);
       sent?.();
     };
-    const frame: Gated = { kind, payload, done, ...(size === undefined ? {} : { size }) };
+    const frame: Gated = { kind, payload, done, size };
     this.#gate.pass(frame);
     return frame;
   }
@@ -379,21 +382,11 @@ export class Session {
     this.#frames.send(FrameKind.GET, toBinary(GetSchema, create(GetSchema, { objectIds: entry.id, readyOnly: what === "ready" })));
   }
 
-  /** Returns the parts of an encoded value. It throws the error that the value is. */
-  async read(encoded: Uint8Array): Promise<Packed> {
-    const value = decodeValue(encoded);
-    let parts: Packed = { meta: value.meta, buffers: value.buffers.map((b) => new Uint8Array(b)), refs: ids(value.refs) };
-    if (value.block) {
-      const { segment, offset, size } = value.block;
-      parts = open(await this.shared.read(segment, offset, size));
-    }
-    if (value.format === ValueFormat.ERROR) throw fromErrorValue(fromBinary(ErrorValueSchema, parts.meta));
-    if (value.format !== ValueFormat.MSGPACK) {
-      throw new MobulaError("BAD_VALUE", "the value is a pickle, which only Python can read", {
-        hint: "give the Python task or put that made it the option portable=True",
-      });
-    }
-    return parts;
+  /** Returns the parts of an encoded value, at once unless they lie in shared memory. It throws the error that the value is. */
+  read(encoded: Uint8Array): Packed | Promise<Packed> {
+    const { format, meta, buffers, refs, block } = decodeValue(encoded);
+    if (block) return this.shared.read(block.segment, block.offset, block.size).then((bytes) => readable(format, open(bytes)));
+    return readable(format, { meta, buffers: buffers.map((b) => new Uint8Array(b)), refs: ids(refs) });
   }
 
   // Other requests
@@ -561,6 +554,15 @@ export class Session {
     }
     await this.#connection.ended();
   }
+}
+
+/** Returns the parts of a value unless it is an error, or a pickle. */
+function readable(format: number, parts: Packed): Packed {
+  if (format === ValueFormat.MSGPACK) return parts;
+  if (format === ValueFormat.ERROR) throw fromErrorValue(fromBinary(ErrorValueSchema, parts.meta));
+  throw new MobulaError("BAD_VALUE", "the value is a pickle, which only Python can read", {
+    hint: "give the Python task or put that made it the option portable=True",
+  });
 }
 
 /** Reads the node's answer to Hello, and throws what it refuses with. */

@@ -67,5 +67,6 @@ export function lay({ meta, buffers, refs }: Packed): Layout {
 
 /** Splits ids that lie one after the other. */
 export function ids(joined: Uint8Array): Uint8Array[] {
+  if (joined.length === 0) return [];
   return Array.from({ length: Math.floor(joined.length / REF) }, (_, i) => joined.subarray(REF * i, REF * (i + 1)));
 }
