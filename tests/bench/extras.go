@@ -32,6 +32,7 @@ func extras() []extra {
 		{"put gigabytes cold and later", coldPuts, 1},
 		{"spill 2 GB", spilling, 1},
 		{"several nodes", severalNodes, 5},
+		{"refs held by 8 nodes", heldByMany, 3},
 		{"many actors", manyActors, 2},
 		{"tasks and kills", tasksAndKills, 8},
 		{"start to first result", startToResult, 1},

@@ -280,6 +280,42 @@ func (h GateHandle) PassRemote(ctx context.Context, opts ...mobula.Option) mobul
 	return stub.Submit1[[]byte](call)
 }
 
+// HolderHandle refers to an actor of type Holder, which lives in a process of the cluster.
+//
+// Holder keeps refs.
+type HolderHandle struct{ mobula.Handle }
+
+// NewHolderRemote makes an actor with NewHolder and returns its handle at once.
+//
+// NewHolder makes a holder without any.
+func NewHolderRemote(ctx context.Context, opts ...mobula.Option) HolderHandle {
+	call := stub.NewCall(ctx, mobulaFuncs.NewHolder, 0, opts)
+	return HolderHandle{Handle: stub.SubmitActor(call)}
+}
+
+// GetHolder returns the handle of the living Holder actor with the name.
+func GetHolder(ctx context.Context, name string, opts ...mobula.Option) (HolderHandle, error) {
+	handle, err := stub.GetActor(ctx, mobulaFuncs.Holder, name, opts)
+	return HolderHandle{Handle: handle}, err
+}
+
+// KeepRemote calls Keep on the actor and returns at once.
+//
+// Keep keeps some more.
+func (h HolderHandle) KeepRemote(ctx context.Context, refs []mobula.Ref[int], opts ...mobula.Option) mobula.Ref[[]byte] {
+	call := stub.NewMethodCall(ctx, h.Handle, mobulaFuncs.Holder_Keep, 1, opts)
+	stub.Arg(call, refs)
+	return stub.Submit1[[]byte](call)
+}
+
+// KeepRefs is KeepRemote with refs for arguments: the call runs when all of them are ready. mobula.Val turns
+// a plain value into a ref.
+func (h HolderHandle) KeepRefs(ctx context.Context, refs mobula.Ref[[]mobula.Ref[int]], opts ...mobula.Option) mobula.Ref[[]byte] {
+	call := stub.NewMethodCall(ctx, h.Handle, mobulaFuncs.Holder_Keep, 1, opts)
+	stub.ArgRef(call, refs)
+	return stub.Submit1[[]byte](call)
+}
+
 // ServerHandle refers to an actor of type Server, which lives in a process of the cluster.
 //
 // Server is an actor that is called.
@@ -328,6 +364,7 @@ func (h ServerHandle) SmallValueArgRefs(ctx context.Context, arg1 mobula.Ref[int
 var mobulaFuncs struct {
 	Client               *stub.Class
 	Gate                 *stub.Class
+	Holder               *stub.Class
 	Server               *stub.Class
 	After                *stub.Func
 	CallServers          *stub.Func
@@ -345,6 +382,8 @@ var mobulaFuncs struct {
 	NewGate              *stub.Func
 	Gate_Open            *stub.Func
 	Gate_Pass            *stub.Func
+	NewHolder            *stub.Func
+	Holder_Keep          *stub.Func
 	NewServer            *stub.Func
 	Server_SmallValue    *stub.Func
 	Server_SmallValueArg *stub.Func
@@ -360,6 +399,10 @@ func init() {
 	mobulaFuncs.Gate = stub.Actor(stub.ActorInfo{
 		Name:    "github.com/mobula-dev/mobula/tests/bench/workload.Gate",
 		Options: []mobula.Option{mobula.CPU(0), mobula.MaxConcurrency(2)},
+	})
+	mobulaFuncs.Holder = stub.Actor(stub.ActorInfo{
+		Name:    "github.com/mobula-dev/mobula/tests/bench/workload.Holder",
+		Options: []mobula.Option{mobula.CPU(0)},
 	})
 	mobulaFuncs.Server = stub.Actor(stub.ActorInfo{
 		Name:    "github.com/mobula-dev/mobula/tests/bench/workload.Server",
@@ -615,6 +658,32 @@ func init() {
 			return out.Err()
 		},
 	})
+	mobulaFuncs.NewHolder = stub.Constructor(mobulaFuncs.Holder, stub.ConstructorInfo{
+		Name:        "github.com/mobula-dev/mobula/tests/bench/workload.NewHolder",
+		Fingerprint: 0x0c3f7d49fe368a2c,
+		Handler: func(ctx context.Context, in *stub.Args) (any, error) {
+			if err := in.Err(); err != nil {
+				return nil, err
+			}
+			return NewHolder(), nil
+		},
+	})
+	mobulaFuncs.Holder_Keep = stub.Method(mobulaFuncs.Holder, stub.MethodInfo{
+		Name:        "github.com/mobula-dev/mobula/tests/bench/workload.Holder.Keep",
+		Fingerprint: 0x1e965d62e790fe50,
+		Params:      []string{"refs"},
+		Returns:     1,
+		Types:       []reflect.Type{reflect.TypeFor[func([]mobula.Ref[int]) []byte]()},
+		Handler: func(ctx context.Context, actor any, in *stub.Args, out *stub.Results) error {
+			refs := stub.Next[[]mobula.Ref[int]](in)
+			if err := in.Err(); err != nil {
+				return err
+			}
+			result := actor.(*Holder).Keep(refs)
+			stub.Set(out, result)
+			return out.Err()
+		},
+	})
 	mobulaFuncs.NewServer = stub.Constructor(mobulaFuncs.Server, stub.ConstructorInfo{
 		Name:        "github.com/mobula-dev/mobula/tests/bench/workload.NewServer",
 		Fingerprint: 0xac8b180fdb2a1bba,
@@ -692,6 +761,10 @@ func _() {
 	var _ GateOpenHasChanged_RunGoGenerate = (*Gate).Open
 	type GatePassHasChanged_RunGoGenerate func(*Gate, context.Context) ([]byte, error)
 	var _ GatePassHasChanged_RunGoGenerate = (*Gate).Pass
+	type NewHolderHasChanged_RunGoGenerate func() *Holder
+	var _ NewHolderHasChanged_RunGoGenerate = NewHolder
+	type HolderKeepHasChanged_RunGoGenerate func(*Holder, []mobula.Ref[int]) []byte
+	var _ HolderKeepHasChanged_RunGoGenerate = (*Holder).Keep
 	type NewServerHasChanged_RunGoGenerate func() *Server
 	var _ NewServerHasChanged_RunGoGenerate = NewServer
 	type ServerSmallValueHasChanged_RunGoGenerate func(*Server) []byte

@@ -176,3 +176,17 @@ func (g *Gate) Pass(ctx context.Context) ([]byte, error) {
 
 // Open opens the gate, once.
 func (g *Gate) Open() { close(g.opened) }
+
+// Holder keeps refs.
+//
+//mobula:actor cpu=0
+type Holder struct{ kept [][]mobula.Ref[int] }
+
+// NewHolder makes a holder without any.
+func NewHolder() *Holder { return &Holder{} }
+
+// Keep keeps some more.
+func (h *Holder) Keep(refs []mobula.Ref[int]) []byte {
+	h.kept = append(h.kept, refs)
+	return ok
+}
