@@ -55,6 +55,7 @@ generate: .bin/buf.built .bin/protoc.built tools/python/node_modules/.built clie
 	@echo "==> buf generate"
 	@.bin/buf generate
 	@.bin/buf generate --template buf.gen.session.yaml
+	@tools/trim-unsafe.sh
 	@.bin/buf generate --template buf.gen.controlplane.yaml
 	@.bin/buf generate --template buf.gen.typescript.yaml
 	@tools/python-gen.sh .bin/gen-python

@@ -152,7 +152,7 @@ func (s *State) inheritActor(c *mobulav1.InheritActor) *mobulav1.CommandResult {
 	if _, refused := s.alive(c.GetActorId()); refused != nil && actor.GetCause().GetKind() != mobulav1.CauseKind_CAUSE_KIND_NODE_LOST {
 		return refused
 	}
-	if _, refused := s.running(actor.GetJobId()); refused != nil {
+	if _, refused := s.running(actor.GetJobId()); refused != nil && !actor.GetDetached() {
 		return refused
 	}
 	heir, refused := s.living(c.GetNode())
@@ -161,16 +161,20 @@ func (s *State) inheritActor(c *mobulav1.InheritActor) *mobulav1.CommandResult {
 	}
 	name, _ := s.names.get(pair(actor.GetNamespace(), actor.GetName()))
 	switch from := string(c.GetFrom()); {
-	case string(actor.GetHome().GetNodeId()) != from || string(actor.GetNode().GetNodeId()) != from:
+	case actor.GetDetached() && (actor.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_DEAD || len(c.GetJobId()) != idSize),
+		!actor.GetDetached() && string(actor.GetHome().GetNodeId()) != from, string(actor.GetNode().GetNodeId()) != from:
 		return refuse(mobulav1.ResultCode_RESULT_CODE_CONFLICT, "actor %x is another node's, or lives there", c.GetActorId())
 	case !mayRestart(actor, mobulav1.CauseKind_CAUSE_KIND_NODE_LOST):
-		return refuse(mobulav1.ResultCode_RESULT_CODE_ENDED, "actor %x has no restarts left", c.GetActorId())
+		return about(refuse(mobulav1.ResultCode_RESULT_CODE_ENDED, "actor %x has no restarts left", c.GetActorId()), actor)
 	case actor.GetName() != "" && string(name.GetActorId()) != string(c.GetActorId()):
-		return refuse(mobulav1.ResultCode_RESULT_CODE_ALREADY_EXISTS, "actor %x has lost its name %q", c.GetActorId(), actor.GetName())
+		return about(refuse(mobulav1.ResultCode_RESULT_CODE_ALREADY_EXISTS, "actor %x has lost its name %q", c.GetActorId(), actor.GetName()), actor)
 	}
 	cause := &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_NODE_LOST, Message: lifeText(actor.GetNode()) + " was lost", Node: actor.GetNode()}
 	actor = proto.CloneOf(actor)
 	actor.Home, actor.EndedUnixNs, actor.EndedRevision = heir.GetRef(), 0, 0
+	if actor.GetDetached() {
+		actor.JobId = c.GetJobId()
+	}
 	return about(ok(), s.restartActor(actor, cause, heir.GetRef()))
 }
 

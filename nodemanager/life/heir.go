@@ -10,7 +10,7 @@ func (l *Life) Suspend(a *Actor, now int64) {
 	if a.state != Alive {
 		return
 	}
-	a.on.gone, a.on.actors = true, without(a.on.actors, a)
+	a.on.actors = without(a.on.actors, a)
 	a.state, a.on = Restarting, nil
 	flying := a.flying
 	a.flying = nil
@@ -26,16 +26,18 @@ func (l *Life) Suspend(a *Actor, now int64) {
 	}
 }
 
-// Inherit gives the calls of a suspended actor to its next incarnation, which has none yet. Those that the lost node had run again if they have retries.
-func (l *Life) Inherit(a, next *Actor, cause *mobulav1.ErrorValue, now int64) {
+// Inherit gives the calls of a suspended actor to its next incarnation, which has none yet. Those that the lost node had run again if they have retries: their
+// own, or those of its class.
+func (l *Life) Inherit(a, next *Actor, retries int32, cause *mobulav1.ErrorValue, now int64) {
 	l.now = now
 	a.state, a.death = Dead, cause
 	next.calls, a.calls = a.calls, calls{}
 	for _, q := range append([]*queue{&next.front}, next.queues...) {
 		for _, t := range q.tasks[q.head:] {
 			if t != nil && t.phase != done {
-				t.actor = next
-				t.retries = t.Repeats() // only now are those of its class known
+				if t.actor = next; t.Spec.Inherit {
+					t.retries = retries
+				}
 			}
 		}
 	}
@@ -50,6 +52,7 @@ func (l *Life) Inherit(a, next *Actor, cause *mobulav1.ErrorValue, now int64) {
 		return
 	}
 	l.interruptCalls(next, cause)
+	l.pump(next)
 }
 
 // Unclaimed says that nobody takes a suspended actor over.

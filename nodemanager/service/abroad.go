@@ -19,12 +19,14 @@ import (
 type foreign struct {
 	object  ownership.Object
 	job     *job
-	asked   bool   // its outcome comes as soon as the other node has it
-	stopped bool   // its task was cancelled from here, or its actor killed: its will is void
-	claimed bool   // its owner is lost, whose wills are being read
-	again   int    // how often it was asked for again
-	giver   string // the function in whose result a ref to it came, if it came so
-	stamp   uint64 // of its bytes, once they are here
+	asked   bool                 // its outcome comes as soon as the other node has it
+	stopped bool                 // its task was cancelled from here, or its actor killed: its will is void
+	claimed bool                 // its owner is lost, whose wills are being read
+	again   int                  // how often it was asked for again
+	giver   string               // the function in whose result a ref to it came, if it came so
+	found   *mobulav1.ActorFound // if it is the handle of an actor that was found by its name
+	name    *mobulav1.GetActor   // if that is detached
+	stamp   uint64               // of its bytes, once they are here
 }
 
 // abroad is what this node knows of an object that another one owns, or of a result of its own whose bytes lie there.

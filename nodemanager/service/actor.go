@@ -31,6 +31,7 @@ type actor struct {
 	drained     bool              // the node where it lived was drained: its restart does not count
 	killed      bool              // somebody has asked for its end
 	bequeathed  bool              // it has a will
+	recorded    bool              // it is detached, and how it is made was offered to the control plane
 	dormant     bool              // it is dead, and its spec is kept for a double
 	lineages    int               // of its calls
 	name        string
@@ -161,6 +162,7 @@ func (n *Node) made(a *actor, w *worker) {
 	a.home = w
 	a.Lane().Record = a
 	n.recordAlive(a)
+	n.recordLasting(a)
 }
 
 // forgetActor takes an actor out of the table, unless its id is another's by now.
@@ -207,6 +209,9 @@ func (n *Node) actorEnded(a *actor, death *mobulav1.ErrorValue) {
 		n.resolve(o, failedValue(n.describe(a.creation, a.DeathOf(mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED))))
 	}
 	n.revokeWill(a.job, a.handle.ID)
+	if n.lasting(a) && !n.closed && !a.mourned {
+		n.eraseLasting(a.id)
+	}
 	n.dropCheckpoint(&a.newest)
 	n.dropSpec(a)
 	if !a.Left() && !a.mourned {

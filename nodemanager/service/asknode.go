@@ -27,7 +27,7 @@ func (n *Node) findAway(ctx context.Context, s *session, node id.Node, q *mobula
 	if err != nil {
 		return err
 	}
-	n.locked(func() { n.received(s, l, found, r) })
+	n.locked(func() { n.received(s, l, q, found, r) })
 	return nil
 }
 
@@ -57,13 +57,16 @@ func (n *Node) askNode(ctx context.Context, l *link, q *mobulav1.Query) (*mobula
 }
 
 // received gives a session the handle that another node has found for it.
-func (n *Node) received(s *session, l *link, found, r *mobulav1.Reply) {
+func (n *Node) received(s *session, l *link, q *mobulav1.GetActor, found, r *mobulav1.Reply) {
 	r.Error, r.Actor = found.GetError(), found.GetActor()
 	aid, err := id.FromBytes[id.Actor](found.GetActor().GetActorId())
 	if err != nil || l.session == nil {
 		return
 	}
 	o := n.find(l.session, aid.Object(0), false)
+	if o != nil {
+		n.foundAt(l, o, q, found.GetActor())
+	}
 	if o != nil && n.sessions[s.id] == s {
 		n.dir.Hold(o, s.id)
 		n.cross(n.jobOf(o), s.job, []*ownership.Object{o})

@@ -73,7 +73,9 @@ func (n *Node) onKillActor(s *session, m *mobulav1.KillActor) error {
 		return nil
 	}
 	if f, ok := handle.Maker.(*foreign); ok && m.GetNoRestart() {
-		f.stopped = true
+		if f.stopped = true; f.name != nil { // its node may be lost already
+			n.eraseLasting(aid)
+		}
 	} else if a != nil && m.GetNoRestart() {
 		a.killed = true
 	}

@@ -90,6 +90,7 @@ func (n *Node) linkEffect(l *link, e life.Effect) bool {
 		oid := taskBehind(e.Task).id().Object(0)
 		n.send(l.session, mobulav1.FrameKind_FRAME_KIND_CONSUMED, &mobulav1.Consumed{ObjectId: oid[:], Items: e.Count})
 	case life.Made: // where it lives is recorded there
+		n.recordLasting(actorOf(e.Actor))
 	case life.Forget:
 		n.endAway(l, actorOf(e.Actor).id)
 	default:

@@ -69,6 +69,9 @@ func (n *Node) keepCheckpoint(a *actor, o *ownership.Object) {
 		n.dir.Drop(o)
 		return
 	}
+	if a.saved == nil && n.lasting(a) {
+		n.eraseLasting(a.id)
+	}
 	n.dropCheckpoint(&a.saved)
 	a.saved, a.bequeathed = o, false
 	n.revokeWill(a.job, a.handle.ID) // an heir would begin without it

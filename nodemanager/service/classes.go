@@ -59,8 +59,8 @@ func (n *Node) classify(t *template, j *job) *mobulav1.ErrorValue {
 	}
 	spec.Home = t.stays || t.group != nil
 	spec.Guest = t.guest && t.group == nil
-	if t.group != nil && len(t.targets) > 0 { // also what another node has sent here, because only this one knows where its bundle is
-		spec.Home = false
+	if _, elsewhere := j.groups[string(o.GetSchedulingStrategy().GetPlacementGroup().GetPlacementGroupId())]; (t.group != nil || elsewhere) && len(t.targets) > 0 { // also what another node has sent here, because only this one knows where its bundle is
+		spec.Home, spec.Guest = false, false
 	}
 	t.classes.plain = n.sched.Class(j.sched, spec)
 	j.envs[spec.Env] = t.environment()

@@ -148,6 +148,9 @@ func (c *control) putKey(m *mobulav1.PutKey, ok *mobulav1.CommandResult) *mobula
 	if c.keys[key] != nil && m.GetCondition() == mobulav1.PutKey_CONDITION_ABSENT {
 		return &mobulav1.CommandResult{Code: mobulav1.ResultCode_RESULT_CODE_ALREADY_EXISTS}
 	}
+	if m.GetCondition() == mobulav1.PutKey_CONDITION_VERSION && m.GetVersion() != c.keys[key].GetVersion() {
+		return &mobulav1.CommandResult{Code: mobulav1.ResultCode_RESULT_CODE_CONFLICT}
+	}
 	ok.Version = c.keys[key].GetVersion() + 1
 	c.keys[key] = &mobulav1.KeyRecord{Namespace: m.GetNamespace(), Key: m.GetKey(), Value: m.GetValue(), Version: ok.GetVersion()}
 	return ok

@@ -200,7 +200,7 @@ func (n *Node) remains(values int, size uint64) (held []string, calls int) {
 	for _, a := range n.actors {
 		switch {
 		case a.Foreign() || a.State() == life.Dead || a.alias != nil:
-		case a.creation.from.link != nil && a.Movable():
+		case a.creation.from.link != nil && a.creation.from.link.session != nil && a.Movable():
 			calls += a.Waiting() + len(a.Flying())
 		default:
 			actors = append(actors, "actor "+a.String()+", which cannot be made again elsewhere")

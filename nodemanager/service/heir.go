@@ -19,7 +19,7 @@ const successionMax = 10 * time.Second
 
 // succession is the taking over of what one lost node has left.
 type succession struct {
-	link    *link
+	link    *link // nil for a detached actor
 	cause   *mobulav1.ErrorValue
 	lost    *session // of the link: what it held stays to the end, since wills may need it
 	claimed []*ownership.Object
@@ -52,6 +52,10 @@ func (n *Node) succeed(l *link, lost *session, cause *mobulav1.ErrorValue) {
 		}
 		if a := n.strangerOf(o); a != nil {
 			n.life.Suspend(&a.Actor, n.now)
+		}
+		if f.name != nil {
+			n.refind(o, f.name, l, cause)
+			continue
 		}
 		x.claimed, wanted = append(x.claimed, o), append(wanted, oid)
 	}
@@ -144,16 +148,7 @@ func (n *Node) inherit(x *succession) {
 		}
 	}
 	for _, o := range x.claimed {
-		if a := n.strangerOf(o); a != nil {
-			n.life.Unclaimed(&a.Actor, x.cause, n.now)
-			n.carry()
-		}
-		if f, ok := o.Maker.(*foreign); ok && f.claimed {
-			f.claimed = false
-			if o.Live() && o.Value() == nil {
-				n.lose(o, lostWith(o, x.link, x.cause))
-			}
-		}
+		n.disclaim(o, x.link, x.cause)
 	}
 	for aid, incarnation := range x.actors {
 		n.forgoActor(x, aid, incarnation)
@@ -161,6 +156,22 @@ func (n *Node) inherit(x *succession) {
 	n.dir.SessionGone(x.self.id)
 	n.templatesGone(x.lost)
 	n.dir.SessionGone(x.lost.id)
+}
+
+// disclaim gives an object up, and its actor, unless it has found an owner.
+func (n *Node) disclaim(o *ownership.Object, lost *link, cause *mobulav1.ErrorValue) {
+	f, ok := o.Maker.(*foreign)
+	if !ok || !f.claimed {
+		return
+	}
+	f.claimed = false
+	if a := n.strangerOf(o); a != nil {
+		n.life.Unclaimed(&a.Actor, cause, n.now)
+		n.carry()
+	}
+	if o.Live() && o.Value() == nil {
+		n.lose(o, lostWith(o, lost, cause))
+	}
 }
 
 // standIn returns a session without a client, in whose name the node submits. Whoever has asked for it drops its holds.
@@ -243,8 +254,17 @@ func (n *Node) enactTask(x *succession, tid id.Task, m *mobulav1.Template, spec 
 // enactActor makes the next incarnation of an actor, which gets the calls that wait.
 func (n *Node) enactActor(x *succession, aid id.Actor, tmpl *template, spec []byte) bool {
 	before, handle := n.actors[aid], n.dir.Lookup(aid.Object(0))
-	if x.actors[aid] == 0 || handle != nil && !claimed(handle) || before != nil && before.State() != life.Restarting {
+	if x.actors[aid] == 0 || before != nil && !before.Foreign() && before.State() != life.Dead {
 		return false
+	}
+	if handle != nil {
+		if f, ok := handle.Maker.(*foreign); !ok || f.stopped || n.abroad[handle.ID] != nil && x.link != nil {
+			return false
+		}
+		n.leaveAbroad(handle.ID)
+	}
+	if before != nil && before.State() == life.Alive { // it is reached by way of a node that has not noticed the loss
+		n.life.Suspend(&before.Actor, n.now)
 	}
 	delete(n.actors, aid)
 	t := n.resubmit(x.self, tmpl, spec, x.actors[aid])
@@ -258,11 +278,7 @@ func (n *Node) enactActor(x *succession, aid id.Actor, tmpl *template, spec []by
 	n.log.Info("an actor is made again, because its owner was lost", "actor", t.actor().String())
 	delete(x.actors, aid)
 	if before != nil {
-		n.life.Inherit(&before.Actor, t.Actor(), x.cause, n.now)
-		for _, other := range before.aliases {
-			other.alias, n.actors[other.id] = t.actor(), t.actor()
-		}
-		n.carry()
+		n.passCalls(before, t.actor(), tmpl.options, x.cause)
 	}
 	return true
 }

@@ -26,6 +26,7 @@ type job struct {
 	links      []*link  // to nodes that run tasks of the job, or are its home
 	seeking    seeking  // more of them
 	spreading  spreading
+	groups     map[string]id.Node           // that have made placement groups, by the ids of these
 	executable *os.File                     // from which Go workers are started
 	path       string                       // of the executable where there is no descriptor
 	digest     func() []byte                // of the executable, as other nodes know it; made when it is first asked for

@@ -60,7 +60,7 @@ type link struct {
 	refused error         // set before that
 
 	draining, quiet bool // the other node is about to leave; it has said that nothing more comes from it
-	gaveRefs        bool // to objects that are not this node's, inside values
+	gaveRefs        bool // to objects that are not this node's: inside values, or of detached actors
 	questions       questionsAway
 }
 
@@ -233,9 +233,6 @@ func (n *Node) attach(s *session, l *link, j *job) {
 // openGuest starts a job whose driver is at another node, or connects one that is here already to one more.
 func (n *Node) openGuest(s *session, h *mobulav1.Hello, executable *os.File) error {
 	l := s.link
-	if env := h.GetWorkerEnv(); env[envRuntime] != "" {
-		env[envRuntime] = n.localize(env[envRuntime])
-	}
 	jid, err := id.FromBytes[id.Job](h.GetJobId())
 	if err != nil {
 		return refuse(mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, "", "%v", err)
@@ -251,17 +248,30 @@ func (n *Node) openGuest(s *session, h *mobulav1.Hello, executable *os.File) err
 	if n.jobs[jid] != nil {
 		return refuse(mobulav1.ErrorKind_ERROR_KIND_ALREADY_EXISTS, "", "job %v is at this node already", jid)
 	}
-	j, err := n.newJob(h)
+	j, err := n.jobFromAfar(h, executable)
 	if err != nil {
 		return err
 	}
-	j.id, j.home, j.driver, j.links, j.executable = jid, l, s, []*link{l}, executable
-	if _, err := os.Stat(j.workingDir); err != nil {
-		j.workingDir = n.directory() // that of the driver's machine is not here
-	}
+	j.id, j.home, j.driver, j.links = jid, l, s, []*link{l}
 	n.enterJob(j)
 	n.attach(s, l, j)
 	return nil
+}
+
+// jobFromAfar is newJob for what another node has said of a job.
+func (n *Node) jobFromAfar(h *mobulav1.Hello, executable *os.File) (*job, error) {
+	if env := h.GetWorkerEnv(); env[envRuntime] != "" {
+		env[envRuntime] = n.localize(env[envRuntime])
+	}
+	j, err := n.newJob(h)
+	if err != nil {
+		return nil, err
+	}
+	j.executable = executable
+	if _, err := os.Stat(j.workingDir); err != nil {
+		j.workingDir = n.directory() // that of the driver's machine is not here
+	}
+	return j, nil
 }
 
 // linkFrame handles the frames that only nodes send each other, and reports whether the frame is one.

@@ -2,7 +2,6 @@ package service
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -43,6 +42,8 @@ type placement struct {
 	detached bool
 	// errand says that it is another node's, which has some of its bundles here and tells of it.
 	errand bool
+	// nameVersion is that of the key with its name; 0 without one.
+	nameVersion uint64
 	// reserved answers the node whose group has some of its bundles here; nil when nobody waits for that.
 	reserved func(*mobulav1.ErrorValue)
 }
@@ -63,12 +64,12 @@ func (n *Node) createPlacement(s *session, q *mobulav1.CreatePlacementGroup) *mo
 	}
 	p.partial = s.link != nil
 	n.placements[p.id] = p
+	n.tellHome(p)
 	if p.detached {
 		p.sched = n.sched.NewJob(p)
 	}
 	if n.spans(s, p, whole) {
-		p.span = &span{nodes: make([]id.Node, len(q.GetBundles())), links: make(map[id.Node]*link)}
-		n.plan(p)
+		n.spread(p)
 		return nil
 	}
 	if err := n.reserve(p, q.GetBundles()); err != nil {
@@ -139,8 +140,8 @@ func (n *Node) badPlacement(s *session, q *mobulav1.CreatePlacementGroup) string
 		if p.job == s.job {
 			own++
 		}
-		if q.GetName() != "" && p.info.GetName() == q.GetName() && p.job.namespace == s.job.namespace {
-			return fmt.Sprintf("a placement group with the name %q exists in namespace %q", q.GetName(), s.job.namespace)
+		if n.cfg.Network == nil && q.GetName() != "" && p.info.GetName() == q.GetName() && p.job.namespace == s.job.namespace {
+			return groupNameTaken(q.GetName(), s.job.namespace)
 		}
 	}
 	switch {
@@ -158,6 +159,10 @@ func (n *Node) badPlacement(s *session, q *mobulav1.CreatePlacementGroup) string
 		return fmt.Sprintf("placement strategy %d is not known", q.GetStrategy())
 	}
 	return ""
+}
+
+func groupNameTaken(name, namespace string) string {
+	return fmt.Sprintf("a placement group with the name %q exists in namespace %q", name, namespace)
 }
 
 func badRequest(reason string) *mobulav1.ErrorValue {
@@ -212,6 +217,7 @@ func (n *Node) removePlacement(p *placement) {
 		return
 	}
 	p.removed = true
+	n.freeGroupName(p)
 	p.info.State, p.info.Reason, p.info.BundleNodes = mobulav1.PlacementGroupInfo_STATE_REMOVED, "", nil
 	gone := n.placementGone(p)
 	refused := proto.CloneOf(gone)
@@ -242,6 +248,10 @@ func (n *Node) removePlacement(p *placement) {
 	}
 	if p.detached {
 		n.sched.JobGone(p.sched, n.now)
+	}
+	if p.span != nil && p.span.job != p.job {
+		n.endJob(p.span.job)
+		n.carry()
 	}
 }
 
@@ -276,9 +286,9 @@ func (n *Node) endPlacements(j *job) {
 	}
 }
 
-// visible reports whether a job may use a group: its own,  or one of its namespace that outlives jobs.
+// visible reports whether a job may use a group: its own, or one of its namespace that outlives jobs or has a name. Of a part its maker decides that.
 func (p *placement) visible(j *job) bool {
-	return p.job == j || p.detached && p.job.namespace == j.namespace
+	return p.job == j || (p.detached || p.partial || p.info.GetName() != "") && p.job.namespace == j.namespace
 }
 
 // listPlacements answers with groups in the order of their ids.
@@ -323,8 +333,7 @@ func (n *Node) whyPending(p *placement) string {
 
 // queryPlacement answers the queries on groups.
 func (n *Node) queryPlacement(s *session, q *mobulav1.Query, r *mobulav1.Reply) (later bool) {
-	if s.link == nil && s.job.home != nil && n.isHomes(q) {
-		n.ask(s, q, r, func(ctx context.Context) error { return n.askHome(ctx, s, q, r) })
+	if n.queryGroups(s, q, r) {
 		return true
 	}
 	switch k := q.GetKind().(type) {
@@ -348,135 +357,4 @@ func (n *Node) queryPlacement(s *session, q *mobulav1.Query, r *mobulav1.Reply) 
 		n.listPlacements(s, k.ListPlacementGroups, r)
 	}
 	return false
-}
-
-// noLabel says that no node meets a condition.
-func noLabel(label, expression string) string {
-	return fmt.Sprintf("no node has a label %s that is %s", label, expression)
-}
-
-// locate sets where a template's tasks run; the error says why they never can. For a label they wait: a node that has it may join.
-func (n *Node) locate(t *template, j *job, spec *scheduler.Spec) *mobulav1.ErrorValue {
-	o := t.options
-	t.undecided = false
-	if label, expression := unmet(n.labels, o.GetLabelSelector()); label != "" && !n.anyOf(o.GetFallbackStrategy()) {
-		spec.Unmet = noLabel(label, expression)
-	}
-	switch k := o.GetSchedulingStrategy().GetKind().(type) {
-	case *mobulav1.SchedulingStrategy_NodeAffinity_:
-		wanted, err := id.FromBytes[id.Node](k.NodeAffinity.GetNodeId())
-		if err != nil {
-			return badRequest(err.Error())
-		}
-		return n.locateAt(t, spec, wanted, k.NodeAffinity.GetSoft())
-	case *mobulav1.SchedulingStrategy_Spread:
-		t.spread = k.Spread && n.cfg.Network != nil && !t.stays
-		if t.spread && !t.job.spreading.ready {
-			t.undecided, spec.Unmet = true, "the job is being connected to other nodes"
-			n.gather(t.job)
-		}
-	case *mobulav1.SchedulingStrategy_NodeLabels_:
-		if label, expression := unmet(n.labels, k.NodeLabels.GetHard()); label != "" {
-			spec.Unmet = noLabel(label, expression)
-		}
-	case *mobulav1.SchedulingStrategy_PlacementGroup_:
-		return n.locateInGroup(t, j, spec, k.PlacementGroup)
-	}
-	return nil
-}
-
-// locateAt sets that a template's tasks run at one node; with soft at others too when that one does not live.
-func (n *Node) locateAt(t *template, spec *scheduler.Spec, wanted id.Node, soft bool) *mobulav1.ErrorValue {
-	switch {
-	case wanted == n.id:
-		t.stays = !soft || t.stays
-	case t.noNode != nil:
-		return t.noNode
-	case n.cfg.Network != nil && !t.stays && !t.anywhere:
-		t.targets, spec.Unmet = []id.Node{wanted}, fmt.Sprintf("it is to run at node %v", wanted)
-	case !soft:
-		return (&noNodeError{node: wanted}).refusal(t)
-	}
-	return nil
-}
-
-func (n *Node) locateInGroup(t *template, j *job, spec *scheduler.Spec, g *mobulav1.SchedulingStrategy_PlacementGroup) *mobulav1.ErrorValue {
-	if len(g.GetPlacementGroupId()) != 16 {
-		return badRequest("the id of a placement group has 16 bytes")
-	}
-	p := n.placements[[16]byte(g.GetPlacementGroupId())]
-	if j.home != nil && (p == nil || p.lies(int(g.GetBundleIndex()))) {
-		t.targets, spec.Unmet = []id.Node{j.home.node}, "what it needs of its placement group is at another node"
-		return nil
-	}
-	if p == nil || !p.visible(j) {
-		return badRequest(fmt.Sprintf("%s: there is no placement group %x", t.name, g.GetPlacementGroupId()))
-	}
-	t.group = p
-	if p.removed {
-		e := n.placementGone(p)
-		e.Execution = mobulav1.Execution_EXECUTION_NOT_EXECUTED
-		return e
-	}
-	bundle := int(g.GetBundleIndex())
-	if bundle < -1 || bundle >= len(p.info.GetBundles()) {
-		return badRequest(fmt.Sprintf("%s: the placement group %x has %d bundles, and no bundle %d", t.name, p.id, len(p.info.GetBundles()), bundle))
-	}
-	if p.span != nil {
-		n.locateInSpan(t, spec, p, bundle)
-		return nil
-	}
-	spec.Pool, spec.Bundle = p.pool, bundle
-	return nil
-}
-
-// lies reports whether a bundle is empty here because it lies at another node, which only the node that made the group knows.
-func (p *placement) lies(bundle int) bool {
-	return p.partial && bundle >= 0 && bundle < len(p.info.GetBundles()) && len(p.info.GetBundles()[bundle].GetResources()) == 0
-}
-
-// nodeLabels returns the labels that a node has been given, and those that every node has.
-func nodeLabels(cfg Config) map[string]string {
-	labels := map[string]string{"ray.io/node-id": cfg.NodeID.String(), "mobula.dev/node-id": cfg.NodeID.String()}
-	maps.Copy(labels, cfg.Labels)
-	return labels
-}
-
-// anyOf reports whether the node meets one of some selectors, each "label=expression,label=expression".
-func (n *Node) anyOf(selectors []string) bool {
-	return slices.ContainsFunc(selectors, func(selector string) bool {
-		conditions := make(map[string]string)
-		for part := range strings.SplitSeq(selector, ",") {
-			label, expression, _ := strings.Cut(part, "=")
-			conditions[label] = expression
-		}
-		label, _ := unmet(n.labels, conditions)
-		return label == ""
-	})
-}
-
-// unmet returns a condition that labels do not meet, or nothing. Expressions are "value", "!value", "in(a,b)", "!in(a,b)", "exists()"
-// and "!exists()".
-func unmet(labels, conditions map[string]string) (label, expression string) {
-	for _, label := range slices.Sorted(maps.Keys(conditions)) {
-		if !meets(labels, label, conditions[label]) {
-			return label, conditions[label]
-		}
-	}
-	return "", ""
-}
-
-func meets(labels map[string]string, label, expression string) bool {
-	value, there := labels[label]
-	positive, negated := strings.CutPrefix(expression, "!")
-	word, list, call := strings.Cut(strings.TrimSuffix(positive, ")"), "(")
-	switch {
-	case call && word == "exists":
-		return there != negated
-	case call && word == "in":
-		in := there && slices.ContainsFunc(strings.Split(list, ","), func(v string) bool { return strings.TrimSpace(v) == value })
-		return in != negated
-	default:
-		return (there && value == positive) != negated
-	}
 }

@@ -163,13 +163,6 @@ func (n *Node) findActor(ctx context.Context, s *session, q *mobulav1.GetActor, 
 		if n.give(s, aid, r) {
 			return nil
 		}
-		node := record.GetActor().GetHome().GetNodeId() // through which it is reached though the node that hosts it be lost
-		if node == nil {
-			node = record.GetActor().GetNode().GetNodeId()
-		}
-		if len(node) == len(n.id) && id.Node(node) != n.id && record.GetActor().GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_DEAD {
-			return n.findAway(ctx, s, id.Node(node), &mobulav1.GetActor{Name: q.GetName(), Namespace: namespace}, r)
-		}
 		if actor := record.GetActor(); actor.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_DEAD { // with an earlier life of the node
 			r.Error = &mobulav1.ErrorValue{
 				Kind:    mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED,
@@ -177,6 +170,9 @@ func (n *Node) findActor(ctx context.Context, s *session, q *mobulav1.GetActor, 
 				Hint:    "make it again: the name is free for a new actor",
 			}
 			return nil
+		}
+		if asked, err := n.findElsewhere(ctx, s, record.GetActor(), &mobulav1.GetActor{Name: q.GetName(), Namespace: namespace}, r); asked {
+			return err
 		}
 		select {
 		case <-time.After(nameRetry):
@@ -195,14 +191,24 @@ func (n *Node) give(s *session, aid id.Actor, r *mobulav1.Reply) (answered bool)
 		case n.sessions[s.id] != s: // it has ended meanwhile, and its holds are dropped already
 		case a == nil || a.State() == life.Dead || !a.handle.Live():
 			return
+		case a.Foreign() && a.found() == nil: // of its class only the name is known here
+			return
 		default:
 			n.dir.Hold(a.handle, s.id)
 			n.cross(a.job, s.job, []*ownership.Object{a.handle})
-			r.Actor = &mobulav1.ActorFound{ActorId: a.id[:], Class: a.tmpl.frame.GetClass(), Template: a.tmpl.frame}
+			r.Actor = a.found()
 		}
 		answered = true
 	})
 	return answered
+}
+
+// found is the answer to who looks for an actor; nil for one of another node that nobody here has looked for.
+func (a *actor) found() *mobulav1.ActorFound {
+	if f, ok := a.handle.Maker.(*foreign); ok {
+		return f.found
+	}
+	return &mobulav1.ActorFound{ActorId: a.id[:], Class: a.tmpl.frame.GetClass(), Template: a.tmpl.frame}
 }
 
 // keyValue does one access to the key-value table.

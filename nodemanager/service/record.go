@@ -315,9 +315,14 @@ func (n *Node) recordActor(a *actor, done func(*mobulav1.CommandResult, *mobulav
 }
 
 func (n *Node) recordAlive(a *actor) {
-	n.note(&mobulav1.Command{Kind: &mobulav1.Command_MarkActorAlive{MarkActorAlive: &mobulav1.MarkActorAlive{
+	c := &mobulav1.Command{Kind: &mobulav1.Command_MarkActorAlive{MarkActorAlive: &mobulav1.MarkActorAlive{
 		ActorId: a.id[:], Incarnation: a.Incarnation(), Node: n.nodeRef(), WorkerId: a.home.id[:], Pid: a.home.pid(),
-	}}})
+	}}}
+	if !n.lasting(a) {
+		n.note(c)
+		return
+	}
+	n.record(c, func(r *mobulav1.CommandResult, _ *mobulav1.ErrorValue) { n.fenceLasting(a, r) })
 }
 
 // recordDeath records the end of an incarnation; final when no other follows.
@@ -325,8 +330,8 @@ func (n *Node) recordDeath(a *actor, cause *mobulav1.ErrorValue, final bool) {
 	if a.job.Ended() && !a.Outlives() {
 		return // its record ended with the job
 	}
-	if a.bequeathed && n.bereft(a.job) {
-		return // its heir goes on with it
+	if a.bequeathed && n.bereft(a.job) || n.closed && n.cfg.Network != nil && a.detached() {
+		return // an heir goes on with it, or the node where it lives; else it is buried with this one
 	}
 	kind := mobulav1.CauseKind_CAUSE_KIND_CRASHED
 	if a.drained && !final {

@@ -69,7 +69,7 @@ func (n *Node) reach(t *template) {
 func (n *Node) targetGone(t *template, gone *noNodeError) {
 	affinity := t.options.GetSchedulingStrategy().GetNodeAffinity()
 	switch {
-	case t.job.Ended() || affinity == nil || t.group != nil:
+	case t.job.Ended() || t.group != nil || affinity == nil && t.options.GetSchedulingStrategy().GetPlacementGroup() == nil:
 	case affinity.GetSoft():
 		t.anywhere = true
 		n.reclassify(t)

@@ -8,8 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/resource"
@@ -29,6 +27,7 @@ const (
 
 // span is how the bundles of a group are spread over nodes.
 type span struct {
+	job     *job              // whose links hold the parts; a detached group has one of its own
 	round   int               // counts the tries
 	nodes   []id.Node         // of each bundle; none while it is not decided, or after that node was lost
 	fresh   []id.Node         // that are reserving their parts
@@ -42,12 +41,22 @@ type span struct {
 
 // spans reports whether the control plane is to say where the bundles of a group go: not when all can be here at once.
 func (n *Node) spans(s *session, p *placement, whole *resource.Shape) bool {
-	if n.cfg.Network == nil || s.link != nil || p.detached {
+	if n.cfg.Network == nil || s.link != nil {
 		return false
 	}
 	strategy, several := p.info.GetStrategy(), len(p.info.GetBundles()) > 1
 	apart := strategy == mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_SPREAD || strategy == mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_STRICT_SPREAD
 	return several && apart || !n.sched.Ledger().Fits(whole)
+}
+
+// spread begins to place a group over nodes.
+func (n *Node) spread(p *placement) {
+	p.span = &span{job: p.job, nodes: make([]id.Node, len(p.info.GetBundles())), links: make(map[id.Node]*link)}
+	if p.detached {
+		p.span.job = &job{id: p.id, namespace: p.job.namespace, program: "a detached placement group", started: time.Now().UnixNano(), maxTasks: n.cfg.JobTasks}
+		n.enterJob(p.span.job)
+	}
+	n.plan(p)
 }
 
 // plan asks where the bundles of a group should go.
@@ -148,7 +157,7 @@ func (n *Node) reservePart(p *placement, node id.Node) {
 	n.aside(func() {
 		ctx, cancel := context.WithTimeout(n.ctx, dialTimeout)
 		defer cancel()
-		l, err := n.linkTo(ctx, p.job, node)
+		l, err := n.linkTo(ctx, p.span.job, node)
 		var r *mobulav1.Reply
 		if err == nil {
 			r, err = n.askNode(ctx, l, q)
@@ -223,7 +232,7 @@ func (n *Node) partsLost(l *link) {
 				p.span.nodes[i] = id.Node{}
 			}
 		}
-		if !p.removed && !p.job.Ended() {
+		if !p.removed && !p.span.job.Ended() {
 			p.info.State, p.span.reason = mobulav1.PlacementGroupInfo_STATE_PENDING, "a node with some of its bundles was lost"
 			n.locateAgain(p)
 			n.plan(p)
@@ -318,34 +327,4 @@ func (n *Node) locateInSpan(t *template, spec *scheduler.Spec, p *placement, bun
 	}
 	spec.Unmet = "its bundle of the placement group is at another node"
 	t.undecided = len(t.targets) == 0 // its node is lost, and it has no new one yet
-}
-
-// isHomes reports whether a question of a guest's worker is for the node of its driver, which has made most groups of the job: one for a list, or to remove one
-// of them.
-func (n *Node) isHomes(q *mobulav1.Query) bool {
-	if k, ok := q.GetKind().(*mobulav1.Query_RemovePlacementGroup); ok && len(k.RemovePlacementGroup.GetPlacementGroupId()) == 16 {
-		p := n.placements[[16]byte(k.RemovePlacementGroup.GetPlacementGroupId())]
-		return p == nil || p.partial
-	}
-	_, list := q.GetKind().(*mobulav1.Query_ListPlacementGroups)
-	return list
-}
-
-// askHome has the node of a job's driver answer a question on groups. To a list are added those that were made here.
-func (n *Node) askHome(ctx context.Context, s *session, q *mobulav1.Query, r *mobulav1.Reply) error {
-	found, err := n.askNode(ctx, s.job.home, proto.CloneOf(q))
-	if err != nil {
-		return err
-	}
-	r.Error = found.GetError()
-	if k, ok := q.GetKind().(*mobulav1.Query_ListPlacementGroups); ok {
-		n.locked(func() { n.listPlacements(s, k.ListPlacementGroups, r) })
-		r.PlacementGroups = slices.DeleteFunc(r.GetPlacementGroups(), func(p *mobulav1.PlacementGroupInfo) bool {
-			return slices.ContainsFunc(found.GetPlacementGroups(), func(o *mobulav1.PlacementGroupInfo) bool {
-				return string(o.GetPlacementGroupId()) == string(p.GetPlacementGroupId())
-			})
-		})
-		r.PlacementGroups = append(r.GetPlacementGroups(), found.GetPlacementGroups()...)
-	}
-	return nil
 }

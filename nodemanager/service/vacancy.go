@@ -99,12 +99,13 @@ func (n *Node) onVacancy(s *session, m *mobulav1.Vacancy) error {
 // tellPlaces tells another node how many tasks of a template it may have here: when it asks, or when it runs short and there are more.
 func (n *Node) tellPlaces(s *session, t *template, asked bool) {
 	o := s.link.orders[t]
-	if o == nil || t.classes.plain == nil || !asked && 2*o.taken > o.told {
+	groupless := t.refused.GetKind() == mobulav1.ErrorKind_ERROR_KIND_PLACEMENT_GROUP_REMOVED // its tasks come to be told so
+	if o == nil || t.classes.plain == nil && !groupless || !asked && 2*o.taken > o.told {
 		return
 	}
-	total := o.taken + uint32(n.sched.Room(t.classes.plain, n.now))
-	if len(t.targets) > 0 {
-		total = max(o.taken, passedOnMax)
+	total := max(o.taken, passedOnMax)
+	if len(t.targets) == 0 && !groupless {
+		total = o.taken + uint32(n.sched.Room(t.classes.plain, n.now))
 	}
 	if asked || total != o.told {
 		o.told = total

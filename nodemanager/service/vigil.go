@@ -43,13 +43,20 @@ func (n *Node) watchNodes(progress func()) error {
 			return errors.New("this node reads too slowly")
 		}
 		progress()
+		orphans := false // there may be some: a life of a node has ended
 		for _, e := range m.GetEvents() {
-			if r := e.GetRecord().GetNode(); r.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DEAD {
+			r := e.GetRecord().GetNode()
+			dead := r.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DEAD
+			if dead {
 				n.locked(func() { n.renounce(r) })
-				if news {
-					n.locked(func() { n.announce(r) })
-				}
 			}
+			if dead && news {
+				n.locked(func() { n.announce(r) })
+			}
+			orphans = orphans || dead || r.GetRef().GetEpoch() > 1
+		}
+		if orphans {
+			n.locked(func() { n.aside(n.adoptOrphans) })
 		}
 		news = news || m.GetSynced()
 	}

@@ -3,6 +3,7 @@ package integration
 import (
 	"context"
 	"slices"
+	"syscall"
 	"testing"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
@@ -76,5 +77,32 @@ func TestLargeValuesAndRefsCrossBetweenPrograms(t *testing.T) {
 			t.Fatal(err)
 		}
 		harness.CheckEmpty(t, node.Address, gc)
+	})
+}
+
+func TestADetachedActorOutlivesOneNodeAfterTheOther(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits twice for the cluster to give a node up")
+	}
+	t.Parallel()
+	harness.Alone(t, func() {
+		a := first(t, head.Config{})
+		b, c := member(t, a, with("shelf")), member(t, a, with("shelf"))
+		maker, end := harness.OpenUntil(t, mobula.WithAddress(b.Address), mobula.WithNamespace("shelves"))
+		made := work.NewShelfRemote(maker, mobula.Name("shelf"), mobula.Detached(), mobula.MaxRestarts(-1), mobula.MaxTaskRetries(-1), at("shelf"))
+		harness.Get(t, made.SizeRemote(maker, nil))
+		end()
+		ctx, s, _ := shelf(t, a)
+		for _, lost := range []*harness.Node{b, c} {
+			member(t, a, with("shelf"))
+			harness.Get(t, work.MakeRemote(ctx, 1, at("shelf")))
+			lost.Signal(t, syscall.SIGKILL)
+			if got := harness.Get(t, s.SizeRemote(ctx, make([]byte, 3))); got != 3 {
+				t.Errorf("it answers %d", got)
+			}
+		}
+		if err := s.Kill(ctx); err != nil {
+			t.Error(err)
+		}
 	})
 }

@@ -660,7 +660,7 @@ func (x PutKey_Condition) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PutKey_Condition.Descriptor instead.
 func (PutKey_Condition) EnumDescriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{25, 0}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{26, 0}
 }
 
 // RecordKey names a record, or the records that begin with it.
@@ -1946,6 +1946,79 @@ func (x *Will) GetNeeds() []byte {
 	return nil
 }
 
+// DetachedActor says how a detached actor is made without the node of its maker. It is the value of a key in the namespace "mobula.dev/detached".
+type DetachedActor struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The encoded Hello that describes its job.
+	Hello []byte `protobuf:"bytes,1,opt,name=hello,proto3" json:"hello,omitempty"`
+	// Its encoded Template.
+	Template []byte `protobuf:"bytes,2,opt,name=template,proto3" json:"template,omitempty"`
+	// Its encoded Submit.
+	Submit []byte `protobuf:"bytes,3,opt,name=submit,proto3" json:"submit,omitempty"`
+	// An encoded Put for each object that these refer to.
+	Puts          [][]byte `protobuf:"bytes,4,rep,name=puts,proto3" json:"puts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DetachedActor) Reset() {
+	*x = DetachedActor{}
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DetachedActor) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DetachedActor) ProtoMessage() {}
+
+func (x *DetachedActor) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DetachedActor.ProtoReflect.Descriptor instead.
+func (*DetachedActor) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *DetachedActor) GetHello() []byte {
+	if x != nil {
+		return x.Hello
+	}
+	return nil
+}
+
+func (x *DetachedActor) GetTemplate() []byte {
+	if x != nil {
+		return x.Template
+	}
+	return nil
+}
+
+func (x *DetachedActor) GetSubmit() []byte {
+	if x != nil {
+		return x.Submit
+	}
+	return nil
+}
+
+func (x *DetachedActor) GetPuts() [][]byte {
+	if x != nil {
+		return x.Puts
+	}
+	return nil
+}
+
 // LineageRecord has a piece of the Will of a task, an actor or an object whose refs left their node.
 type LineageRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1961,7 +2034,7 @@ type LineageRecord struct {
 
 func (x *LineageRecord) Reset() {
 	*x = LineageRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[13]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1973,7 +2046,7 @@ func (x *LineageRecord) String() string {
 func (*LineageRecord) ProtoMessage() {}
 
 func (x *LineageRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[13]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1986,7 +2059,7 @@ func (x *LineageRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LineageRecord.ProtoReflect.Descriptor instead.
 func (*LineageRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{13}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *LineageRecord) GetTaskId() []byte {
@@ -2047,7 +2120,7 @@ type Command struct {
 
 func (x *Command) Reset() {
 	*x = Command{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[14]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2059,7 +2132,7 @@ func (x *Command) String() string {
 func (*Command) ProtoMessage() {}
 
 func (x *Command) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[14]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2072,7 +2145,7 @@ func (x *Command) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Command.ProtoReflect.Descriptor instead.
 func (*Command) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{14}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Command) GetSequence() uint64 {
@@ -2454,7 +2527,7 @@ type RegisterNode struct {
 
 func (x *RegisterNode) Reset() {
 	*x = RegisterNode{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[15]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2466,7 +2539,7 @@ func (x *RegisterNode) String() string {
 func (*RegisterNode) ProtoMessage() {}
 
 func (x *RegisterNode) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[15]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2479,7 +2552,7 @@ func (x *RegisterNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterNode.ProtoReflect.Descriptor instead.
 func (*RegisterNode) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{15}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RegisterNode) GetRef() *NodeRef {
@@ -2544,7 +2617,7 @@ type DrainNode struct {
 
 func (x *DrainNode) Reset() {
 	*x = DrainNode{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[16]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2556,7 +2629,7 @@ func (x *DrainNode) String() string {
 func (*DrainNode) ProtoMessage() {}
 
 func (x *DrainNode) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[16]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2569,7 +2642,7 @@ func (x *DrainNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNode.ProtoReflect.Descriptor instead.
 func (*DrainNode) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{16}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *DrainNode) GetRef() *NodeRef {
@@ -2599,7 +2672,7 @@ type MarkNodeDead struct {
 
 func (x *MarkNodeDead) Reset() {
 	*x = MarkNodeDead{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[17]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2611,7 +2684,7 @@ func (x *MarkNodeDead) String() string {
 func (*MarkNodeDead) ProtoMessage() {}
 
 func (x *MarkNodeDead) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[17]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2624,7 +2697,7 @@ func (x *MarkNodeDead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkNodeDead.ProtoReflect.Descriptor instead.
 func (*MarkNodeDead) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{17}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *MarkNodeDead) GetRef() *NodeRef {
@@ -2662,7 +2735,7 @@ type StartJob struct {
 
 func (x *StartJob) Reset() {
 	*x = StartJob{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[18]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2674,7 +2747,7 @@ func (x *StartJob) String() string {
 func (*StartJob) ProtoMessage() {}
 
 func (x *StartJob) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[18]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2687,7 +2760,7 @@ func (x *StartJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartJob.ProtoReflect.Descriptor instead.
 func (*StartJob) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{18}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *StartJob) GetJobId() []byte {
@@ -2747,7 +2820,7 @@ type FinishJob struct {
 
 func (x *FinishJob) Reset() {
 	*x = FinishJob{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[19]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2759,7 +2832,7 @@ func (x *FinishJob) String() string {
 func (*FinishJob) ProtoMessage() {}
 
 func (x *FinishJob) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[19]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2772,7 +2845,7 @@ func (x *FinishJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishJob.ProtoReflect.Descriptor instead.
 func (*FinishJob) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{19}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *FinishJob) GetJobId() []byte {
@@ -2826,7 +2899,7 @@ type CreateActor struct {
 
 func (x *CreateActor) Reset() {
 	*x = CreateActor{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[20]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2838,7 +2911,7 @@ func (x *CreateActor) String() string {
 func (*CreateActor) ProtoMessage() {}
 
 func (x *CreateActor) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[20]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2851,7 +2924,7 @@ func (x *CreateActor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateActor.ProtoReflect.Descriptor instead.
 func (*CreateActor) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{20}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *CreateActor) GetActorId() []byte {
@@ -2943,7 +3016,7 @@ type MarkActorAlive struct {
 
 func (x *MarkActorAlive) Reset() {
 	*x = MarkActorAlive{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[21]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2955,7 +3028,7 @@ func (x *MarkActorAlive) String() string {
 func (*MarkActorAlive) ProtoMessage() {}
 
 func (x *MarkActorAlive) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[21]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2968,7 +3041,7 @@ func (x *MarkActorAlive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkActorAlive.ProtoReflect.Descriptor instead.
 func (*MarkActorAlive) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{21}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *MarkActorAlive) GetActorId() []byte {
@@ -3024,7 +3097,7 @@ type MarkActorDead struct {
 
 func (x *MarkActorDead) Reset() {
 	*x = MarkActorDead{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[22]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3036,7 +3109,7 @@ func (x *MarkActorDead) String() string {
 func (*MarkActorDead) ProtoMessage() {}
 
 func (x *MarkActorDead) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[22]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3049,7 +3122,7 @@ func (x *MarkActorDead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkActorDead.ProtoReflect.Descriptor instead.
 func (*MarkActorDead) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{22}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *MarkActorDead) GetActorId() []byte {
@@ -3095,7 +3168,7 @@ type EndActor struct {
 
 func (x *EndActor) Reset() {
 	*x = EndActor{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[23]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3107,7 +3180,7 @@ func (x *EndActor) String() string {
 func (*EndActor) ProtoMessage() {}
 
 func (x *EndActor) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[23]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3120,7 +3193,7 @@ func (x *EndActor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndActor.ProtoReflect.Descriptor instead.
 func (*EndActor) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{23}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *EndActor) GetActorId() []byte {
@@ -3156,7 +3229,7 @@ type PutFunctions struct {
 
 func (x *PutFunctions) Reset() {
 	*x = PutFunctions{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[24]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3168,7 +3241,7 @@ func (x *PutFunctions) String() string {
 func (*PutFunctions) ProtoMessage() {}
 
 func (x *PutFunctions) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[24]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3181,7 +3254,7 @@ func (x *PutFunctions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutFunctions.ProtoReflect.Descriptor instead.
 func (*PutFunctions) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{24}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *PutFunctions) GetFunctions() []*FunctionRecord {
@@ -3210,7 +3283,7 @@ type PutKey struct {
 
 func (x *PutKey) Reset() {
 	*x = PutKey{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[25]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3222,7 +3295,7 @@ func (x *PutKey) String() string {
 func (*PutKey) ProtoMessage() {}
 
 func (x *PutKey) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[25]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3235,7 +3308,7 @@ func (x *PutKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutKey.ProtoReflect.Descriptor instead.
 func (*PutKey) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{25}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *PutKey) GetNamespace() string {
@@ -3288,7 +3361,7 @@ type DeleteKey struct {
 
 func (x *DeleteKey) Reset() {
 	*x = DeleteKey{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[26]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3300,7 +3373,7 @@ func (x *DeleteKey) String() string {
 func (*DeleteKey) ProtoMessage() {}
 
 func (x *DeleteKey) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[26]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3313,7 +3386,7 @@ func (x *DeleteKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteKey.ProtoReflect.Descriptor instead.
 func (*DeleteKey) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{26}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *DeleteKey) GetNamespace() string {
@@ -3337,7 +3410,8 @@ func (x *DeleteKey) GetVersion() uint64 {
 	return 0
 }
 
-// InheritActor begins the next incarnation of an actor that has lived at the node of its maker, which is lost. The result has the incarnation.
+// InheritActor begins the next incarnation of an actor that has lived at the node of its maker, which is lost. The result has the incarnation. A refusal
+// names the actor if no node can have it.
 type InheritActor struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The actor, 16 bytes. It must have a restart left, and its name must still lead to it.
@@ -3345,14 +3419,16 @@ type InheritActor struct {
 	// The lost node, 16 bytes.
 	From []byte `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`
 	// The heir; it must be alive.
-	Node          *NodeRef `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`
+	Node *NodeRef `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`
+	// For a detached actor, which must have been buried with its node: the job in which the heir makes it, 16 bytes.
+	JobId         []byte `protobuf:"bytes,4,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *InheritActor) Reset() {
 	*x = InheritActor{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[27]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3364,7 +3440,7 @@ func (x *InheritActor) String() string {
 func (*InheritActor) ProtoMessage() {}
 
 func (x *InheritActor) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[27]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3377,7 +3453,7 @@ func (x *InheritActor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InheritActor.ProtoReflect.Descriptor instead.
 func (*InheritActor) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{27}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *InheritActor) GetActorId() []byte {
@@ -3401,6 +3477,13 @@ func (x *InheritActor) GetNode() *NodeRef {
 	return nil
 }
 
+func (x *InheritActor) GetJobId() []byte {
+	if x != nil {
+		return x.JobId
+	}
+	return nil
+}
+
 // PutLineage records lineage. A record that exists is left as it is: a task's lineage never changes.
 type PutLineage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3412,7 +3495,7 @@ type PutLineage struct {
 
 func (x *PutLineage) Reset() {
 	*x = PutLineage{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[28]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3424,7 +3507,7 @@ func (x *PutLineage) String() string {
 func (*PutLineage) ProtoMessage() {}
 
 func (x *PutLineage) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[28]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3437,7 +3520,7 @@ func (x *PutLineage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutLineage.ProtoReflect.Descriptor instead.
 func (*PutLineage) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{28}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *PutLineage) GetRecords() []*LineageRecord {
@@ -3458,7 +3541,7 @@ type DeleteLineage struct {
 
 func (x *DeleteLineage) Reset() {
 	*x = DeleteLineage{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[29]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3470,7 +3553,7 @@ func (x *DeleteLineage) String() string {
 func (*DeleteLineage) ProtoMessage() {}
 
 func (x *DeleteLineage) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[29]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3483,7 +3566,7 @@ func (x *DeleteLineage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteLineage.ProtoReflect.Descriptor instead.
 func (*DeleteLineage) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{29}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *DeleteLineage) GetTaskIds() []byte {
@@ -3506,7 +3589,7 @@ type AckEffects struct {
 
 func (x *AckEffects) Reset() {
 	*x = AckEffects{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[30]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3518,7 +3601,7 @@ func (x *AckEffects) String() string {
 func (*AckEffects) ProtoMessage() {}
 
 func (x *AckEffects) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[30]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3531,7 +3614,7 @@ func (x *AckEffects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AckEffects.ProtoReflect.Descriptor instead.
 func (*AckEffects) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{30}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *AckEffects) GetNode() *NodeRef {
@@ -3580,7 +3663,7 @@ type StateLimits struct {
 
 func (x *StateLimits) Reset() {
 	*x = StateLimits{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[31]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3592,7 +3675,7 @@ func (x *StateLimits) String() string {
 func (*StateLimits) ProtoMessage() {}
 
 func (x *StateLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[31]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3605,7 +3688,7 @@ func (x *StateLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateLimits.ProtoReflect.Descriptor instead.
 func (*StateLimits) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{31}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *StateLimits) GetDeadNodes() uint32 {
@@ -3696,7 +3779,7 @@ type SetLimits struct {
 
 func (x *SetLimits) Reset() {
 	*x = SetLimits{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[32]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3708,7 +3791,7 @@ func (x *SetLimits) String() string {
 func (*SetLimits) ProtoMessage() {}
 
 func (x *SetLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[32]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3721,7 +3804,7 @@ func (x *SetLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLimits.ProtoReflect.Descriptor instead.
 func (*SetLimits) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{32}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *SetLimits) GetLimits() *StateLimits {
@@ -3748,7 +3831,7 @@ type ServerRecord struct {
 
 func (x *ServerRecord) Reset() {
 	*x = ServerRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[33]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3760,7 +3843,7 @@ func (x *ServerRecord) String() string {
 func (*ServerRecord) ProtoMessage() {}
 
 func (x *ServerRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[33]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3773,7 +3856,7 @@ func (x *ServerRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerRecord.ProtoReflect.Descriptor instead.
 func (*ServerRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{33}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ServerRecord) GetId() string {
@@ -3821,7 +3904,7 @@ type Layout struct {
 
 func (x *Layout) Reset() {
 	*x = Layout{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[34]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3833,7 +3916,7 @@ func (x *Layout) String() string {
 func (*Layout) ProtoMessage() {}
 
 func (x *Layout) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[34]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3846,7 +3929,7 @@ func (x *Layout) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Layout.ProtoReflect.Descriptor instead.
 func (*Layout) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{34}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Layout) GetVersion() uint64 {
@@ -3890,7 +3973,7 @@ type ShardRecord struct {
 
 func (x *ShardRecord) Reset() {
 	*x = ShardRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[35]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3902,7 +3985,7 @@ func (x *ShardRecord) String() string {
 func (*ShardRecord) ProtoMessage() {}
 
 func (x *ShardRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[35]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3915,7 +3998,7 @@ func (x *ShardRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardRecord.ProtoReflect.Descriptor instead.
 func (*ShardRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{35}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ShardRecord) GetFounders() []string {
@@ -3943,7 +4026,7 @@ type SetLayout struct {
 
 func (x *SetLayout) Reset() {
 	*x = SetLayout{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[36]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3955,7 +4038,7 @@ func (x *SetLayout) String() string {
 func (*SetLayout) ProtoMessage() {}
 
 func (x *SetLayout) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[36]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3968,7 +4051,7 @@ func (x *SetLayout) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLayout.ProtoReflect.Descriptor instead.
 func (*SetLayout) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{36}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SetLayout) GetLayout() *Layout {
@@ -3991,7 +4074,7 @@ type Split struct {
 
 func (x *Split) Reset() {
 	*x = Split{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[37]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4003,7 +4086,7 @@ func (x *Split) String() string {
 func (*Split) ProtoMessage() {}
 
 func (x *Split) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[37]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4016,7 +4099,7 @@ func (x *Split) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Split.ProtoReflect.Descriptor instead.
 func (*Split) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{37}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Split) GetChild() uint32 {
@@ -4048,7 +4131,7 @@ type Adopt struct {
 
 func (x *Adopt) Reset() {
 	*x = Adopt{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[38]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4060,7 +4143,7 @@ func (x *Adopt) String() string {
 func (*Adopt) ProtoMessage() {}
 
 func (x *Adopt) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[38]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4073,7 +4156,7 @@ func (x *Adopt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Adopt.ProtoReflect.Descriptor instead.
 func (*Adopt) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{38}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Adopt) GetAttempt() uint64 {
@@ -4114,7 +4197,7 @@ type Mirror struct {
 
 func (x *Mirror) Reset() {
 	*x = Mirror{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[39]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4126,7 +4209,7 @@ func (x *Mirror) String() string {
 func (*Mirror) ProtoMessage() {}
 
 func (x *Mirror) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[39]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4139,7 +4222,7 @@ func (x *Mirror) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mirror.ProtoReflect.Descriptor instead.
 func (*Mirror) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{39}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Mirror) GetRevision() uint64 {
@@ -4195,7 +4278,7 @@ type CommandResult struct {
 
 func (x *CommandResult) Reset() {
 	*x = CommandResult{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[40]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4207,7 +4290,7 @@ func (x *CommandResult) String() string {
 func (*CommandResult) ProtoMessage() {}
 
 func (x *CommandResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[40]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4220,7 +4303,7 @@ func (x *CommandResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandResult.ProtoReflect.Descriptor instead.
 func (*CommandResult) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{40}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *CommandResult) GetCode() ResultCode {
@@ -4294,7 +4377,7 @@ type Batch struct {
 
 func (x *Batch) Reset() {
 	*x = Batch{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[41]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4306,7 +4389,7 @@ func (x *Batch) String() string {
 func (*Batch) ProtoMessage() {}
 
 func (x *Batch) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[41]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4319,7 +4402,7 @@ func (x *Batch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Batch.ProtoReflect.Descriptor instead.
 func (*Batch) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{41}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Batch) GetClientId() []byte {
@@ -4354,7 +4437,7 @@ type BatchResult struct {
 
 func (x *BatchResult) Reset() {
 	*x = BatchResult{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[42]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4366,7 +4449,7 @@ func (x *BatchResult) String() string {
 func (*BatchResult) ProtoMessage() {}
 
 func (x *BatchResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[42]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4379,7 +4462,7 @@ func (x *BatchResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchResult.ProtoReflect.Descriptor instead.
 func (*BatchResult) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{42}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *BatchResult) GetResults() []*CommandResult {
@@ -4404,7 +4487,7 @@ type LogEntry struct {
 
 func (x *LogEntry) Reset() {
 	*x = LogEntry{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[43]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4416,7 +4499,7 @@ func (x *LogEntry) String() string {
 func (*LogEntry) ProtoMessage() {}
 
 func (x *LogEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[43]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4429,7 +4512,7 @@ func (x *LogEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogEntry.ProtoReflect.Descriptor instead.
 func (*LogEntry) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{43}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *LogEntry) GetVersion() uint32 {
@@ -4474,7 +4557,7 @@ type Effect struct {
 
 func (x *Effect) Reset() {
 	*x = Effect{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[44]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4486,7 +4569,7 @@ func (x *Effect) String() string {
 func (*Effect) ProtoMessage() {}
 
 func (x *Effect) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[44]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4499,7 +4582,7 @@ func (x *Effect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Effect.ProtoReflect.Descriptor instead.
 func (*Effect) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{44}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Effect) GetId() uint64 {
@@ -4586,7 +4669,7 @@ type DrainEffect struct {
 
 func (x *DrainEffect) Reset() {
 	*x = DrainEffect{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[45]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4598,7 +4681,7 @@ func (x *DrainEffect) String() string {
 func (*DrainEffect) ProtoMessage() {}
 
 func (x *DrainEffect) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[45]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4611,7 +4694,7 @@ func (x *DrainEffect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainEffect.ProtoReflect.Descriptor instead.
 func (*DrainEffect) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{45}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *DrainEffect) GetReason() string {
@@ -4636,7 +4719,7 @@ type EndActorEffect struct {
 
 func (x *EndActorEffect) Reset() {
 	*x = EndActorEffect{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[46]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4648,7 +4731,7 @@ func (x *EndActorEffect) String() string {
 func (*EndActorEffect) ProtoMessage() {}
 
 func (x *EndActorEffect) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[46]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4661,7 +4744,7 @@ func (x *EndActorEffect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndActorEffect.ProtoReflect.Descriptor instead.
 func (*EndActorEffect) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{46}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *EndActorEffect) GetActorId() []byte {
@@ -4696,7 +4779,7 @@ type EndJobEffect struct {
 
 func (x *EndJobEffect) Reset() {
 	*x = EndJobEffect{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[47]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4708,7 +4791,7 @@ func (x *EndJobEffect) String() string {
 func (*EndJobEffect) ProtoMessage() {}
 
 func (x *EndJobEffect) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[47]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4721,7 +4804,7 @@ func (x *EndJobEffect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndJobEffect.ProtoReflect.Descriptor instead.
 func (*EndJobEffect) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{47}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *EndJobEffect) GetJobId() []byte {
@@ -4748,7 +4831,7 @@ type ClientRecord struct {
 
 func (x *ClientRecord) Reset() {
 	*x = ClientRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[48]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4760,7 +4843,7 @@ func (x *ClientRecord) String() string {
 func (*ClientRecord) ProtoMessage() {}
 
 func (x *ClientRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[48]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4773,7 +4856,7 @@ func (x *ClientRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientRecord.ProtoReflect.Descriptor instead.
 func (*ClientRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{48}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ClientRecord) GetClientId() []byte {
@@ -4819,7 +4902,7 @@ type ResultRecord struct {
 
 func (x *ResultRecord) Reset() {
 	*x = ResultRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[49]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4831,7 +4914,7 @@ func (x *ResultRecord) String() string {
 func (*ResultRecord) ProtoMessage() {}
 
 func (x *ResultRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[49]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4844,7 +4927,7 @@ func (x *ResultRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultRecord.ProtoReflect.Descriptor instead.
 func (*ResultRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{49}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ResultRecord) GetClientId() []byte {
@@ -4899,7 +4982,7 @@ type StateHeader struct {
 
 func (x *StateHeader) Reset() {
 	*x = StateHeader{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[50]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4911,7 +4994,7 @@ func (x *StateHeader) String() string {
 func (*StateHeader) ProtoMessage() {}
 
 func (x *StateHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[50]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4924,7 +5007,7 @@ func (x *StateHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateHeader.ProtoReflect.Descriptor instead.
 func (*StateHeader) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{50}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *StateHeader) GetShard() uint32 {
@@ -5025,7 +5108,7 @@ type SnapshotRecord struct {
 
 func (x *SnapshotRecord) Reset() {
 	*x = SnapshotRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[51]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5037,7 +5120,7 @@ func (x *SnapshotRecord) String() string {
 func (*SnapshotRecord) ProtoMessage() {}
 
 func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[51]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5050,7 +5133,7 @@ func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRecord.ProtoReflect.Descriptor instead.
 func (*SnapshotRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{51}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *SnapshotRecord) GetKind() isSnapshotRecord_Kind {
@@ -5189,7 +5272,7 @@ type SnapshotTrailer struct {
 
 func (x *SnapshotTrailer) Reset() {
 	*x = SnapshotTrailer{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[52]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5201,7 +5284,7 @@ func (x *SnapshotTrailer) String() string {
 func (*SnapshotTrailer) ProtoMessage() {}
 
 func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[52]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5214,7 +5297,7 @@ func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTrailer.ProtoReflect.Descriptor instead.
 func (*SnapshotTrailer) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{52}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *SnapshotTrailer) GetFrames() uint64 {
@@ -5242,7 +5325,7 @@ type ApplyCommandsRequest struct {
 
 func (x *ApplyCommandsRequest) Reset() {
 	*x = ApplyCommandsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[53]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5254,7 +5337,7 @@ func (x *ApplyCommandsRequest) String() string {
 func (*ApplyCommandsRequest) ProtoMessage() {}
 
 func (x *ApplyCommandsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[53]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5267,7 +5350,7 @@ func (x *ApplyCommandsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyCommandsRequest.ProtoReflect.Descriptor instead.
 func (*ApplyCommandsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{53}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ApplyCommandsRequest) GetBatch() *Batch {
@@ -5288,7 +5371,7 @@ type ApplyCommandsResponse struct {
 
 func (x *ApplyCommandsResponse) Reset() {
 	*x = ApplyCommandsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[54]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5300,7 +5383,7 @@ func (x *ApplyCommandsResponse) String() string {
 func (*ApplyCommandsResponse) ProtoMessage() {}
 
 func (x *ApplyCommandsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[54]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5313,7 +5396,7 @@ func (x *ApplyCommandsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyCommandsResponse.ProtoReflect.Descriptor instead.
 func (*ApplyCommandsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{54}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ApplyCommandsResponse) GetResult() *BatchResult {
@@ -5336,7 +5419,7 @@ type GetRecordsRequest struct {
 
 func (x *GetRecordsRequest) Reset() {
 	*x = GetRecordsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[55]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5348,7 +5431,7 @@ func (x *GetRecordsRequest) String() string {
 func (*GetRecordsRequest) ProtoMessage() {}
 
 func (x *GetRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[55]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5361,7 +5444,7 @@ func (x *GetRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRecordsRequest.ProtoReflect.Descriptor instead.
 func (*GetRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{55}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *GetRecordsRequest) GetConsistency() Consistency {
@@ -5391,7 +5474,7 @@ type GetRecordsResponse struct {
 
 func (x *GetRecordsResponse) Reset() {
 	*x = GetRecordsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[56]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5403,7 +5486,7 @@ func (x *GetRecordsResponse) String() string {
 func (*GetRecordsResponse) ProtoMessage() {}
 
 func (x *GetRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[56]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5416,7 +5499,7 @@ func (x *GetRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRecordsResponse.ProtoReflect.Descriptor instead.
 func (*GetRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{56}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *GetRecordsResponse) GetRecords() []*Record {
@@ -5457,7 +5540,7 @@ type ListRecordsRequest struct {
 
 func (x *ListRecordsRequest) Reset() {
 	*x = ListRecordsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[57]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5469,7 +5552,7 @@ func (x *ListRecordsRequest) String() string {
 func (*ListRecordsRequest) ProtoMessage() {}
 
 func (x *ListRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[57]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5482,7 +5565,7 @@ func (x *ListRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRecordsRequest.ProtoReflect.Descriptor instead.
 func (*ListRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{57}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ListRecordsRequest) GetConsistency() Consistency {
@@ -5549,7 +5632,7 @@ type ListRecordsResponse struct {
 
 func (x *ListRecordsResponse) Reset() {
 	*x = ListRecordsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[58]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5561,7 +5644,7 @@ func (x *ListRecordsResponse) String() string {
 func (*ListRecordsResponse) ProtoMessage() {}
 
 func (x *ListRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[58]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5574,7 +5657,7 @@ func (x *ListRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRecordsResponse.ProtoReflect.Descriptor instead.
 func (*ListRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{58}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ListRecordsResponse) GetRecords() []*Record {
@@ -5617,7 +5700,7 @@ type WatchRecordsRequest struct {
 
 func (x *WatchRecordsRequest) Reset() {
 	*x = WatchRecordsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[59]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5629,7 +5712,7 @@ func (x *WatchRecordsRequest) String() string {
 func (*WatchRecordsRequest) ProtoMessage() {}
 
 func (x *WatchRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[59]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5642,7 +5725,7 @@ func (x *WatchRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRecordsRequest.ProtoReflect.Descriptor instead.
 func (*WatchRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{59}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *WatchRecordsRequest) GetPrefix() *RecordKey {
@@ -5691,7 +5774,7 @@ type WatchRecordsResponse struct {
 
 func (x *WatchRecordsResponse) Reset() {
 	*x = WatchRecordsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[60]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5703,7 +5786,7 @@ func (x *WatchRecordsResponse) String() string {
 func (*WatchRecordsResponse) ProtoMessage() {}
 
 func (x *WatchRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[60]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5716,7 +5799,7 @@ func (x *WatchRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRecordsResponse.ProtoReflect.Descriptor instead.
 func (*WatchRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{60}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *WatchRecordsResponse) GetEvents() []*RecordEvent {
@@ -5764,7 +5847,7 @@ type RecordEvent struct {
 
 func (x *RecordEvent) Reset() {
 	*x = RecordEvent{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[61]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5776,7 +5859,7 @@ func (x *RecordEvent) String() string {
 func (*RecordEvent) ProtoMessage() {}
 
 func (x *RecordEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[61]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5789,7 +5872,7 @@ func (x *RecordEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordEvent.ProtoReflect.Descriptor instead.
 func (*RecordEvent) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{61}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *RecordEvent) GetType() EventType {
@@ -5831,7 +5914,7 @@ type WatchEffectsRequest struct {
 
 func (x *WatchEffectsRequest) Reset() {
 	*x = WatchEffectsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[62]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5843,7 +5926,7 @@ func (x *WatchEffectsRequest) String() string {
 func (*WatchEffectsRequest) ProtoMessage() {}
 
 func (x *WatchEffectsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[62]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5856,7 +5939,7 @@ func (x *WatchEffectsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEffectsRequest.ProtoReflect.Descriptor instead.
 func (*WatchEffectsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{62}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *WatchEffectsRequest) GetNode() *NodeRef {
@@ -5877,7 +5960,7 @@ type WatchEffectsResponse struct {
 
 func (x *WatchEffectsResponse) Reset() {
 	*x = WatchEffectsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[63]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5889,7 +5972,7 @@ func (x *WatchEffectsResponse) String() string {
 func (*WatchEffectsResponse) ProtoMessage() {}
 
 func (x *WatchEffectsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[63]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5902,7 +5985,7 @@ func (x *WatchEffectsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEffectsResponse.ProtoReflect.Descriptor instead.
 func (*WatchEffectsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{63}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *WatchEffectsResponse) GetEffects() []*Effect {
@@ -5925,7 +6008,7 @@ type GetShardRequest struct {
 
 func (x *GetShardRequest) Reset() {
 	*x = GetShardRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[64]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5937,7 +6020,7 @@ func (x *GetShardRequest) String() string {
 func (*GetShardRequest) ProtoMessage() {}
 
 func (x *GetShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[64]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5950,7 +6033,7 @@ func (x *GetShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetShardRequest.ProtoReflect.Descriptor instead.
 func (*GetShardRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{64}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *GetShardRequest) GetWithHash() bool {
@@ -5994,7 +6077,7 @@ type GetShardResponse struct {
 
 func (x *GetShardResponse) Reset() {
 	*x = GetShardResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[65]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6006,7 +6089,7 @@ func (x *GetShardResponse) String() string {
 func (*GetShardResponse) ProtoMessage() {}
 
 func (x *GetShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[65]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6019,7 +6102,7 @@ func (x *GetShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetShardResponse.ProtoReflect.Descriptor instead.
 func (*GetShardResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{65}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *GetShardResponse) GetShard() uint32 {
@@ -6100,7 +6183,7 @@ type BeatRequest struct {
 
 func (x *BeatRequest) Reset() {
 	*x = BeatRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[66]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6112,7 +6195,7 @@ func (x *BeatRequest) String() string {
 func (*BeatRequest) ProtoMessage() {}
 
 func (x *BeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[66]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6125,7 +6208,7 @@ func (x *BeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeatRequest.ProtoReflect.Descriptor instead.
 func (*BeatRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{66}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *BeatRequest) GetRef() *NodeRef {
@@ -6162,7 +6245,7 @@ type BeatResponse struct {
 
 func (x *BeatResponse) Reset() {
 	*x = BeatResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[67]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6174,7 +6257,7 @@ func (x *BeatResponse) String() string {
 func (*BeatResponse) ProtoMessage() {}
 
 func (x *BeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[67]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6187,7 +6270,7 @@ func (x *BeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeatResponse.ProtoReflect.Descriptor instead.
 func (*BeatResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{67}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *BeatResponse) GetLeaseNs() int64 {
@@ -6227,7 +6310,7 @@ type FindRoomRequest struct {
 
 func (x *FindRoomRequest) Reset() {
 	*x = FindRoomRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[68]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6239,7 +6322,7 @@ func (x *FindRoomRequest) String() string {
 func (*FindRoomRequest) ProtoMessage() {}
 
 func (x *FindRoomRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[68]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6252,7 +6335,7 @@ func (x *FindRoomRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRoomRequest.ProtoReflect.Descriptor instead.
 func (*FindRoomRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{68}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *FindRoomRequest) GetFrom() *NodeRef {
@@ -6315,7 +6398,7 @@ type FindRoomResponse struct {
 
 func (x *FindRoomResponse) Reset() {
 	*x = FindRoomResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[69]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6327,7 +6410,7 @@ func (x *FindRoomResponse) String() string {
 func (*FindRoomResponse) ProtoMessage() {}
 
 func (x *FindRoomResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[69]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6340,7 +6423,7 @@ func (x *FindRoomResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRoomResponse.ProtoReflect.Descriptor instead.
 func (*FindRoomResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{69}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *FindRoomResponse) GetRooms() []*Room {
@@ -6367,7 +6450,7 @@ type Room struct {
 
 func (x *Room) Reset() {
 	*x = Room{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[70]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6379,7 +6462,7 @@ func (x *Room) String() string {
 func (*Room) ProtoMessage() {}
 
 func (x *Room) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[70]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6392,7 +6475,7 @@ func (x *Room) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Room.ProtoReflect.Descriptor instead.
 func (*Room) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{70}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Room) GetRef() *NodeRef {
@@ -6443,7 +6526,7 @@ type PlaceBundlesRequest struct {
 
 func (x *PlaceBundlesRequest) Reset() {
 	*x = PlaceBundlesRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[71]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6455,7 +6538,7 @@ func (x *PlaceBundlesRequest) String() string {
 func (*PlaceBundlesRequest) ProtoMessage() {}
 
 func (x *PlaceBundlesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[71]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6468,7 +6551,7 @@ func (x *PlaceBundlesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlaceBundlesRequest.ProtoReflect.Descriptor instead.
 func (*PlaceBundlesRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{71}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *PlaceBundlesRequest) GetFrom() *NodeRef {
@@ -6517,7 +6600,7 @@ type BundleDemand struct {
 
 func (x *BundleDemand) Reset() {
 	*x = BundleDemand{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[72]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6529,7 +6612,7 @@ func (x *BundleDemand) String() string {
 func (*BundleDemand) ProtoMessage() {}
 
 func (x *BundleDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[72]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6542,7 +6625,7 @@ func (x *BundleDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BundleDemand.ProtoReflect.Descriptor instead.
 func (*BundleDemand) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{72}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *BundleDemand) GetDemand() []*Quantity {
@@ -6567,7 +6650,7 @@ type PlaceBundlesResponse struct {
 
 func (x *PlaceBundlesResponse) Reset() {
 	*x = PlaceBundlesResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[73]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6579,7 +6662,7 @@ func (x *PlaceBundlesResponse) String() string {
 func (*PlaceBundlesResponse) ProtoMessage() {}
 
 func (x *PlaceBundlesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[73]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6592,7 +6675,7 @@ func (x *PlaceBundlesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlaceBundlesResponse.ProtoReflect.Descriptor instead.
 func (*PlaceBundlesResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{73}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *PlaceBundlesResponse) GetRooms() []*Room {
@@ -6625,7 +6708,7 @@ type GetLoadsRequest struct {
 
 func (x *GetLoadsRequest) Reset() {
 	*x = GetLoadsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[74]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6637,7 +6720,7 @@ func (x *GetLoadsRequest) String() string {
 func (*GetLoadsRequest) ProtoMessage() {}
 
 func (x *GetLoadsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[74]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6650,7 +6733,7 @@ func (x *GetLoadsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoadsRequest.ProtoReflect.Descriptor instead.
 func (*GetLoadsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{74}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{75}
 }
 
 // GetLoadsResponse has a row for each node that beats.
@@ -6664,7 +6747,7 @@ type GetLoadsResponse struct {
 
 func (x *GetLoadsResponse) Reset() {
 	*x = GetLoadsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[75]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6676,7 +6759,7 @@ func (x *GetLoadsResponse) String() string {
 func (*GetLoadsResponse) ProtoMessage() {}
 
 func (x *GetLoadsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[75]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6689,7 +6772,7 @@ func (x *GetLoadsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoadsResponse.ProtoReflect.Descriptor instead.
 func (*GetLoadsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{75}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *GetLoadsResponse) GetLoads() []*NodeLoad {
@@ -6716,7 +6799,7 @@ type NodeLoad struct {
 
 func (x *NodeLoad) Reset() {
 	*x = NodeLoad{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[76]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6728,7 +6811,7 @@ func (x *NodeLoad) String() string {
 func (*NodeLoad) ProtoMessage() {}
 
 func (x *NodeLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[76]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6741,7 +6824,7 @@ func (x *NodeLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeLoad.ProtoReflect.Descriptor instead.
 func (*NodeLoad) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{76}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *NodeLoad) GetRef() *NodeRef {
@@ -6791,7 +6874,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[77]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6803,7 +6886,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[77]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6816,7 +6899,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{77}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *JoinRequest) GetProtocol() uint32 {
@@ -6869,7 +6952,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[78]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6881,7 +6964,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[78]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6894,7 +6977,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{78}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *JoinResponse) GetCertificate() []byte {
@@ -6929,7 +7012,7 @@ type RenewRequest struct {
 
 func (x *RenewRequest) Reset() {
 	*x = RenewRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[79]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6941,7 +7024,7 @@ func (x *RenewRequest) String() string {
 func (*RenewRequest) ProtoMessage() {}
 
 func (x *RenewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[79]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6954,7 +7037,7 @@ func (x *RenewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewRequest.ProtoReflect.Descriptor instead.
 func (*RenewRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{79}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *RenewRequest) GetSigningRequest() []byte {
@@ -6975,7 +7058,7 @@ type RenewResponse struct {
 
 func (x *RenewResponse) Reset() {
 	*x = RenewResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[80]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6987,7 +7070,7 @@ func (x *RenewResponse) String() string {
 func (*RenewResponse) ProtoMessage() {}
 
 func (x *RenewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[80]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7000,7 +7083,7 @@ func (x *RenewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewResponse.ProtoReflect.Descriptor instead.
 func (*RenewResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{80}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *RenewResponse) GetCertificate() []byte {
@@ -7114,7 +7197,12 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\x05value\x18\x01 \x01(\fR\x05value\x12\x16\n" +
 	"\x06submit\x18\x02 \x01(\fR\x06submit\x12\x1a\n" +
 	"\btemplate\x18\x03 \x01(\fR\btemplate\x12\x14\n" +
-	"\x05needs\x18\x04 \x01(\fR\x05needs\"S\n" +
+	"\x05needs\x18\x04 \x01(\fR\x05needs\"m\n" +
+	"\rDetachedActor\x12\x14\n" +
+	"\x05hello\x18\x01 \x01(\fR\x05hello\x12\x1a\n" +
+	"\btemplate\x18\x02 \x01(\fR\btemplate\x12\x16\n" +
+	"\x06submit\x18\x03 \x01(\fR\x06submit\x12\x12\n" +
+	"\x04puts\x18\x04 \x03(\fR\x04puts\"S\n" +
 	"\rLineageRecord\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\fR\x06taskId\x12\x15\n" +
 	"\x06job_id\x18\x02 \x01(\fR\x05jobId\x12\x12\n" +
@@ -7220,11 +7308,12 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\tDeleteKey\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x18\n" +
-	"\aversion\x18\x03 \x01(\x04R\aversion\"e\n" +
+	"\aversion\x18\x03 \x01(\x04R\aversion\"|\n" +
 	"\fInheritActor\x12\x19\n" +
 	"\bactor_id\x18\x01 \x01(\fR\aactorId\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\fR\x04from\x12&\n" +
-	"\x04node\x18\x03 \x01(\v2\x12.mobula.v1.NodeRefR\x04node\"@\n" +
+	"\x04node\x18\x03 \x01(\v2\x12.mobula.v1.NodeRefR\x04node\x12\x15\n" +
+	"\x06job_id\x18\x04 \x01(\fR\x05jobId\"@\n" +
 	"\n" +
 	"PutLineage\x122\n" +
 	"\arecords\x18\x01 \x03(\v2\x18.mobula.v1.LineageRecordR\arecords\"*\n" +
@@ -7562,7 +7651,7 @@ func file_mobula_v1_controlplane_proto_rawDescGZIP() []byte {
 }
 
 var file_mobula_v1_controlplane_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_mobula_v1_controlplane_proto_msgTypes = make([]protoimpl.MessageInfo, 81)
+var file_mobula_v1_controlplane_proto_msgTypes = make([]protoimpl.MessageInfo, 82)
 var file_mobula_v1_controlplane_proto_goTypes = []any{
 	(Table)(0),                    // 0: mobula.v1.Table
 	(CauseKind)(0),                // 1: mobula.v1.CauseKind
@@ -7587,76 +7676,77 @@ var file_mobula_v1_controlplane_proto_goTypes = []any{
 	(*FunctionRecord)(nil),        // 20: mobula.v1.FunctionRecord
 	(*KeyRecord)(nil),             // 21: mobula.v1.KeyRecord
 	(*Will)(nil),                  // 22: mobula.v1.Will
-	(*LineageRecord)(nil),         // 23: mobula.v1.LineageRecord
-	(*Command)(nil),               // 24: mobula.v1.Command
-	(*RegisterNode)(nil),          // 25: mobula.v1.RegisterNode
-	(*DrainNode)(nil),             // 26: mobula.v1.DrainNode
-	(*MarkNodeDead)(nil),          // 27: mobula.v1.MarkNodeDead
-	(*StartJob)(nil),              // 28: mobula.v1.StartJob
-	(*FinishJob)(nil),             // 29: mobula.v1.FinishJob
-	(*CreateActor)(nil),           // 30: mobula.v1.CreateActor
-	(*MarkActorAlive)(nil),        // 31: mobula.v1.MarkActorAlive
-	(*MarkActorDead)(nil),         // 32: mobula.v1.MarkActorDead
-	(*EndActor)(nil),              // 33: mobula.v1.EndActor
-	(*PutFunctions)(nil),          // 34: mobula.v1.PutFunctions
-	(*PutKey)(nil),                // 35: mobula.v1.PutKey
-	(*DeleteKey)(nil),             // 36: mobula.v1.DeleteKey
-	(*InheritActor)(nil),          // 37: mobula.v1.InheritActor
-	(*PutLineage)(nil),            // 38: mobula.v1.PutLineage
-	(*DeleteLineage)(nil),         // 39: mobula.v1.DeleteLineage
-	(*AckEffects)(nil),            // 40: mobula.v1.AckEffects
-	(*StateLimits)(nil),           // 41: mobula.v1.StateLimits
-	(*SetLimits)(nil),             // 42: mobula.v1.SetLimits
-	(*ServerRecord)(nil),          // 43: mobula.v1.ServerRecord
-	(*Layout)(nil),                // 44: mobula.v1.Layout
-	(*ShardRecord)(nil),           // 45: mobula.v1.ShardRecord
-	(*SetLayout)(nil),             // 46: mobula.v1.SetLayout
-	(*Split)(nil),                 // 47: mobula.v1.Split
-	(*Adopt)(nil),                 // 48: mobula.v1.Adopt
-	(*Mirror)(nil),                // 49: mobula.v1.Mirror
-	(*CommandResult)(nil),         // 50: mobula.v1.CommandResult
-	(*Batch)(nil),                 // 51: mobula.v1.Batch
-	(*BatchResult)(nil),           // 52: mobula.v1.BatchResult
-	(*LogEntry)(nil),              // 53: mobula.v1.LogEntry
-	(*Effect)(nil),                // 54: mobula.v1.Effect
-	(*DrainEffect)(nil),           // 55: mobula.v1.DrainEffect
-	(*EndActorEffect)(nil),        // 56: mobula.v1.EndActorEffect
-	(*EndJobEffect)(nil),          // 57: mobula.v1.EndJobEffect
-	(*ClientRecord)(nil),          // 58: mobula.v1.ClientRecord
-	(*ResultRecord)(nil),          // 59: mobula.v1.ResultRecord
-	(*StateHeader)(nil),           // 60: mobula.v1.StateHeader
-	(*SnapshotRecord)(nil),        // 61: mobula.v1.SnapshotRecord
-	(*SnapshotTrailer)(nil),       // 62: mobula.v1.SnapshotTrailer
-	(*ApplyCommandsRequest)(nil),  // 63: mobula.v1.ApplyCommandsRequest
-	(*ApplyCommandsResponse)(nil), // 64: mobula.v1.ApplyCommandsResponse
-	(*GetRecordsRequest)(nil),     // 65: mobula.v1.GetRecordsRequest
-	(*GetRecordsResponse)(nil),    // 66: mobula.v1.GetRecordsResponse
-	(*ListRecordsRequest)(nil),    // 67: mobula.v1.ListRecordsRequest
-	(*ListRecordsResponse)(nil),   // 68: mobula.v1.ListRecordsResponse
-	(*WatchRecordsRequest)(nil),   // 69: mobula.v1.WatchRecordsRequest
-	(*WatchRecordsResponse)(nil),  // 70: mobula.v1.WatchRecordsResponse
-	(*RecordEvent)(nil),           // 71: mobula.v1.RecordEvent
-	(*WatchEffectsRequest)(nil),   // 72: mobula.v1.WatchEffectsRequest
-	(*WatchEffectsResponse)(nil),  // 73: mobula.v1.WatchEffectsResponse
-	(*GetShardRequest)(nil),       // 74: mobula.v1.GetShardRequest
-	(*GetShardResponse)(nil),      // 75: mobula.v1.GetShardResponse
-	(*BeatRequest)(nil),           // 76: mobula.v1.BeatRequest
-	(*BeatResponse)(nil),          // 77: mobula.v1.BeatResponse
-	(*FindRoomRequest)(nil),       // 78: mobula.v1.FindRoomRequest
-	(*FindRoomResponse)(nil),      // 79: mobula.v1.FindRoomResponse
-	(*Room)(nil),                  // 80: mobula.v1.Room
-	(*PlaceBundlesRequest)(nil),   // 81: mobula.v1.PlaceBundlesRequest
-	(*BundleDemand)(nil),          // 82: mobula.v1.BundleDemand
-	(*PlaceBundlesResponse)(nil),  // 83: mobula.v1.PlaceBundlesResponse
-	(*GetLoadsRequest)(nil),       // 84: mobula.v1.GetLoadsRequest
-	(*GetLoadsResponse)(nil),      // 85: mobula.v1.GetLoadsResponse
-	(*NodeLoad)(nil),              // 86: mobula.v1.NodeLoad
-	(*JoinRequest)(nil),           // 87: mobula.v1.JoinRequest
-	(*JoinResponse)(nil),          // 88: mobula.v1.JoinResponse
-	(*RenewRequest)(nil),          // 89: mobula.v1.RenewRequest
-	(*RenewResponse)(nil),         // 90: mobula.v1.RenewResponse
-	(Language)(0),                 // 91: mobula.v1.Language
-	(PlacementGroupStrategy)(0),   // 92: mobula.v1.PlacementGroupStrategy
+	(*DetachedActor)(nil),         // 23: mobula.v1.DetachedActor
+	(*LineageRecord)(nil),         // 24: mobula.v1.LineageRecord
+	(*Command)(nil),               // 25: mobula.v1.Command
+	(*RegisterNode)(nil),          // 26: mobula.v1.RegisterNode
+	(*DrainNode)(nil),             // 27: mobula.v1.DrainNode
+	(*MarkNodeDead)(nil),          // 28: mobula.v1.MarkNodeDead
+	(*StartJob)(nil),              // 29: mobula.v1.StartJob
+	(*FinishJob)(nil),             // 30: mobula.v1.FinishJob
+	(*CreateActor)(nil),           // 31: mobula.v1.CreateActor
+	(*MarkActorAlive)(nil),        // 32: mobula.v1.MarkActorAlive
+	(*MarkActorDead)(nil),         // 33: mobula.v1.MarkActorDead
+	(*EndActor)(nil),              // 34: mobula.v1.EndActor
+	(*PutFunctions)(nil),          // 35: mobula.v1.PutFunctions
+	(*PutKey)(nil),                // 36: mobula.v1.PutKey
+	(*DeleteKey)(nil),             // 37: mobula.v1.DeleteKey
+	(*InheritActor)(nil),          // 38: mobula.v1.InheritActor
+	(*PutLineage)(nil),            // 39: mobula.v1.PutLineage
+	(*DeleteLineage)(nil),         // 40: mobula.v1.DeleteLineage
+	(*AckEffects)(nil),            // 41: mobula.v1.AckEffects
+	(*StateLimits)(nil),           // 42: mobula.v1.StateLimits
+	(*SetLimits)(nil),             // 43: mobula.v1.SetLimits
+	(*ServerRecord)(nil),          // 44: mobula.v1.ServerRecord
+	(*Layout)(nil),                // 45: mobula.v1.Layout
+	(*ShardRecord)(nil),           // 46: mobula.v1.ShardRecord
+	(*SetLayout)(nil),             // 47: mobula.v1.SetLayout
+	(*Split)(nil),                 // 48: mobula.v1.Split
+	(*Adopt)(nil),                 // 49: mobula.v1.Adopt
+	(*Mirror)(nil),                // 50: mobula.v1.Mirror
+	(*CommandResult)(nil),         // 51: mobula.v1.CommandResult
+	(*Batch)(nil),                 // 52: mobula.v1.Batch
+	(*BatchResult)(nil),           // 53: mobula.v1.BatchResult
+	(*LogEntry)(nil),              // 54: mobula.v1.LogEntry
+	(*Effect)(nil),                // 55: mobula.v1.Effect
+	(*DrainEffect)(nil),           // 56: mobula.v1.DrainEffect
+	(*EndActorEffect)(nil),        // 57: mobula.v1.EndActorEffect
+	(*EndJobEffect)(nil),          // 58: mobula.v1.EndJobEffect
+	(*ClientRecord)(nil),          // 59: mobula.v1.ClientRecord
+	(*ResultRecord)(nil),          // 60: mobula.v1.ResultRecord
+	(*StateHeader)(nil),           // 61: mobula.v1.StateHeader
+	(*SnapshotRecord)(nil),        // 62: mobula.v1.SnapshotRecord
+	(*SnapshotTrailer)(nil),       // 63: mobula.v1.SnapshotTrailer
+	(*ApplyCommandsRequest)(nil),  // 64: mobula.v1.ApplyCommandsRequest
+	(*ApplyCommandsResponse)(nil), // 65: mobula.v1.ApplyCommandsResponse
+	(*GetRecordsRequest)(nil),     // 66: mobula.v1.GetRecordsRequest
+	(*GetRecordsResponse)(nil),    // 67: mobula.v1.GetRecordsResponse
+	(*ListRecordsRequest)(nil),    // 68: mobula.v1.ListRecordsRequest
+	(*ListRecordsResponse)(nil),   // 69: mobula.v1.ListRecordsResponse
+	(*WatchRecordsRequest)(nil),   // 70: mobula.v1.WatchRecordsRequest
+	(*WatchRecordsResponse)(nil),  // 71: mobula.v1.WatchRecordsResponse
+	(*RecordEvent)(nil),           // 72: mobula.v1.RecordEvent
+	(*WatchEffectsRequest)(nil),   // 73: mobula.v1.WatchEffectsRequest
+	(*WatchEffectsResponse)(nil),  // 74: mobula.v1.WatchEffectsResponse
+	(*GetShardRequest)(nil),       // 75: mobula.v1.GetShardRequest
+	(*GetShardResponse)(nil),      // 76: mobula.v1.GetShardResponse
+	(*BeatRequest)(nil),           // 77: mobula.v1.BeatRequest
+	(*BeatResponse)(nil),          // 78: mobula.v1.BeatResponse
+	(*FindRoomRequest)(nil),       // 79: mobula.v1.FindRoomRequest
+	(*FindRoomResponse)(nil),      // 80: mobula.v1.FindRoomResponse
+	(*Room)(nil),                  // 81: mobula.v1.Room
+	(*PlaceBundlesRequest)(nil),   // 82: mobula.v1.PlaceBundlesRequest
+	(*BundleDemand)(nil),          // 83: mobula.v1.BundleDemand
+	(*PlaceBundlesResponse)(nil),  // 84: mobula.v1.PlaceBundlesResponse
+	(*GetLoadsRequest)(nil),       // 85: mobula.v1.GetLoadsRequest
+	(*GetLoadsResponse)(nil),      // 86: mobula.v1.GetLoadsResponse
+	(*NodeLoad)(nil),              // 87: mobula.v1.NodeLoad
+	(*JoinRequest)(nil),           // 88: mobula.v1.JoinRequest
+	(*JoinResponse)(nil),          // 89: mobula.v1.JoinResponse
+	(*RenewRequest)(nil),          // 90: mobula.v1.RenewRequest
+	(*RenewResponse)(nil),         // 91: mobula.v1.RenewResponse
+	(Language)(0),                 // 92: mobula.v1.Language
+	(PlacementGroupStrategy)(0),   // 93: mobula.v1.PlacementGroupStrategy
 }
 var file_mobula_v1_controlplane_proto_depIdxs = []int32{
 	0,   // 0: mobula.v1.RecordKey.table:type_name -> mobula.v1.Table
@@ -7666,7 +7756,7 @@ var file_mobula_v1_controlplane_proto_depIdxs = []int32{
 	19,  // 4: mobula.v1.Record.name:type_name -> mobula.v1.NameRecord
 	20,  // 5: mobula.v1.Record.function:type_name -> mobula.v1.FunctionRecord
 	21,  // 6: mobula.v1.Record.key:type_name -> mobula.v1.KeyRecord
-	23,  // 7: mobula.v1.Record.lineage:type_name -> mobula.v1.LineageRecord
+	24,  // 7: mobula.v1.Record.lineage:type_name -> mobula.v1.LineageRecord
 	1,   // 8: mobula.v1.Cause.kind:type_name -> mobula.v1.CauseKind
 	12,  // 9: mobula.v1.Cause.node:type_name -> mobula.v1.NodeRef
 	12,  // 10: mobula.v1.NodeRecord.ref:type_name -> mobula.v1.NodeRef
@@ -7675,7 +7765,7 @@ var file_mobula_v1_controlplane_proto_depIdxs = []int32{
 	15,  // 13: mobula.v1.NodeRecord.labels:type_name -> mobula.v1.NodeLabel
 	13,  // 14: mobula.v1.NodeRecord.cause:type_name -> mobula.v1.Cause
 	3,   // 15: mobula.v1.JobRecord.status:type_name -> mobula.v1.JobStatus
-	91,  // 16: mobula.v1.JobRecord.language:type_name -> mobula.v1.Language
+	92,  // 16: mobula.v1.JobRecord.language:type_name -> mobula.v1.Language
 	12,  // 17: mobula.v1.JobRecord.node:type_name -> mobula.v1.NodeRef
 	13,  // 18: mobula.v1.JobRecord.cause:type_name -> mobula.v1.Cause
 	4,   // 19: mobula.v1.ActorRecord.status:type_name -> mobula.v1.ActorStatus
@@ -7683,35 +7773,35 @@ var file_mobula_v1_controlplane_proto_depIdxs = []int32{
 	13,  // 21: mobula.v1.ActorRecord.cause:type_name -> mobula.v1.Cause
 	12,  // 22: mobula.v1.ActorRecord.home:type_name -> mobula.v1.NodeRef
 	18,  // 23: mobula.v1.NameRecord.actor:type_name -> mobula.v1.ActorRecord
-	91,  // 24: mobula.v1.FunctionRecord.language:type_name -> mobula.v1.Language
-	25,  // 25: mobula.v1.Command.register_node:type_name -> mobula.v1.RegisterNode
-	26,  // 26: mobula.v1.Command.drain_node:type_name -> mobula.v1.DrainNode
-	27,  // 27: mobula.v1.Command.mark_node_dead:type_name -> mobula.v1.MarkNodeDead
-	28,  // 28: mobula.v1.Command.start_job:type_name -> mobula.v1.StartJob
-	29,  // 29: mobula.v1.Command.finish_job:type_name -> mobula.v1.FinishJob
-	30,  // 30: mobula.v1.Command.create_actor:type_name -> mobula.v1.CreateActor
-	31,  // 31: mobula.v1.Command.mark_actor_alive:type_name -> mobula.v1.MarkActorAlive
-	32,  // 32: mobula.v1.Command.mark_actor_dead:type_name -> mobula.v1.MarkActorDead
-	33,  // 33: mobula.v1.Command.end_actor:type_name -> mobula.v1.EndActor
-	34,  // 34: mobula.v1.Command.put_functions:type_name -> mobula.v1.PutFunctions
-	35,  // 35: mobula.v1.Command.put_key:type_name -> mobula.v1.PutKey
-	36,  // 36: mobula.v1.Command.delete_key:type_name -> mobula.v1.DeleteKey
-	38,  // 37: mobula.v1.Command.put_lineage:type_name -> mobula.v1.PutLineage
-	39,  // 38: mobula.v1.Command.delete_lineage:type_name -> mobula.v1.DeleteLineage
-	40,  // 39: mobula.v1.Command.ack_effects:type_name -> mobula.v1.AckEffects
-	42,  // 40: mobula.v1.Command.set_limits:type_name -> mobula.v1.SetLimits
-	46,  // 41: mobula.v1.Command.set_layout:type_name -> mobula.v1.SetLayout
-	47,  // 42: mobula.v1.Command.split:type_name -> mobula.v1.Split
-	48,  // 43: mobula.v1.Command.adopt:type_name -> mobula.v1.Adopt
-	49,  // 44: mobula.v1.Command.mirror:type_name -> mobula.v1.Mirror
-	37,  // 45: mobula.v1.Command.inherit_actor:type_name -> mobula.v1.InheritActor
+	92,  // 24: mobula.v1.FunctionRecord.language:type_name -> mobula.v1.Language
+	26,  // 25: mobula.v1.Command.register_node:type_name -> mobula.v1.RegisterNode
+	27,  // 26: mobula.v1.Command.drain_node:type_name -> mobula.v1.DrainNode
+	28,  // 27: mobula.v1.Command.mark_node_dead:type_name -> mobula.v1.MarkNodeDead
+	29,  // 28: mobula.v1.Command.start_job:type_name -> mobula.v1.StartJob
+	30,  // 29: mobula.v1.Command.finish_job:type_name -> mobula.v1.FinishJob
+	31,  // 30: mobula.v1.Command.create_actor:type_name -> mobula.v1.CreateActor
+	32,  // 31: mobula.v1.Command.mark_actor_alive:type_name -> mobula.v1.MarkActorAlive
+	33,  // 32: mobula.v1.Command.mark_actor_dead:type_name -> mobula.v1.MarkActorDead
+	34,  // 33: mobula.v1.Command.end_actor:type_name -> mobula.v1.EndActor
+	35,  // 34: mobula.v1.Command.put_functions:type_name -> mobula.v1.PutFunctions
+	36,  // 35: mobula.v1.Command.put_key:type_name -> mobula.v1.PutKey
+	37,  // 36: mobula.v1.Command.delete_key:type_name -> mobula.v1.DeleteKey
+	39,  // 37: mobula.v1.Command.put_lineage:type_name -> mobula.v1.PutLineage
+	40,  // 38: mobula.v1.Command.delete_lineage:type_name -> mobula.v1.DeleteLineage
+	41,  // 39: mobula.v1.Command.ack_effects:type_name -> mobula.v1.AckEffects
+	43,  // 40: mobula.v1.Command.set_limits:type_name -> mobula.v1.SetLimits
+	47,  // 41: mobula.v1.Command.set_layout:type_name -> mobula.v1.SetLayout
+	48,  // 42: mobula.v1.Command.split:type_name -> mobula.v1.Split
+	49,  // 43: mobula.v1.Command.adopt:type_name -> mobula.v1.Adopt
+	50,  // 44: mobula.v1.Command.mirror:type_name -> mobula.v1.Mirror
+	38,  // 45: mobula.v1.Command.inherit_actor:type_name -> mobula.v1.InheritActor
 	12,  // 46: mobula.v1.RegisterNode.ref:type_name -> mobula.v1.NodeRef
 	14,  // 47: mobula.v1.RegisterNode.resources:type_name -> mobula.v1.Quantity
 	15,  // 48: mobula.v1.RegisterNode.labels:type_name -> mobula.v1.NodeLabel
 	12,  // 49: mobula.v1.DrainNode.ref:type_name -> mobula.v1.NodeRef
 	12,  // 50: mobula.v1.MarkNodeDead.ref:type_name -> mobula.v1.NodeRef
 	13,  // 51: mobula.v1.MarkNodeDead.cause:type_name -> mobula.v1.Cause
-	91,  // 52: mobula.v1.StartJob.language:type_name -> mobula.v1.Language
+	92,  // 52: mobula.v1.StartJob.language:type_name -> mobula.v1.Language
 	12,  // 53: mobula.v1.StartJob.node:type_name -> mobula.v1.NodeRef
 	3,   // 54: mobula.v1.FinishJob.status:type_name -> mobula.v1.JobStatus
 	13,  // 55: mobula.v1.FinishJob.cause:type_name -> mobula.v1.Cause
@@ -7721,36 +7811,36 @@ var file_mobula_v1_controlplane_proto_depIdxs = []int32{
 	20,  // 59: mobula.v1.PutFunctions.functions:type_name -> mobula.v1.FunctionRecord
 	9,   // 60: mobula.v1.PutKey.condition:type_name -> mobula.v1.PutKey.Condition
 	12,  // 61: mobula.v1.InheritActor.node:type_name -> mobula.v1.NodeRef
-	23,  // 62: mobula.v1.PutLineage.records:type_name -> mobula.v1.LineageRecord
+	24,  // 62: mobula.v1.PutLineage.records:type_name -> mobula.v1.LineageRecord
 	12,  // 63: mobula.v1.AckEffects.node:type_name -> mobula.v1.NodeRef
-	41,  // 64: mobula.v1.SetLimits.limits:type_name -> mobula.v1.StateLimits
+	42,  // 64: mobula.v1.SetLimits.limits:type_name -> mobula.v1.StateLimits
 	5,   // 65: mobula.v1.ServerRecord.status:type_name -> mobula.v1.ServerStatus
-	43,  // 66: mobula.v1.Layout.servers:type_name -> mobula.v1.ServerRecord
-	45,  // 67: mobula.v1.Layout.shards:type_name -> mobula.v1.ShardRecord
-	44,  // 68: mobula.v1.SetLayout.layout:type_name -> mobula.v1.Layout
-	61,  // 69: mobula.v1.Adopt.records:type_name -> mobula.v1.SnapshotRecord
+	44,  // 66: mobula.v1.Layout.servers:type_name -> mobula.v1.ServerRecord
+	46,  // 67: mobula.v1.Layout.shards:type_name -> mobula.v1.ShardRecord
+	45,  // 68: mobula.v1.SetLayout.layout:type_name -> mobula.v1.Layout
+	62,  // 69: mobula.v1.Adopt.records:type_name -> mobula.v1.SnapshotRecord
 	11,  // 70: mobula.v1.Mirror.records:type_name -> mobula.v1.Record
-	41,  // 71: mobula.v1.Mirror.limits:type_name -> mobula.v1.StateLimits
+	42,  // 71: mobula.v1.Mirror.limits:type_name -> mobula.v1.StateLimits
 	6,   // 72: mobula.v1.CommandResult.code:type_name -> mobula.v1.ResultCode
-	24,  // 73: mobula.v1.Batch.commands:type_name -> mobula.v1.Command
-	50,  // 74: mobula.v1.BatchResult.results:type_name -> mobula.v1.CommandResult
-	51,  // 75: mobula.v1.LogEntry.batches:type_name -> mobula.v1.Batch
+	25,  // 73: mobula.v1.Batch.commands:type_name -> mobula.v1.Command
+	51,  // 74: mobula.v1.BatchResult.results:type_name -> mobula.v1.CommandResult
+	52,  // 75: mobula.v1.LogEntry.batches:type_name -> mobula.v1.Batch
 	12,  // 76: mobula.v1.Effect.node:type_name -> mobula.v1.NodeRef
-	55,  // 77: mobula.v1.Effect.drain:type_name -> mobula.v1.DrainEffect
-	56,  // 78: mobula.v1.Effect.end_actor:type_name -> mobula.v1.EndActorEffect
-	57,  // 79: mobula.v1.Effect.end_job:type_name -> mobula.v1.EndJobEffect
-	50,  // 80: mobula.v1.ResultRecord.result:type_name -> mobula.v1.CommandResult
-	41,  // 81: mobula.v1.StateHeader.limits:type_name -> mobula.v1.StateLimits
-	44,  // 82: mobula.v1.StateHeader.layout:type_name -> mobula.v1.Layout
-	60,  // 83: mobula.v1.SnapshotRecord.header:type_name -> mobula.v1.StateHeader
+	56,  // 77: mobula.v1.Effect.drain:type_name -> mobula.v1.DrainEffect
+	57,  // 78: mobula.v1.Effect.end_actor:type_name -> mobula.v1.EndActorEffect
+	58,  // 79: mobula.v1.Effect.end_job:type_name -> mobula.v1.EndJobEffect
+	51,  // 80: mobula.v1.ResultRecord.result:type_name -> mobula.v1.CommandResult
+	42,  // 81: mobula.v1.StateHeader.limits:type_name -> mobula.v1.StateLimits
+	45,  // 82: mobula.v1.StateHeader.layout:type_name -> mobula.v1.Layout
+	61,  // 83: mobula.v1.SnapshotRecord.header:type_name -> mobula.v1.StateHeader
 	11,  // 84: mobula.v1.SnapshotRecord.record:type_name -> mobula.v1.Record
-	58,  // 85: mobula.v1.SnapshotRecord.client:type_name -> mobula.v1.ClientRecord
-	59,  // 86: mobula.v1.SnapshotRecord.result:type_name -> mobula.v1.ResultRecord
-	54,  // 87: mobula.v1.SnapshotRecord.effect:type_name -> mobula.v1.Effect
-	62,  // 88: mobula.v1.SnapshotRecord.trailer:type_name -> mobula.v1.SnapshotTrailer
-	71,  // 89: mobula.v1.SnapshotRecord.journal:type_name -> mobula.v1.RecordEvent
-	51,  // 90: mobula.v1.ApplyCommandsRequest.batch:type_name -> mobula.v1.Batch
-	52,  // 91: mobula.v1.ApplyCommandsResponse.result:type_name -> mobula.v1.BatchResult
+	59,  // 85: mobula.v1.SnapshotRecord.client:type_name -> mobula.v1.ClientRecord
+	60,  // 86: mobula.v1.SnapshotRecord.result:type_name -> mobula.v1.ResultRecord
+	55,  // 87: mobula.v1.SnapshotRecord.effect:type_name -> mobula.v1.Effect
+	63,  // 88: mobula.v1.SnapshotRecord.trailer:type_name -> mobula.v1.SnapshotTrailer
+	72,  // 89: mobula.v1.SnapshotRecord.journal:type_name -> mobula.v1.RecordEvent
+	52,  // 90: mobula.v1.ApplyCommandsRequest.batch:type_name -> mobula.v1.Batch
+	53,  // 91: mobula.v1.ApplyCommandsResponse.result:type_name -> mobula.v1.BatchResult
 	7,   // 92: mobula.v1.GetRecordsRequest.consistency:type_name -> mobula.v1.Consistency
 	10,  // 93: mobula.v1.GetRecordsRequest.keys:type_name -> mobula.v1.RecordKey
 	11,  // 94: mobula.v1.GetRecordsResponse.records:type_name -> mobula.v1.Record
@@ -7758,53 +7848,53 @@ var file_mobula_v1_controlplane_proto_depIdxs = []int32{
 	10,  // 96: mobula.v1.ListRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
 	11,  // 97: mobula.v1.ListRecordsResponse.records:type_name -> mobula.v1.Record
 	10,  // 98: mobula.v1.WatchRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
-	71,  // 99: mobula.v1.WatchRecordsResponse.events:type_name -> mobula.v1.RecordEvent
+	72,  // 99: mobula.v1.WatchRecordsResponse.events:type_name -> mobula.v1.RecordEvent
 	8,   // 100: mobula.v1.RecordEvent.type:type_name -> mobula.v1.EventType
 	10,  // 101: mobula.v1.RecordEvent.key:type_name -> mobula.v1.RecordKey
 	11,  // 102: mobula.v1.RecordEvent.record:type_name -> mobula.v1.Record
 	12,  // 103: mobula.v1.WatchEffectsRequest.node:type_name -> mobula.v1.NodeRef
-	54,  // 104: mobula.v1.WatchEffectsResponse.effects:type_name -> mobula.v1.Effect
-	41,  // 105: mobula.v1.GetShardResponse.limits:type_name -> mobula.v1.StateLimits
+	55,  // 104: mobula.v1.WatchEffectsResponse.effects:type_name -> mobula.v1.Effect
+	42,  // 105: mobula.v1.GetShardResponse.limits:type_name -> mobula.v1.StateLimits
 	12,  // 106: mobula.v1.BeatRequest.ref:type_name -> mobula.v1.NodeRef
 	14,  // 107: mobula.v1.BeatRequest.free:type_name -> mobula.v1.Quantity
 	12,  // 108: mobula.v1.FindRoomRequest.from:type_name -> mobula.v1.NodeRef
 	14,  // 109: mobula.v1.FindRoomRequest.demand:type_name -> mobula.v1.Quantity
 	15,  // 110: mobula.v1.FindRoomRequest.labels:type_name -> mobula.v1.NodeLabel
-	80,  // 111: mobula.v1.FindRoomResponse.rooms:type_name -> mobula.v1.Room
+	81,  // 111: mobula.v1.FindRoomResponse.rooms:type_name -> mobula.v1.Room
 	12,  // 112: mobula.v1.Room.ref:type_name -> mobula.v1.NodeRef
 	12,  // 113: mobula.v1.PlaceBundlesRequest.from:type_name -> mobula.v1.NodeRef
-	82,  // 114: mobula.v1.PlaceBundlesRequest.bundles:type_name -> mobula.v1.BundleDemand
-	92,  // 115: mobula.v1.PlaceBundlesRequest.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	83,  // 114: mobula.v1.PlaceBundlesRequest.bundles:type_name -> mobula.v1.BundleDemand
+	93,  // 115: mobula.v1.PlaceBundlesRequest.strategy:type_name -> mobula.v1.PlacementGroupStrategy
 	14,  // 116: mobula.v1.BundleDemand.demand:type_name -> mobula.v1.Quantity
-	80,  // 117: mobula.v1.PlaceBundlesResponse.rooms:type_name -> mobula.v1.Room
-	86,  // 118: mobula.v1.GetLoadsResponse.loads:type_name -> mobula.v1.NodeLoad
+	81,  // 117: mobula.v1.PlaceBundlesResponse.rooms:type_name -> mobula.v1.Room
+	87,  // 118: mobula.v1.GetLoadsResponse.loads:type_name -> mobula.v1.NodeLoad
 	12,  // 119: mobula.v1.NodeLoad.ref:type_name -> mobula.v1.NodeRef
 	14,  // 120: mobula.v1.NodeLoad.free:type_name -> mobula.v1.Quantity
 	12,  // 121: mobula.v1.JoinRequest.ref:type_name -> mobula.v1.NodeRef
-	63,  // 122: mobula.v1.ControlPlaneService.ApplyCommands:input_type -> mobula.v1.ApplyCommandsRequest
-	65,  // 123: mobula.v1.ControlPlaneService.GetRecords:input_type -> mobula.v1.GetRecordsRequest
-	67,  // 124: mobula.v1.ControlPlaneService.ListRecords:input_type -> mobula.v1.ListRecordsRequest
-	69,  // 125: mobula.v1.ControlPlaneService.WatchRecords:input_type -> mobula.v1.WatchRecordsRequest
-	72,  // 126: mobula.v1.ControlPlaneService.WatchEffects:input_type -> mobula.v1.WatchEffectsRequest
-	74,  // 127: mobula.v1.ControlPlaneService.GetShard:input_type -> mobula.v1.GetShardRequest
-	76,  // 128: mobula.v1.ControlPlaneService.Beat:input_type -> mobula.v1.BeatRequest
-	78,  // 129: mobula.v1.ControlPlaneService.FindRoom:input_type -> mobula.v1.FindRoomRequest
-	81,  // 130: mobula.v1.ControlPlaneService.PlaceBundles:input_type -> mobula.v1.PlaceBundlesRequest
-	84,  // 131: mobula.v1.ControlPlaneService.GetLoads:input_type -> mobula.v1.GetLoadsRequest
-	87,  // 132: mobula.v1.ClusterService.Join:input_type -> mobula.v1.JoinRequest
-	89,  // 133: mobula.v1.ClusterService.Renew:input_type -> mobula.v1.RenewRequest
-	64,  // 134: mobula.v1.ControlPlaneService.ApplyCommands:output_type -> mobula.v1.ApplyCommandsResponse
-	66,  // 135: mobula.v1.ControlPlaneService.GetRecords:output_type -> mobula.v1.GetRecordsResponse
-	68,  // 136: mobula.v1.ControlPlaneService.ListRecords:output_type -> mobula.v1.ListRecordsResponse
-	70,  // 137: mobula.v1.ControlPlaneService.WatchRecords:output_type -> mobula.v1.WatchRecordsResponse
-	73,  // 138: mobula.v1.ControlPlaneService.WatchEffects:output_type -> mobula.v1.WatchEffectsResponse
-	75,  // 139: mobula.v1.ControlPlaneService.GetShard:output_type -> mobula.v1.GetShardResponse
-	77,  // 140: mobula.v1.ControlPlaneService.Beat:output_type -> mobula.v1.BeatResponse
-	79,  // 141: mobula.v1.ControlPlaneService.FindRoom:output_type -> mobula.v1.FindRoomResponse
-	83,  // 142: mobula.v1.ControlPlaneService.PlaceBundles:output_type -> mobula.v1.PlaceBundlesResponse
-	85,  // 143: mobula.v1.ControlPlaneService.GetLoads:output_type -> mobula.v1.GetLoadsResponse
-	88,  // 144: mobula.v1.ClusterService.Join:output_type -> mobula.v1.JoinResponse
-	90,  // 145: mobula.v1.ClusterService.Renew:output_type -> mobula.v1.RenewResponse
+	64,  // 122: mobula.v1.ControlPlaneService.ApplyCommands:input_type -> mobula.v1.ApplyCommandsRequest
+	66,  // 123: mobula.v1.ControlPlaneService.GetRecords:input_type -> mobula.v1.GetRecordsRequest
+	68,  // 124: mobula.v1.ControlPlaneService.ListRecords:input_type -> mobula.v1.ListRecordsRequest
+	70,  // 125: mobula.v1.ControlPlaneService.WatchRecords:input_type -> mobula.v1.WatchRecordsRequest
+	73,  // 126: mobula.v1.ControlPlaneService.WatchEffects:input_type -> mobula.v1.WatchEffectsRequest
+	75,  // 127: mobula.v1.ControlPlaneService.GetShard:input_type -> mobula.v1.GetShardRequest
+	77,  // 128: mobula.v1.ControlPlaneService.Beat:input_type -> mobula.v1.BeatRequest
+	79,  // 129: mobula.v1.ControlPlaneService.FindRoom:input_type -> mobula.v1.FindRoomRequest
+	82,  // 130: mobula.v1.ControlPlaneService.PlaceBundles:input_type -> mobula.v1.PlaceBundlesRequest
+	85,  // 131: mobula.v1.ControlPlaneService.GetLoads:input_type -> mobula.v1.GetLoadsRequest
+	88,  // 132: mobula.v1.ClusterService.Join:input_type -> mobula.v1.JoinRequest
+	90,  // 133: mobula.v1.ClusterService.Renew:input_type -> mobula.v1.RenewRequest
+	65,  // 134: mobula.v1.ControlPlaneService.ApplyCommands:output_type -> mobula.v1.ApplyCommandsResponse
+	67,  // 135: mobula.v1.ControlPlaneService.GetRecords:output_type -> mobula.v1.GetRecordsResponse
+	69,  // 136: mobula.v1.ControlPlaneService.ListRecords:output_type -> mobula.v1.ListRecordsResponse
+	71,  // 137: mobula.v1.ControlPlaneService.WatchRecords:output_type -> mobula.v1.WatchRecordsResponse
+	74,  // 138: mobula.v1.ControlPlaneService.WatchEffects:output_type -> mobula.v1.WatchEffectsResponse
+	76,  // 139: mobula.v1.ControlPlaneService.GetShard:output_type -> mobula.v1.GetShardResponse
+	78,  // 140: mobula.v1.ControlPlaneService.Beat:output_type -> mobula.v1.BeatResponse
+	80,  // 141: mobula.v1.ControlPlaneService.FindRoom:output_type -> mobula.v1.FindRoomResponse
+	84,  // 142: mobula.v1.ControlPlaneService.PlaceBundles:output_type -> mobula.v1.PlaceBundlesResponse
+	86,  // 143: mobula.v1.ControlPlaneService.GetLoads:output_type -> mobula.v1.GetLoadsResponse
+	89,  // 144: mobula.v1.ClusterService.Join:output_type -> mobula.v1.JoinResponse
+	91,  // 145: mobula.v1.ClusterService.Renew:output_type -> mobula.v1.RenewResponse
 	134, // [134:146] is the sub-list for method output_type
 	122, // [122:134] is the sub-list for method input_type
 	122, // [122:122] is the sub-list for extension type_name
@@ -7828,7 +7918,7 @@ func file_mobula_v1_controlplane_proto_init() {
 		(*Record_Key)(nil),
 		(*Record_Lineage)(nil),
 	}
-	file_mobula_v1_controlplane_proto_msgTypes[14].OneofWrappers = []any{
+	file_mobula_v1_controlplane_proto_msgTypes[15].OneofWrappers = []any{
 		(*Command_RegisterNode)(nil),
 		(*Command_DrainNode)(nil),
 		(*Command_MarkNodeDead)(nil),
@@ -7851,12 +7941,12 @@ func file_mobula_v1_controlplane_proto_init() {
 		(*Command_Mirror)(nil),
 		(*Command_InheritActor)(nil),
 	}
-	file_mobula_v1_controlplane_proto_msgTypes[44].OneofWrappers = []any{
+	file_mobula_v1_controlplane_proto_msgTypes[45].OneofWrappers = []any{
 		(*Effect_Drain)(nil),
 		(*Effect_EndActor)(nil),
 		(*Effect_EndJob)(nil),
 	}
-	file_mobula_v1_controlplane_proto_msgTypes[51].OneofWrappers = []any{
+	file_mobula_v1_controlplane_proto_msgTypes[52].OneofWrappers = []any{
 		(*SnapshotRecord_Header)(nil),
 		(*SnapshotRecord_Record)(nil),
 		(*SnapshotRecord_Client)(nil),
@@ -7865,14 +7955,14 @@ func file_mobula_v1_controlplane_proto_init() {
 		(*SnapshotRecord_Trailer)(nil),
 		(*SnapshotRecord_Journal)(nil),
 	}
-	file_mobula_v1_controlplane_proto_msgTypes[59].OneofWrappers = []any{}
+	file_mobula_v1_controlplane_proto_msgTypes[60].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mobula_v1_controlplane_proto_rawDesc), len(file_mobula_v1_controlplane_proto_rawDesc)),
 			NumEnums:      10,
-			NumMessages:   81,
+			NumMessages:   82,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

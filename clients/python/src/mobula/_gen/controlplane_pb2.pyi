@@ -358,6 +358,18 @@ class Will(_message.Message):
     needs: bytes
     def __init__(self, value: _Optional[bytes] = ..., submit: _Optional[bytes] = ..., template: _Optional[bytes] = ..., needs: _Optional[bytes] = ...) -> None: ...
 
+class DetachedActor(_message.Message):
+    __slots__ = ("hello", "template", "submit", "puts")
+    HELLO_FIELD_NUMBER: _ClassVar[int]
+    TEMPLATE_FIELD_NUMBER: _ClassVar[int]
+    SUBMIT_FIELD_NUMBER: _ClassVar[int]
+    PUTS_FIELD_NUMBER: _ClassVar[int]
+    hello: bytes
+    template: bytes
+    submit: bytes
+    puts: _containers.RepeatedScalarFieldContainer[bytes]
+    def __init__(self, hello: _Optional[bytes] = ..., template: _Optional[bytes] = ..., submit: _Optional[bytes] = ..., puts: _Optional[_Iterable[bytes]] = ...) -> None: ...
+
 class LineageRecord(_message.Message):
     __slots__ = ("task_id", "job_id", "spec")
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
@@ -574,13 +586,15 @@ class DeleteKey(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., key: _Optional[str] = ..., version: _Optional[int] = ...) -> None: ...
 
 class InheritActor(_message.Message):
-    __slots__ = ("actor_id", "node")
+    __slots__ = ("actor_id", "node", "job_id")
     ACTOR_ID_FIELD_NUMBER: _ClassVar[int]
     FROM_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
+    JOB_ID_FIELD_NUMBER: _ClassVar[int]
     actor_id: bytes
     node: NodeRef
-    def __init__(self, actor_id: _Optional[bytes] = ..., node: _Optional[_Union[NodeRef, _Mapping]] = ..., **kwargs) -> None: ...
+    job_id: bytes
+    def __init__(self, actor_id: _Optional[bytes] = ..., node: _Optional[_Union[NodeRef, _Mapping]] = ..., job_id: _Optional[bytes] = ..., **kwargs) -> None: ...
 
 class PutLineage(_message.Message):
     __slots__ = ("records",)

@@ -176,6 +176,8 @@ class AlgorithmConfig:
             self._check_counts(1, "rollout_fragment_length")
         for name in ("grad_clip", "clip_rewards", "min_time_s_per_iteration", "sample_timeout_s", "num_cpus_per_env_runner"):
             number(name, self[name] or 0)
+        if self.sample_timeout_s == 0:
+            raise ValueError("sample_timeout_s must be above 0, or None for no limit")
         number("gamma", self.gamma, most=1)
         number("num_gpus", self.num_gpus, most=1)
         check_schedule("lr", self.lr_schedule or self.lr)

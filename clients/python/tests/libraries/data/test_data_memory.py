@@ -62,7 +62,9 @@ def test_a_dataset_uses_another_node_and_runs_again_without_it():
             there = NodeAffinitySchedulingStrategy(other.node_id, soft=True)
             plan = data.range(200_000).map_batches(mark, scheduling_strategy=there).sort("id", descending=True)
             with_it = plan.to_pandas()
+            kept = data.range(200_000).map_batches(mark, scheduling_strategy=there).materialize()
             cluster.remove_node(other)
+            assert list(kept.to_pandas()["id"]) == list(range(200_000))  # its blocks are made again
             without = plan.to_pandas()
         assert other.node_id in set(with_it["node"]) - set(without["node"])
         assert list(with_it["id"]) == list(without["id"]) == list(range(200_000))[::-1]
