@@ -101,7 +101,7 @@ func TestADetachedActorOutlivesOneNodeAfterTheOther(t *testing.T) {
 				t.Errorf("it answers %d", got)
 			}
 		}
-		if err := s.Kill(ctx); err != nil {
+		if err := mobula.Kill(s); err != nil {
 			t.Error(err)
 		}
 	})
