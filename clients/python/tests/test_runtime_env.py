@@ -434,9 +434,10 @@ def test_tasks_can_have_archives_by_uri(tmp_path: Path) -> None:
 
     @mobula.remote(runtime_env={"working_dir": f"file://{archive}"})
     def f() -> tuple[str, list[str]]:
+        files = os.listdir()  # before the import writes its cache
         import only_here  # type: ignore[import-not-found]
 
-        return only_here.H, os.listdir()
+        return only_here.H, files
 
     assert mobula.get(f.remote()) == ("here", ["only_here.py"])
     with pytest.raises(RuntimeEnvSetupError, match="there is nothing of that name"):

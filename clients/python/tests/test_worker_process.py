@@ -134,8 +134,8 @@ os.register_at_fork(before=lambda: at_the_fork.append(len(blocked())))  # the fi
 from mobula import _worker_process
 _worker_process._handle_signals(types.SimpleNamespace(pid=os.getpid(), interrupt=lambda *_: None))
 child = os.fork()
+child and os.wait()  # or their words may mix
 print(at_the_fork, blocked(), signal.getsignal(signal.SIGTERM) == signal.SIG_DFL, flush=True)
-child and os.wait()
 """
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=60)
     assert (sorted(done.stdout.splitlines()), done.stderr) == (["[2] set() False", "[2] set() True"], "")

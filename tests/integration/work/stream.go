@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"iter"
 	"os"
+	"sync/atomic"
 
 	"github.com/mobula-dev/mobula/tests/harness/gate"
 )
@@ -101,14 +102,14 @@ func SumOf(ctx context.Context, n int) (int, error) {
 // Reel is an actor that gives a stream.
 //
 //mobula:actor
-type Reel struct{ turns int }
+type Reel struct{ turns atomic.Int64 }
 
 // Turn gives the numbers of its next n turns.
 func (r *Reel) Turn(n int) iter.Seq[int] {
 	return func(yield func(int) bool) {
 		for range n {
-			r.turns++
-			if !yield(r.turns) {
+			r.turns.Add(1)
+			if !yield(int(r.turns.Load())) {
 				return
 			}
 		}
@@ -116,4 +117,4 @@ func (r *Reel) Turn(n int) iter.Seq[int] {
 }
 
 // Turns returns how often it has turned.
-func (r *Reel) Turns() int { return r.turns }
+func (r *Reel) Turns() int { return int(r.turns.Load()) }
