@@ -339,7 +339,7 @@ function submit(
     signal.addEventListener("abort", cancel, { once: true });
     entry.watch(() => signal.removeEventListener("abort", cancel));
   }
-  return { session, entry };
+  return { session, entry, read: undefined }; // a typed stub sets it, and adding a property would cost an allocation
 }
 
 /** Returns the program's object for a ref or an actor that was found in a value. */

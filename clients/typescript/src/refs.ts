@@ -21,7 +21,7 @@ export interface Held {
   readonly entry: Entry;
   readonly actor?: ActorKind;
   /** Makes of the value what the ref was declared to be of. */
-  read?: (value: unknown) => unknown;
+  read?: ((value: unknown) => unknown) | undefined;
 }
 
 /** What stands behind handles and streams. A ref has it itself: most programs make many of them. */
