@@ -3,11 +3,10 @@ package service
 import (
 	"fmt"
 	"maps"
-	"slices"
-	"strings"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/labels"
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 )
 
@@ -20,7 +19,7 @@ func noLabel(label, expression string) string {
 func (n *Node) locate(t *template, j *job, spec *scheduler.Spec) *mobulav1.ErrorValue {
 	o := t.options
 	t.undecided = false
-	if label, expression := unmet(n.labels, o.GetLabelSelector()); label != "" && !n.anyOf(o.GetFallbackStrategy()) {
+	if label, expression := labels.Unmet(n.labels, o.GetLabelSelector()); label != "" && !labels.MeetsAny(n.labels, o.GetFallbackStrategy()) {
 		spec.Unmet = noLabel(label, expression)
 	}
 	switch k := o.GetSchedulingStrategy().GetKind().(type) {
@@ -37,7 +36,7 @@ func (n *Node) locate(t *template, j *job, spec *scheduler.Spec) *mobulav1.Error
 			n.gather(t.job)
 		}
 	case *mobulav1.SchedulingStrategy_NodeLabels_:
-		if label, expression := unmet(n.labels, k.NodeLabels.GetHard()); label != "" {
+		if label, expression := labels.Unmet(n.labels, k.NodeLabels.GetHard()); label != "" {
 			spec.Unmet = noLabel(label, expression)
 		}
 	case *mobulav1.SchedulingStrategy_PlacementGroup_:
@@ -116,46 +115,7 @@ func (p *placement) lies(bundle int) bool {
 
 // nodeLabels returns the labels that a node has been given, and those that every node has.
 func nodeLabels(cfg Config) map[string]string {
-	labels := map[string]string{"ray.io/node-id": cfg.NodeID.String(), "mobula.dev/node-id": cfg.NodeID.String()}
-	maps.Copy(labels, cfg.Labels)
-	return labels
-}
-
-// anyOf reports whether the node meets one of some selectors, each "label=expression,label=expression".
-func (n *Node) anyOf(selectors []string) bool {
-	return slices.ContainsFunc(selectors, func(selector string) bool {
-		conditions := make(map[string]string)
-		for part := range strings.SplitSeq(selector, ",") {
-			label, expression, _ := strings.Cut(part, "=")
-			conditions[label] = expression
-		}
-		label, _ := unmet(n.labels, conditions)
-		return label == ""
-	})
-}
-
-// unmet returns a condition that labels do not meet, or nothing. Expressions are "value", "!value", "in(a,b)", "!in(a,b)", "exists()"
-// and "!exists()".
-func unmet(labels, conditions map[string]string) (label, expression string) {
-	for _, label := range slices.Sorted(maps.Keys(conditions)) {
-		if !meets(labels, label, conditions[label]) {
-			return label, conditions[label]
-		}
-	}
-	return "", ""
-}
-
-func meets(labels map[string]string, label, expression string) bool {
-	value, there := labels[label]
-	positive, negated := strings.CutPrefix(expression, "!")
-	word, list, call := strings.Cut(strings.TrimSuffix(positive, ")"), "(")
-	switch {
-	case call && word == "exists":
-		return there != negated
-	case call && word == "in":
-		in := there && slices.ContainsFunc(strings.Split(list, ","), func(v string) bool { return strings.TrimSpace(v) == value })
-		return in != negated
-	default:
-		return (there && value == positive) != negated
-	}
+	all := map[string]string{"ray.io/node-id": cfg.NodeID.String(), "mobula.dev/node-id": cfg.NodeID.String()}
+	maps.Copy(all, cfg.Labels)
+	return all
 }

@@ -277,3 +277,17 @@ func TestWhatPlacementGroupsReserveIsToldAtOnce(t *testing.T) {
 	d.goodbye()
 	w.quiescent()
 }
+
+func TestAFallbackMayListSeveralValues(t *testing.T) {
+	t.Parallel()
+	w := open(t, func(c *Config) { c.Labels = map[string]string{"zone": "b"} })
+	d := w.driver()
+	c := d.submit(d.template(aFunction, options(func(o *mobulav1.Options) {
+		o.LabelSelector, o.FallbackStrategy = map[string]string{"zone": "c"}, []string{"zone=in(a,b)"}
+	})))
+	wk := w.worker()
+	wk.done(wk.executes(c), "ran")
+	if got := d.result(c, 0); got != "ran" {
+		t.Errorf("the result is %q", got)
+	}
+}

@@ -172,7 +172,7 @@ func internalLeaves(m *module) []string {
 }
 
 // fewUsers lists internal packages that may have fewer than two users, with the reason.
-var fewUsers = map[string]string{"internal/labels": "the node manager is to take it in the place of its own copy"}
+var fewUsers = map[string]string{}
 
 func internalUsers(m *module) []string {
 	users := map[string]map[string]bool{}
