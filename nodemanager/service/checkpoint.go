@@ -90,12 +90,9 @@ func (a *actor) resumed() (spec []byte, refs []*ownership.Object, args uint16) {
 	if o == nil || o.Value() == nil || o.Value().Failed {
 		return a.spec, append(refs, a.specRefs...), a.specArgs
 	}
-	more, err := (&mobulav1.Submit{RefArgs: []*mobulav1.RefArg{{ObjectId: o.ID[:], Checkpoint: true}}}).MarshalVT()
-	if err != nil {
-		panic("invariant: a message can be written: " + err.Error())
-	}
+	spec = amended(a.spec, &mobulav1.Submit{RefArgs: []*mobulav1.RefArg{{ObjectId: o.ID[:], Checkpoint: true}}})
 	refs = append(append(append(refs, a.specRefs[:a.specArgs]...), o), a.specRefs[a.specArgs:]...)
-	return append(append(spec, a.spec...), more...), refs, a.specArgs + 1 // in protobuf, what is written twice is joined
+	return spec, refs, a.specArgs + 1
 }
 
 // takeCheckpoint separates the state of an actor that lived at another node from the spec of its creation.
@@ -109,11 +106,7 @@ func (a *actor) takeCheckpoint() {
 		return
 	}
 	m.RefArgs = m.RefArgs[:last]
-	spec, err := m.MarshalVT()
-	if err != nil {
-		panic("invariant: a message can be written: " + err.Error())
-	}
-	a.saved, a.spec = a.specRefs[last], spec
+	a.saved, a.spec = a.specRefs[last], mustEncode(m)
 	a.specRefs = append(a.specRefs[:last], a.specRefs[last+1:]...)
 	a.specArgs--
 }

@@ -32,7 +32,7 @@ func (n *Node) makeDouble(s *session, a *actor) *actor {
 	return double
 }
 
-// amended returns a spec with some fields replaced: in protobuf, the last of what is written twice counts.
+// amended returns a spec with more written behind it: in protobuf, that replaces single fields and adds to lists.
 func amended(spec []byte, m *mobulav1.Submit) []byte { return slices.Concat(spec, mustEncode(m)) }
 
 // dropSpec gives back what the constructor of a dead actor needs, unless a double may need it.
