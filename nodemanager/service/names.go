@@ -86,10 +86,16 @@ func (n *Node) holder(actorID []byte) *life.Actor {
 		return nil
 	}
 	a := n.actors[aid]
-	if a == nil || a.State() == life.Dead || !a.handle.Live() {
+	if a == nil || a.ending() {
 		return nil
 	}
 	return &a.Actor
+}
+
+// ending reports whether an actor is dead for good, or will be: nobody can reach it, or its node has been told to kill it.
+func (a *actor) ending() bool {
+	f, ok := a.handle.Maker.(*foreign)
+	return a.State() == life.Dead || !a.handle.Live() || ok && f.stopped
 }
 
 // nameTaken is the outcome of a creation whose name another actor has.

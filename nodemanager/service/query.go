@@ -9,7 +9,6 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/wire"
-	"github.com/mobula-dev/mobula/nodemanager/life"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
 	"github.com/mobula-dev/mobula/nodemanager/resource"
 	"google.golang.org/grpc/status"
@@ -160,7 +159,7 @@ func (n *Node) findActor(ctx context.Context, s *session, q *mobulav1.GetActor, 
 		if err != nil {
 			return err
 		}
-		if n.give(s, aid, r) {
+		if n.give(s, aid, r, false) {
 			return nil
 		}
 		if actor := record.GetActor(); actor.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_DEAD { // with an earlier life of the node
@@ -172,6 +171,9 @@ func (n *Node) findActor(ctx context.Context, s *session, q *mobulav1.GetActor, 
 			return nil
 		}
 		if asked, err := n.findElsewhere(ctx, s, record.GetActor(), &mobulav1.GetActor{Name: q.GetName(), Namespace: namespace}, r); asked {
+			if err != nil && n.give(s, aid, r, true) { // its calls wait here for its heir
+				return nil
+			}
 			return err
 		}
 		select {
@@ -183,15 +185,15 @@ func (n *Node) findActor(ctx context.Context, s *session, q *mobulav1.GetActor, 
 }
 
 // give gives a session a hold on an actor that was found by its name, and reports whether there was an answer: not when the actor has
-// ended meanwhile, for then another may have the name.
-func (n *Node) give(s *session, aid id.Actor, r *mobulav1.Reply) (answered bool) {
+// ended meanwhile, for then another may have the name. Of an actor of another node only that one knows this, so it is given from here only with abroad.
+func (n *Node) give(s *session, aid id.Actor, r *mobulav1.Reply, abroad bool) (answered bool) {
 	n.locked(func() {
 		a := n.actors[aid]
 		switch {
 		case n.sessions[s.id] != s: // it has ended meanwhile, and its holds are dropped already
-		case a == nil || a.State() == life.Dead || !a.handle.Live():
+		case a == nil || a.ending():
 			return
-		case a.Foreign() && a.found() == nil: // of its class only the name is known here
+		case a.Foreign() && (!abroad || a.found() == nil):
 			return
 		default:
 			n.dir.Hold(a.handle, s.id)

@@ -102,3 +102,21 @@ def test_a_group_that_a_task_has_made_at_another_node(cluster):
     cluster.remove_node(far)
     with pytest.raises(exceptions.TaskUnschedulableError):
         nodes_of(group)
+
+
+def test_the_name_of_an_actor_that_was_killed_from_another_node_is_free_at_once(cluster):
+    subprocess.run([sys.executable, "-c", MAKER, cluster.add_node(resources={"far": 1}).directory], check=True, timeout=60)
+    cluster.connect(namespace="kept")
+
+    @mobula.remote(num_cpus=0)
+    class Next:
+        def add(self):
+            return "next"
+
+    looked_for, replaced = mobula.get_actor("killed"), mobula.get_actor("mortal")
+    assert [add(looked_for), add(replaced)] == [12, 12]
+    mobula.kill(looked_for)
+    with pytest.raises(ValueError, match="killed"):
+        mobula.get_actor("killed")
+    mobula.kill(replaced)
+    assert add(Next.options(name="mortal").remote()) == "next"
