@@ -30,6 +30,7 @@ func (l *Life) Stop(t *Task, e *mobulav1.ErrorValue, force bool, now int64) {
 	if force {
 		t.on.forced = t
 		l.emit(Effect{Kind: Kill, Executor: t.on, Why: "task " + t.Spec.Name + " was cancelled by force"})
+		l.sched.Retire(t.on.worker, now) // the task's outcome may be on its way, and would free its place
 		return
 	}
 	grace := t.Spec.Grace

@@ -42,6 +42,8 @@ type Spec struct {
 	Env string
 	// Actor says that the task creates an actor.
 	Actor bool
+	// Alone says that no task waits in a lane behind another one.
+	Alone bool
 	// Pool is where the resources come from; nil is the node's Ledger. What a pool has was taken from the node when the pool was opened, and
 	// is not counted again, neither for fairness nor against reservations.
 	Pool *resource.Pool
@@ -214,7 +216,7 @@ func (s *Scheduler) Class(j *Job, spec Spec) *Class {
 }
 
 func (s *Scheduler) newClass(j *Job, spec Spec) *Class {
-	c := &Class{spec: spec, job: j, depth: 1, alone: spec.Actor}
+	c := &Class{spec: spec, job: j, depth: 1, alone: spec.Actor || spec.Alone}
 	c.lanes.place, c.roomy.place = ofClass, roomy
 	c.group = j.group(spec.Kind, spec.Env, spec.Actor)
 	c.group.classes = append(c.group.classes, c)

@@ -46,6 +46,7 @@ func (n *Node) classify(t *template, j *job) *mobulav1.ErrorValue {
 	spec := scheduler.Spec{Function: uint64(t.number), Shape: shape, Kind: scheduler.Shared, Env: envKey(t.environment()), Actor: actor}
 	if o.GetIsolation() == mobulav1.Isolation_ISOLATION_PROCESS || o.GetNumGpus() > 0 || t.language != mobulav1.Language_LANGUAGE_GO {
 		spec.Kind = scheduler.Isolated
+		spec.Alone = t.retries == 0 // it could not run again if another task in its lane cost it the process
 	}
 	if actor && o.NumCpus == nil {
 		running := request

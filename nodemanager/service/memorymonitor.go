@@ -232,6 +232,7 @@ func (n *Node) makeRoom(workers []memoryWorker, used, total uint64) {
 	}
 	w.killed, w.outOfMemory = n.shortage(v, workers, used, total), true
 	n.memory.victim = v.id
+	n.sched.Retire(w.sched, n.now)
 	n.log.Warn("a worker is ended for lack of memory", "worker", v.id, "pid", v.pid, "bytes", v.bytes, "used", used, "total", total)
 	if err := n.pool.Kill(v.id, workerpool.CauseMemory); err != nil && !errors.Is(err, workerpool.ErrNotRunning) {
 		n.log.Error("worker could not be killed", "pid", v.pid, "error", err)

@@ -264,3 +264,23 @@ def test_names_of_tasks_in_their_context():
     actor = Named.remote()
     assert ray.get(actor.names.remote()) == ("Named.__init__", "Named.names", ".names")
     assert ray.get(actor.names.options(name="other").remote())[1] == "other"
+
+
+@ray.remote(max_retries=0)
+def once(how):
+    if how == "exit":
+        os._exit(1)
+    if how == "stay":
+        signals.pause()
+    return how
+
+
+@pytest.mark.parametrize("how", ["exit", "stay"])
+def test_the_end_of_a_process_costs_no_other_task_its_only_attempt(how):
+    for _ in range(5):
+        ray.get([once.remote(i) for i in range(200)])  # they are short, which is when tasks are sent ahead
+        refs = [once.remote(how if i == 10 else i) for i in range(50)]
+        doomed = refs.pop(10)
+        if how == "stay":
+            ray.cancel(doomed, force=True)
+        assert ray.get(refs, timeout=60) == [*range(10), *range(11, 50)]

@@ -98,7 +98,8 @@ def test_many_lines(program):
 
 # Its standard error goes to a file, in which it can look for what it waits for; told prints what stands there at the end.
 _FAILING = """
-    import os, tempfile, time, ray
+    import os, sys, tempfile, time, traceback, ray
+    sys.excepthook = lambda *error: traceback.print_exception(*error, file=sys.stdout)
     folder = tempfile.mkdtemp()
     errors = os.path.join(folder, "errors")
     os.dup2(os.open(errors, os.O_WRONLY | os.O_CREAT | os.O_APPEND), 2)
