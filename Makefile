@@ -55,8 +55,8 @@ generate: .bin/buf.built .bin/protoc.built tools/python/node_modules/.built clie
 	@echo "==> buf generate"
 	@.bin/buf generate
 	@.bin/buf generate --template buf.gen.session.yaml
-	@tools/trim-unsafe.sh
 	@.bin/buf generate --template buf.gen.controlplane.yaml
+	@tools/trim-generated.sh
 	@.bin/buf generate --template buf.gen.typescript.yaml
 	@tools/python-gen.sh .bin/gen-python
 	@echo "==> go generate"
@@ -198,7 +198,7 @@ slow: python typescript .venv-libraries/built ## Run the long suites: all tests,
 	@echo "==> simulate the control plane with $(SEEDS) seeds"
 	@go test -v -timeout 120m -run TestSimulation ./controlplane/replica -seeds $(SEEDS) | grep -vE '^=== |--- PASS'
 	@tools/fuzz.sh $(FUZZ_TIME)
-	@$(MAKE) --no-print-directory scenarios
+	@$(MAKE) --no-print-directory scenarios collector-test
 	@echo "==> pytest: packages from PyPI that are written for Ray"
 	@cd clients/python && MOBULA_THIRD_PARTY=1 ../../.venv/bin/python -m pytest -q tests/test_third_party.py
 	@cd clients/python && MOBULA_THIRD_PARTY=all ../../.venv/bin/python -m pytest -q tests/test_third_party.py -k "transformers or ultralytics or neuralforecast"
@@ -215,6 +215,11 @@ slow: python typescript .venv-libraries/built ## Run the long suites: all tests,
 scenarios: python ## Run the failure scenarios, and write docs/scenarios.md.
 	@echo "==> scenarios"
 	@cd clients/python && MOBULA_BINARY="$(CURDIR)/bin/mobula" ../../.venv/bin/python -m tests.scenarios.report
+
+.PHONY: collector-test
+collector-test: python typescript .bin/collector.built ## Send the traces of all three languages through the OpenTelemetry Collector, which takes minutes to build.
+	@echo "==> go test: traces through .bin/collector"
+	@go test -count=1 -v -run TestATraceGoesOn ./tests/languages -collector "$(CURDIR)/.bin/collector"
 
 .PHONY: demo
 demo: ## Run the main example on real input: an index of the Go toolchain's own source.

@@ -13,6 +13,8 @@ import (
 
 	"github.com/mobula-dev/mobula/codegen/schema"
 	schemav1 "github.com/mobula-dev/mobula/gen/mobula/schema/v1"
+	"github.com/mobula-dev/mobula/head"
+	"github.com/mobula-dev/mobula/internal/contract"
 )
 
 const sourceHelp = `The source is a Go package, as ./shop or example.com/shop, whose module has mobula-gen as a tool; a Python module, as shop.prices; or a
@@ -20,29 +22,71 @@ file with a schema, as shop.json.`
 
 // newDescribe makes the command that shows what can be called.
 func newDescribe() *cobra.Command {
-	return &cobra.Command{
-		Use:   "describe SOURCE",
-		Short: "Show the functions and actors of a program or a module",
+	var t target
+	var job string
+	var asJSON bool
+	cmd := &cobra.Command{
+		Use:   "describe {SOURCE | --job ID}",
+		Short: "Show the functions and actors of a program, a module or a job",
 		Long: `Shows what can be called remotely in a program or a module: functions, actors, and the types that they mention.
 
-` + sourceHelp + `
+` + sourceHelp + ` With --job it shows the schemas that the cluster keeps of a job.
 
   mobula describe ./examples/hello`,
-		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			schemas, err := loadSchemas(cmd.Context(), args[0])
+		Args: cobra.MaximumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			var schemas []*schemav1.Schema
+			switch {
+			case len(args) == 1 && job == "" && t.address == "":
+				schemas, err = loadSchemas(cmd.Context(), args[0])
+			case len(args) == 0 && job != "":
+				schemas, err = t.schemas(cmd, job)
+			default:
+				err = &usageError{err: errors.New("name either a source, or a job of a cluster with --job"), command: cmd.CommandPath()}
+			}
 			if err != nil {
 				return err
 			}
-			for i, s := range schemas {
-				if i > 0 {
-					_, _ = fmt.Fprintln(cmd.OutOrStdout())
-				}
-				describe(cmd.OutOrStdout(), s)
-			}
-			return nil
+			return printSchemas(cmd.OutOrStdout(), schemas, asJSON)
 		},
 	}
+	t.flags(cmd)
+	cmd.Flags().StringVar(&job, "job", "", "describe the job with this id, as mobula list jobs shows it")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print the whole schema, which mobula-gen reads")
+	return cmd
+}
+
+// schemas returns those that the cluster keeps of a job.
+func (t *target) schemas(cmd *cobra.Command, job string) (schemas []*schemav1.Schema, err error) {
+	jobID, err := parseJob(job)
+	if err != nil {
+		return nil, &usageError{err: err, command: cmd.CommandPath()}
+	}
+	err = t.ask(cmd, func(ctx context.Context, c *head.Client) (err error) {
+		schemas, err = c.Schemas(ctx, jobID)
+		return err
+	})
+	if err == nil && len(schemas) == 0 {
+		err = fmt.Errorf("the cluster has no schema of a job %s: it keeps those of annotated Go, and of modules that are called through generated stubs", job)
+	}
+	return schemas, err
+}
+
+func printSchemas(w io.Writer, schemas []*schemav1.Schema, asJSON bool) error {
+	if asJSON {
+		text, err := schema.Write(schemas...)
+		if err == nil {
+			_, err = w.Write(text)
+		}
+		return err
+	}
+	for i, s := range schemas {
+		if i > 0 {
+			_, _ = fmt.Fprintln(w)
+		}
+		describe(w, s)
+	}
+	return nil
 }
 
 // loadSchemas has a source described by the generator of its language.
@@ -93,7 +137,7 @@ func describe(w io.Writer, s *schemav1.Schema) {
 	line("%s\n", s.GetModule())
 	lines := map[string]string{}
 	var types []string
-	for text := range strings.SplitSeq(schema.Contract(schema.Lift(s)), "\n") {
+	for text := range strings.SplitSeq(contract.Of(schema.Lift(s)), "\n") {
 		if i := strings.IndexAny(text, "({"); i > 0 && text[i] == '{' {
 			types = append(types, text)
 		} else if i > 0 {
@@ -101,7 +145,7 @@ func describe(w io.Writer, s *schemav1.Schema) {
 		}
 	}
 	show := func(f *schemav1.Function, indent string) {
-		line("%s%s\n", indent, lines[schema.Local(s, f.GetId())])
+		line("%s%s\n", indent, lines[contract.Local(s, f.GetId())])
 		if first := sentence(f.GetDoc()); first != "" {
 			line("%s    %s\n", indent, first)
 		}

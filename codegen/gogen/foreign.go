@@ -23,7 +23,7 @@ func Foreign(m *model.Package, language, source string, cfg Config) ([]byte, err
 	for _, d := range m.Types.Sorted() {
 		f.declare(d)
 	}
-	f.foreignFuncs()
+	f.foreignFuncs(source)
 	return f.bytes()
 }
 
@@ -74,7 +74,7 @@ func (f *file) declare(d *model.Definition) {
 }
 
 // foreignFuncs writes the variable with all that can be called.
-func (f *file) foreignFuncs() {
+func (f *file) foreignFuncs(source string) {
 	f.say("%s holds what the stubs call.", f.funcs)
 	f.p("var %s = func() (m struct {", f.funcs)
 	for _, a := range f.model.Actors {
@@ -84,6 +84,9 @@ func (f *file) foreignFuncs() {
 		f.p("%s *%s", f.instanceField(s, &s.fn.Instances[0]), f.stub("Func"))
 	})
 	f.p("}) {")
+	if len(f.model.Functions)+len(f.model.Actors) > 0 {
+		f.p("module := %s(%s, %q, %s)", f.stub("ForeignModule"), f.stub(f.language), source, lines(f.cfg.Contract))
+	}
 	for _, a := range f.model.Actors {
 		f.p("m.%s = %s(%s{", f.field(a.ID, a.Name), f.stub("Actor"), f.stub("ActorInfo"))
 		f.p("Name: %s,", strconv.Quote(a.ID))
@@ -101,6 +104,7 @@ func (f *file) foreignFuncs() {
 		}
 		f.p("m.%s = %s(%s%s{", f.instanceField(s, in), f.stub(verb), class, f.stub("ForeignInfo"))
 		f.p("Language: %s,", f.stub(f.language))
+		f.p("Module: module,")
 		f.p("Name: %s,", strconv.Quote(in.ID))
 		sig := in.Signature
 		sig.Params = slices.Concat(sig.Params, sig.Optional)

@@ -9,6 +9,7 @@ import (
 	"bytes"
 	"fmt"
 	"go/format"
+	"strconv"
 	"strings"
 
 	"github.com/mobula-dev/mobula/codegen/model"
@@ -28,6 +29,10 @@ type Config struct {
 	Build string
 	// Scope has the identifiers that other files of the package declare.
 	Scope map[string]bool
+	// Schema is that of the package as JSON, for File; empty for none.
+	Schema string
+	// Contract is what the stubs believe of their module, for Foreign.
+	Contract string
 }
 
 // File returns the file with the stubs of a package. An error is a fault of the generator: what it wrote is not Go.
@@ -36,7 +41,20 @@ func File(m *model.Package, cfg Config) ([]byte, error) {
 	f.stubs()
 	f.registration()
 	f.guards()
+	if cfg.Schema != "" {
+		f.p("")
+		f.say("init registers the package's schema, which a cluster keeps with the job and compares with the stubs of callers in other languages.")
+		f.p("func init() {\n%s(%q, %s)\n}", f.stub("Schema"), m.Path, lines(cfg.Schema))
+	}
 	return f.bytes()
+}
+
+// lines returns the literal of a text of several lines.
+func lines(text string) string {
+	if strconv.CanBackquote(strings.ReplaceAll(text, "\n", "")) {
+		return "`\n" + text + "\n`"
+	}
+	return strconv.Quote(text)
 }
 
 // Takeover returns a file whose init function hands the process over to the runtime when it was started as a worker or a

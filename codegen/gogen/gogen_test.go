@@ -126,7 +126,7 @@ type Option struct{}
 func Val[T any](T) Ref[T]`,
 	stubPath: `package stub
 import ("context"; "reflect"; "github.com/mobula-dev/mobula/clients/go/mobula")
-const V2 = 2
+const V3 = 3
 type (
 	Func struct{}; Class struct{}; Call struct{}; Args struct{}; Results struct{}; Refs struct{}
 	FuncInfo struct { Name string; Fingerprint uint64; Params []string; Returns int; Options []mobula.Option; Types []reflect.Type; Handler func(context.Context, *Args, *Results) error }

@@ -21,7 +21,7 @@ type stubFunc struct {
 // stubs writes everything that users call.
 func (f *file) stubs() {
 	f.say("This line does not compile if the Mobula library is older than the generator that wrote this file. Then update it with \"go get %s@latest\".", modulePath)
-	f.p("const _ = %s\n", f.stub("V2"))
+	f.p("const _ = %s\n", f.stub("V3"))
 	for _, fn := range f.model.Functions {
 		f.pair(stubFunc{fn: fn}, fmt.Sprintf("submits %s as a task and returns at once.", fn.Name))
 		if fn.Generic() {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/mobula-dev/mobula/codegen/schema"
 	schemav1 "github.com/mobula-dev/mobula/gen/mobula/schema/v1"
+	"github.com/mobula-dev/mobula/internal/contract"
 )
 
 // Module returns a Python module for what a schema describes. The header is its first line, without the mark of a comment. An error is a *schema.NameError: two things
@@ -144,7 +145,7 @@ func (f *file) decorate(indent, decorator string, fn *schemav1.Function, known [
 }
 
 // local returns the name of a function within its module, and of a method within its class.
-func (f *file) local(fn *schemav1.Function) string { return schema.Local(f.schema, fn.GetId()) }
+func (f *file) local(fn *schemav1.Function) string { return contract.Local(f.schema, fn.GetId()) }
 
 // result returns the type that a function is declared to return, and changes its decorator where it is not that of one value.
 func (f *file) result(fn *schemav1.Function, decorator *string) string {
@@ -209,7 +210,7 @@ func (f *file) parameters(fn *schemav1.Function) ([]string, error) {
 func (f *file) actors() error {
 	for _, a := range slices.SortedFunc(slices.Values(f.schema.GetActors()), func(a, b *schemav1.Actor) int { return strings.Compare(f.names[a.GetId()], f.names[b.GetId()]) }) {
 		f.p("\n")
-		args := []string{f.use("mobula", "stubs") + ".Actor", "source=" + f.source, "of=" + quote(schema.Local(f.schema, a.GetId()))}
+		args := []string{f.use("mobula", "stubs") + ".Actor", "source=" + f.source, "of=" + quote(contract.Local(f.schema, a.GetId()))}
 		f.call("", "class "+f.names[a.GetId()], append(args, f.options(a.GetOptions(), actorOptions)...), ":")
 		f.doc("    ", or(a.GetDoc(), a.GetName()+" is an actor."))
 		scope := schema.Scope{Language: "Python"}
@@ -245,8 +246,13 @@ func (f *file) constructors(a *schemav1.Actor, scope *schema.Scope) error {
 		f.signature("    ", name(fn), append([]string{"cls"}, params...), f.use("typing", "Self"))
 		f.doc("        ", or(fn.GetDoc(), "Makes an actor."))
 		args := []string{quote(f.local(fn))}
+		byName := false
 		for _, p := range params {
 			passed, _, _ := strings.Cut(p, ":")
+			if byName {
+				passed += "=" + passed
+			}
+			byName = byName || strings.HasPrefix(passed, "*")
 			if f.schema.GetLanguage() == schemav1.Language_LANGUAGE_GO {
 				passed = strings.TrimPrefix(passed, "*") // one list
 			}
@@ -331,11 +337,11 @@ func (f *file) whole(header string) []byte {
 	return []byte(b.String())
 }
 
-// sourceLine returns the statement that names the source, with the contract of one in Go, whose workers check it.
+// sourceLine returns the statement that names the source, with its contract.
 func (f *file) sourceLine(language string) string {
 	args := []string{quote(language), quote(f.schema.GetModule())}
-	text := schema.Contract(f.schema)
-	if f.schema.GetLanguage() != schemav1.Language_LANGUAGE_GO || text == "" {
+	text := contract.Of(f.schema)
+	if text == "" {
 		var line strings.Builder
 		layout(&line, "", f.source+" = stubs.Source", args, "")
 		return line.String()

@@ -66,11 +66,11 @@ func compare(old, now *schemav1.Schema) ([]Change, error) {
 	add := func(name string, breaks bool, format string, args ...any) {
 		out = append(out, Change{old.GetModule() + "." + name, breaks, fmt.Sprintf(format, args...)})
 	}
-	before, err := contract.Parse(Contract(Lift(old)))
+	before, err := contract.Served(Lift(old))
 	if err != nil {
 		return nil, fmt.Errorf("compare %s: %w", old.GetModule(), err)
 	}
-	after, err := contract.Parse(Contract(Lift(now)))
+	after, err := contract.Served(Lift(now))
 	if err != nil {
 		return nil, fmt.Errorf("compare %s: %w", old.GetModule(), err)
 	}
@@ -100,7 +100,7 @@ func compare(old, now *schemav1.Schema) ([]Change, error) {
 	for _, d := range old.GetDefinitions() {
 		to := definitions[d.GetId()]
 		if d.GetForm() == schemav1.Definition_FORM_ERROR && to.GetError() != d.GetError() {
-			add(Local(old, d.GetId()), true, "the error is no longer registered as %s: who catches it no longer does", d.GetError())
+			add(contract.Local(old, d.GetId()), true, "the error is no longer registered as %s: who catches it no longer does", d.GetError())
 		}
 		if d.GetForm() != schemav1.Definition_FORM_ENUM || to == nil {
 			continue
@@ -108,12 +108,12 @@ func compare(old, now *schemav1.Schema) ([]Change, error) {
 		was, is := valuesOf(d), valuesOf(to)
 		for _, value := range slices.Sorted(maps.Keys(was)) {
 			if _, ok := is[value]; !ok && to.GetForm() == schemav1.Definition_FORM_ENUM {
-				add(Local(old, d.GetId()), true, "the value %s (%s) is gone", was[value], value)
+				add(contract.Local(old, d.GetId()), true, "the value %s (%s) is gone", was[value], value)
 			}
 		}
 		for _, value := range slices.Sorted(maps.Keys(is)) {
 			if _, ok := was[value]; !ok {
-				add(Local(old, d.GetId()), false, "the value %s (%s) is new", is[value], value)
+				add(contract.Local(old, d.GetId()), false, "the value %s (%s) is new", is[value], value)
 			}
 		}
 	}

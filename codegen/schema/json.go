@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -43,6 +44,23 @@ func Write(schemas ...*schemav1.Schema) ([]byte, error) {
 	}
 	out.WriteByte('\n')
 	return out.Bytes(), nil
+}
+
+// entry matches where a function, an actor or a definition begins in compact JSON. Within a text its quotes would be escaped.
+var entry = regexp.MustCompile(`\{("name":"[^"]*",)?"id":`)
+
+// Compact returns a schema as JSON for a literal in generated code: without backquotes, and with a line for each function, actor and definition, so that
+// changes to different ones can be merged.
+func Compact(s *schemav1.Schema) (string, error) {
+	text, err := Write(s)
+	if err != nil {
+		return "", err
+	}
+	var out bytes.Buffer
+	if err := json.Compact(&out, text); err != nil {
+		return "", fmt.Errorf("compact a schema: %w", err)
+	}
+	return strings.ReplaceAll(entry.ReplaceAllString(out.String(), "\n$0"), "`", `\u0060`), nil
 }
 
 // Read reads what Write has written, or a generator for another language, and checks it. What a later version has added is passed over. An error says where it is

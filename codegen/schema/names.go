@@ -129,9 +129,6 @@ func orNumber(name, what string, i int) string {
 	}
 }
 
-// Local returns an identity without the module before it, as the source has it: "Square", "Account.Deposit", "Scale[float64]".
-func Local(s *schemav1.Schema, id string) string { return strings.TrimPrefix(id, s.GetModule()+".") }
-
 // Constructor returns what a constructor is called beside others of its actor: nothing for the one that has the actor's name, "FromFile" for
 // "NewAccountFromFile" and "Savings" for "NewSavings".
 func Constructor(a *schemav1.Actor, f *schemav1.Function) string {

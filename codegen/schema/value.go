@@ -16,6 +16,7 @@ import (
 	"time"
 
 	schemav1 "github.com/mobula-dev/mobula/gen/mobula/schema/v1"
+	"github.com/mobula-dev/mobula/internal/contract"
 	"github.com/mobula-dev/mobula/internal/spelling"
 )
 
@@ -24,7 +25,7 @@ func Find(schemas []*schemav1.Schema, name string) (*schemav1.Schema, *schemav1.
 	var known []string
 	for _, s := range schemas {
 		for _, f := range s.GetFunctions() {
-			local := Local(s, f.GetId())
+			local := contract.Local(s, f.GetId())
 			if name == local || name == s.GetModule()+"."+local || name == s.GetName()+"."+local {
 				return s, f, nil
 			}

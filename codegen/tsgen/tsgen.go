@@ -11,6 +11,7 @@ import (
 
 	"github.com/mobula-dev/mobula/codegen/schema"
 	schemav1 "github.com/mobula-dev/mobula/gen/mobula/schema/v1"
+	"github.com/mobula-dev/mobula/internal/contract"
 )
 
 // Module returns a TypeScript module for what a schema describes. The header is its first line, without the mark of a comment. An error is a *schema.NameError: two
@@ -143,7 +144,7 @@ func (f *file) functions() error {
 			return err
 		}
 		f.doc("", fn.GetDoc())
-		f.generic("export const "+name+" = source."+maker, []signature{{params: params, result: f.result(fn)}}, quote(schema.Local(f.schema, fn.GetId())),
+		f.generic("export const "+name+" = source."+maker, []signature{{params: params, result: f.result(fn)}}, quote(contract.Local(f.schema, fn.GetId())),
 			slices.Concat(f.shapes(fn), options(fn.GetOptions(), taskOptions)), "")
 	}
 	return nil
@@ -176,6 +177,15 @@ func (f *file) parameters(fn *schemav1.Function) ([]string, error) {
 		optional--
 	}
 	for i, p := range fn.GetParameters() {
+		if slices.ContainsFunc(fn.GetParameters()[:i], (*schemav1.Parameter).GetVariadic) {
+			if p.GetOptional() {
+				continue // it keeps its default
+			}
+			return nil, &schema.NameError{
+				ID: fn.GetId(), What: "parameter " + p.GetName() + " of " + fn.GetName() + " cannot be given in TypeScript",
+				Why: "it stands behind one that takes any number of arguments", Fix: "give it a default, or put it first",
+			}
+		}
 		name := schema.Camel(p.GetName())
 		if p.GetName() == "" {
 			name = fmt.Sprintf("arg%d", i+1)
@@ -191,7 +201,7 @@ func (f *file) parameters(fn *schemav1.Function) ([]string, error) {
 		case p.GetVariadic() && f.schema.GetLanguage() == schemav1.Language_LANGUAGE_GO:
 			out = append(out, name+": "+listOf(t)) // one list, as Go has it
 		case p.GetVariadic():
-			out = append(out, "..."+name+": "+listOf(t))
+			out = append(out, "..."+name+": "+strings.TrimPrefix(listOf(t), "readonly ")) // or Parameters<F> is never
 		case i >= optional:
 			out = append(out, name+"?: "+t)
 		default:
@@ -209,13 +219,17 @@ func (f *file) shapes(fn *schemav1.Function) []string {
 		shape := f.shape(p.GetType())
 		if p.GetVariadic() && f.schema.GetLanguage() == schemav1.Language_LANGUAGE_GO && f.writes(p.GetType()) {
 			shape = "stubs.list(" + shape + ")"
+		} else if p.GetVariadic() {
+			shape = "stubs.rest(" + shape + ")"
 		}
 		if !f.writes(p.GetType()) {
 			shape = "null"
 		} else {
 			used = i + 1
 		}
-		takes = append(takes, shape)
+		if takes = append(takes, shape); p.GetVariadic() {
+			break
+		}
 	}
 	if used > 0 {
 		out = append(out, "takes: ["+strings.Join(takes[:used], ", ")+"]")
@@ -258,7 +272,7 @@ func (f *file) actors() error {
 			if len(params) > 0 {
 				args = append(args, signature{params: params, list: true})
 			}
-			properties := []string{"name: " + quote(schema.Local(f.schema, a.GetId())), "maker: " + quote(schema.Local(f.schema, fn.GetId()))}
+			properties := []string{"name: " + quote(contract.Local(f.schema, a.GetId())), "maker: " + quote(contract.Local(f.schema, fn.GetId()))}
 			properties = append(properties, takes(f.shapes(fn))...)
 			properties = append(properties, options(a.GetOptions(), actorOptions)...)
 			f.generic("export const "+made+" = source.actor", args, "", properties, "methods: "+methods)
@@ -353,15 +367,7 @@ func (f *file) whole(header string) []byte {
 		maker := map[schemav1.Language]string{
 			schemav1.Language_LANGUAGE_GO: "goPackage", schemav1.Language_LANGUAGE_PYTHON: "pythonModule", schemav1.Language_LANGUAGE_TYPESCRIPT: "typescriptModule",
 		}[f.schema.GetLanguage()]
-		path := quote(f.schema.GetModule())
-		line := "const source = stubs." + maker + "(" + path + ");"
-		switch text := schema.Contract(f.schema); {
-		case f.schema.GetLanguage() == schemav1.Language_LANGUAGE_GO: // whose workers check it
-			line = "const source = stubs." + maker + "(\n\t" + path + ",\n\t`\n" + escapeTemplate(text) + "\n`,\n);"
-		case width(line) > lineMax:
-			line = "const source = stubs." + maker + "(\n\t" + path + ",\n);"
-		}
-		b.WriteString("\n" + line + "\n")
+		fmt.Fprintf(&b, "\nconst source = stubs.%s(\n\t%s,\n\t`\n%s\n`,\n);\n", maker, quote(f.schema.GetModule()), escapeTemplate(contract.Of(f.schema)))
 	}
 	b.WriteString(f.body.String())
 	return []byte(b.String())

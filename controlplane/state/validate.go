@@ -171,6 +171,9 @@ func validatePutFunctions(c *mobulav1.PutFunctions) error {
 		if n := len(f.GetSignature()); n > MaxMessage {
 			return invalid("a signature of %d bytes, the most is %d", n, MaxMessage)
 		}
+		if n := len(f.GetSchema()); n > MaxValue {
+			return invalid("a schema of %d bytes, the most is %d", n, MaxValue)
+		}
 		if string(f.GetJobId()) != string(fs[0].GetJobId()) {
 			return invalid("functions of more than one job")
 		}

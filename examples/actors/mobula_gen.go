@@ -15,7 +15,7 @@ import (
 
 // This line does not compile if the Mobula library is older than the generator that wrote this file. Then
 // update it with "go get github.com/mobula-dev/mobula@latest".
-const _ = stub.V2
+const _ = stub.V3
 
 // StandingOrderRemote submits StandingOrder as a task and returns at once.
 //
@@ -336,4 +336,23 @@ func _() {
 	var _ AccountDepositHasChanged_RunGoGenerate = (*Account).Deposit
 	type AccountWithdrawHasChanged_RunGoGenerate func(*Account, int64) (int64, error)
 	var _ AccountWithdrawHasChanged_RunGoGenerate = (*Account).Withdraw
+}
+
+// init registers the package's schema, which a cluster keeps with the job and compares with the stubs of
+// callers in other languages.
+func init() {
+	stub.Schema("github.com/mobula-dev/mobula/examples/actors", `
+{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/examples/actors","name":"actors","doc":"Actors is a bank: accounts are actors, and transfers are tasks that are given their handles. It shows state that calls share, handles\npassed on, errors that keep their type across processes, cancellation, deadlines, and what the death of an actor means to its callers.\n\nRead account.go first, which has what runs remotely; this file calls it.","functions":[
+{"name":"StandingOrder","id":"github.com/mobula-dev/mobula/examples/actors.StandingOrder","doc":"StandingOrder transfers an amount whenever a period has passed, until a transfer fails or ctx ends. Ctx is that of the caller, across\nprocesses: it ends at the caller's deadline, and when the task is cancelled.","parameters":[{"name":"from","type":{"kind":"KIND_HANDLE","id":"github.com/mobula-dev/mobula/examples/actors.Account"}},{"name":"to","type":{"kind":"KIND_HANDLE","id":"github.com/mobula-dev/mobula/examples/actors.Account"}},{"name":"amount","type":{"kind":"KIND_INT","bits":64}},{"name":"every","type":{"kind":"KIND_DURATION"}}],"options":{"max_retries":"0"},"errors":["github.com/mobula-dev/mobula/examples/actors.ErrClosed","github.com/mobula-dev/mobula/examples/actors.NotEnoughError"]},
+{"name":"Total","id":"github.com/mobula-dev/mobula/examples/actors.Total","doc":"Total returns what the accounts hold together. Handles may stand anywhere in a value: here in a map.","parameters":[{"name":"accounts","type":{"kind":"KIND_MAP","key":{"kind":"KIND_STRING"},"element":{"kind":"KIND_HANDLE","id":"github.com/mobula-dev/mobula/examples/actors.Account"}}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}],"errors":["github.com/mobula-dev/mobula/examples/actors.ErrClosed","github.com/mobula-dev/mobula/examples/actors.NotEnoughError"]},
+{"name":"Transfer","id":"github.com/mobula-dev/mobula/examples/actors.Transfer","doc":"Transfer moves an amount between two accounts. It is a task that is given the handles of actors, and calls them from wherever it\nruns; while it waits for them its CPU is lent to others. A transfer that was interrupted must not run a second time: so no retries.","parameters":[{"name":"from","type":{"kind":"KIND_HANDLE","id":"github.com/mobula-dev/mobula/examples/actors.Account"}},{"name":"to","type":{"kind":"KIND_HANDLE","id":"github.com/mobula-dev/mobula/examples/actors.Account"}},{"name":"amount","type":{"kind":"KIND_INT","bits":64}}],"options":{"max_retries":"0"},"errors":["github.com/mobula-dev/mobula/examples/actors.ErrClosed","github.com/mobula-dev/mobula/examples/actors.NotEnoughError"]}],"actors":[
+{"name":"Account","id":"github.com/mobula-dev/mobula/examples/actors.Account","doc":"Account is an actor: one value that lives in one process, whose methods run one after another in the order in which each caller\ncalls them. That is why nothing here has a lock.","constructors":[
+{"name":"NewAccount","id":"github.com/mobula-dev/mobula/examples/actors.NewAccount","doc":"NewAccount opens an account. Its error would be that of every call of the actor.","parameters":[{"name":"owner","type":{"kind":"KIND_STRING"}},{"name":"balance","type":{"kind":"KIND_INT","bits":64}}],"errors":["github.com/mobula-dev/mobula/examples/actors.ErrClosed","github.com/mobula-dev/mobula/examples/actors.NotEnoughError"]}],"methods":[
+{"name":"Balance","id":"github.com/mobula-dev/mobula/examples/actors.Account.Balance","doc":"Balance returns the balance.","results":[{"type":{"kind":"KIND_INT","bits":64}}]},
+{"name":"Close","id":"github.com/mobula-dev/mobula/examples/actors.Account.Close","doc":"Close closes the account: it keeps its balance and takes part in nothing more."},
+{"name":"Deposit","id":"github.com/mobula-dev/mobula/examples/actors.Account.Deposit","doc":"Deposit adds an amount and returns the balance.","parameters":[{"name":"amount","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}],"errors":["github.com/mobula-dev/mobula/examples/actors.ErrClosed","github.com/mobula-dev/mobula/examples/actors.NotEnoughError"]},
+{"name":"Withdraw","id":"github.com/mobula-dev/mobula/examples/actors.Account.Withdraw","doc":"Withdraw takes an amount and returns the balance.","parameters":[{"name":"amount","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}],"errors":["github.com/mobula-dev/mobula/examples/actors.ErrClosed","github.com/mobula-dev/mobula/examples/actors.NotEnoughError"]}]}],"definitions":[
+{"id":"github.com/mobula-dev/mobula/examples/actors.ErrClosed","name":"ErrClosed","doc":"ErrClosed is the error of a closed account. It is registered, so that errors.Is finds it in another process too.","form":"FORM_ERROR","error":"bank.ErrClosed"},
+{"id":"github.com/mobula-dev/mobula/examples/actors.NotEnoughError","name":"NotEnoughError","doc":"NotEnoughError says that an account holds less than was wanted. It is registered, so that errors.As finds it, with its fields, in\nanother process too.","form":"FORM_ERROR","fields":[{"name":"Owner","type":{"kind":"KIND_STRING"}},{"name":"Balance","type":{"kind":"KIND_INT","bits":64}},{"name":"Wanted","type":{"kind":"KIND_INT","bits":64}}],"error":"bank.NotEnoughError"}]}
+`)
 }

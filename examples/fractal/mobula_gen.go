@@ -14,7 +14,7 @@ import (
 
 // This line does not compile if the Mobula library is older than the generator that wrote this file. Then
 // update it with "go get github.com/mobula-dev/mobula@latest".
-const _ = stub.V2
+const _ = stub.V3
 
 // DrawRemote submits Draw as a task and returns at once.
 //
@@ -84,4 +84,14 @@ func _() {
 		Rows    int
 	}
 	var _ View = ViewHasChanged_RunGoGenerate
+}
+
+// init registers the package's schema, which a cluster keeps with the job and compares with the stubs of
+// callers in other languages.
+func init() {
+	stub.Schema("github.com/mobula-dev/mobula/examples/fractal", `
+{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/examples/fractal","name":"fractal","doc":"Fractal is the Go part of a web server in TypeScript: it draws pieces of the Mandelbrot set. web/server.ts calls it, by the stubs in web/fractal.ts.","functions":[
+{"name":"Draw","id":"github.com/mobula-dev/mobula/examples/fractal.Draw","doc":"Draw returns rows of a picture from one up to another, a byte for each pixel: 0 is a point of the set, and others are lighter the sooner they leave.","parameters":[{"name":"view","type":{"kind":"KIND_DECLARED","id":"github.com/mobula-dev/mobula/examples/fractal.View"}},{"name":"from","type":{"kind":"KIND_INT","bits":64}},{"name":"to","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_BYTES"}}]}],"definitions":[
+{"id":"github.com/mobula-dev/mobula/examples/fractal.View","name":"View","doc":"View is the part of the plane that a picture shows.","form":"FORM_STRUCTURE","fields":[{"name":"X","type":{"kind":"KIND_FLOAT","bits":64},"doc":"X and Y are its middle."},{"name":"Y","type":{"kind":"KIND_FLOAT","bits":64},"doc":"X and Y are its middle."},{"name":"Width","type":{"kind":"KIND_FLOAT","bits":64},"doc":"Width is how much of the plane it is wide."},{"name":"Columns","type":{"kind":"KIND_INT","bits":64},"doc":"Columns and Rows are its size in pixels."},{"name":"Rows","type":{"kind":"KIND_INT","bits":64},"doc":"Columns and Rows are its size in pixels."}]}]}
+`)
 }

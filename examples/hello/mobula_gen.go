@@ -14,7 +14,7 @@ import (
 
 // This line does not compile if the Mobula library is older than the generator that wrote this file. Then
 // update it with "go get github.com/mobula-dev/mobula@latest".
-const _ = stub.V2
+const _ = stub.V3
 
 // AddRemote submits Add as a task and returns at once.
 //
@@ -103,4 +103,14 @@ func _() {
 	var _ AddHasChanged_RunGoGenerate = Add
 	type SquareHasChanged_RunGoGenerate func(int) int
 	var _ SquareHasChanged_RunGoGenerate = Square
+}
+
+// init registers the package's schema, which a cluster keeps with the job and compares with the stubs of
+// callers in other languages.
+func init() {
+	stub.Schema("github.com/mobula-dev/mobula/examples/hello", `
+{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/examples/hello","name":"hello","doc":"Hello is the smallest Mobula program: three tasks, of which the third takes the results of the others. README.md shows it.","functions":[
+{"name":"Add","id":"github.com/mobula-dev/mobula/examples/hello.Add","doc":"Add returns the sum of a and b.","parameters":[{"name":"a","type":{"kind":"KIND_INT","bits":64}},{"name":"b","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}]},
+{"name":"Square","id":"github.com/mobula-dev/mobula/examples/hello.Square","doc":"Square returns x times x.","parameters":[{"name":"x","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}]}]}
+`)
 }

@@ -14,7 +14,7 @@ import (
 
 // This line does not compile if the Mobula library is older than the generator that wrote this file. Then
 // update it with "go get github.com/mobula-dev/mobula@latest".
-const _ = stub.V2
+const _ = stub.V3
 
 // LearnRemote submits Learn as a task and returns at once.
 //
@@ -184,4 +184,18 @@ func _() {
 		Price    float64
 	}
 	var _ Sale = SaleHasChanged_RunGoGenerate
+}
+
+// init registers the package's schema, which a cluster keeps with the job and compares with the stubs of
+// callers in other languages.
+func init() {
+	stub.Schema("github.com/mobula-dev/mobula/examples/houses", `
+{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/examples/houses","name":"houses","doc":"Houses has an asynchronous parameter server learn house prices from sales.csv, which is generated.","functions":[
+{"name":"Learn","id":"github.com/mobula-dev/mobula/examples/houses.Learn","doc":"Learn pushes gradients of the squared error on a part of the sales. It never waits for other workers.","parameters":[{"name":"server","type":{"kind":"KIND_HANDLE","id":"github.com/mobula-dev/mobula/examples/houses.ParameterServer"}},{"name":"sales","type":{"kind":"KIND_LIST","element":{"kind":"KIND_DECLARED","id":"github.com/mobula-dev/mobula/examples/houses.Sale"}}}]}],"actors":[
+{"name":"ParameterServer","id":"github.com/mobula-dev/mobula/examples/houses.ParameterServer","doc":"ParameterServer keeps the weights of a linear model.","constructors":[
+{"name":"NewParameterServer","id":"github.com/mobula-dev/mobula/examples/houses.NewParameterServer","doc":"NewParameterServer returns a server whose weights are zero.","parameters":[{"name":"size","type":{"kind":"KIND_INT","bits":64}}]}],"methods":[
+{"name":"Pull","id":"github.com/mobula-dev/mobula/examples/houses.ParameterServer.Pull","doc":"Pull returns the weights.","results":[{"type":{"kind":"KIND_TENSOR","element":{"kind":"KIND_FLOAT","bits":64},"rank":1}}]},
+{"name":"Push","id":"github.com/mobula-dev/mobula/examples/houses.ParameterServer.Push","doc":"Push applies a gradient, which may be of older weights, and returns the new ones.","parameters":[{"name":"gradient","type":{"kind":"KIND_TENSOR","element":{"kind":"KIND_FLOAT","bits":64},"rank":1}}],"results":[{"type":{"kind":"KIND_TENSOR","element":{"kind":"KIND_FLOAT","bits":64},"rank":1}}]}]}],"definitions":[
+{"id":"github.com/mobula-dev/mobula/examples/houses.Sale","name":"Sale","doc":"Sale is a house and what was paid for it.","form":"FORM_STRUCTURE","fields":[{"name":"Features","type":{"kind":"KIND_TENSOR","element":{"kind":"KIND_FLOAT","bits":64},"rank":1},"doc":"Features begin with 1. The others have mean 0 and deviation 1 over all sales, so that one rate suits all."},{"name":"Price","type":{"kind":"KIND_FLOAT","bits":64}}]}]}
+`)
 }

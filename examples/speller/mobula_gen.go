@@ -14,7 +14,7 @@ import (
 
 // This line does not compile if the Mobula library is older than the generator that wrote this file. Then
 // update it with "go get github.com/mobula-dev/mobula@latest".
-const _ = stub.V2
+const _ = stub.V3
 
 // SpellerHandle refers to an actor of type Speller, which lives in a process of the cluster.
 //
@@ -115,4 +115,15 @@ func _() {
 	var _ NewSpellerHasChanged_RunGoGenerate = NewSpeller
 	type SpellerCorrectHasChanged_RunGoGenerate func(*Speller, string) (string, error)
 	var _ SpellerCorrectHasChanged_RunGoGenerate = (*Speller).Correct
+}
+
+// init registers the package's schema, which a cluster keeps with the job and compares with the stubs of
+// callers in other languages.
+func init() {
+	stub.Schema("github.com/mobula-dev/mobula/examples/speller", `
+{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/examples/speller","name":"speller","doc":"Speller corrects words over HTTP, with two replicas of an actor behind package serve.\n\n\tgo run ./examples/speller &\n\tcurl -d '\"akter\"' 127.0.0.1:8000/correct","actors":[
+{"name":"Speller","id":"github.com/mobula-dev/mobula/examples/speller.Speller","doc":"Speller knows some words.","constructors":[
+{"name":"NewSpeller","id":"github.com/mobula-dev/mobula/examples/speller.NewSpeller","doc":"NewSpeller makes a speller.","parameters":[{"name":"words","type":{"kind":"KIND_LIST","element":{"kind":"KIND_STRING"}}}]}],"methods":[
+{"name":"Correct","id":"github.com/mobula-dev/mobula/examples/speller.Speller.Correct","doc":"Correct returns the known word that is nearest.","parameters":[{"name":"word","type":{"kind":"KIND_STRING"}}],"results":[{"type":{"kind":"KIND_STRING"}}]}]}]}
+`)
 }

@@ -15,7 +15,7 @@ import (
 
 // This line does not compile if the Mobula library is older than the generator that wrote this file. Then
 // update it with "go get github.com/mobula-dev/mobula@latest".
-const _ = stub.V2
+const _ = stub.V3
 
 // DescendRemote submits Descend as a task and returns at once.
 //
@@ -108,4 +108,15 @@ func _() {
 		Momentum float64
 	}
 	var _ Params = ParamsHasChanged_RunGoGenerate
+}
+
+// init registers the package's schema, which a cluster keeps with the job and compares with the stubs of
+// callers in other languages.
+func init() {
+	stub.Schema("github.com/mobula-dev/mobula/examples/tune", `
+{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/examples/tune","name":"tune","doc":"Tune finds the step size and the momentum with which gradient descent gets furthest down a narrow valley: first over a grid, then at\nrandom with early stopping. Given a directory, it writes the second search there for \"mobula tune report\".","functions":[
+{"name":"Descend","id":"github.com/mobula-dev/mobula/examples/tune.Descend","doc":"Descend gives the loss after each epoch of ten steps.","parameters":[{"name":"p","type":{"kind":"KIND_DECLARED","id":"github.com/mobula-dev/mobula/examples/tune.Params"}}],"results":[{"type":{"kind":"KIND_FLOAT","bits":64}}],"stream":true},
+{"name":"FinalLoss","id":"github.com/mobula-dev/mobula/examples/tune.FinalLoss","doc":"FinalLoss returns the loss after the last epoch.","parameters":[{"name":"p","type":{"kind":"KIND_DECLARED","id":"github.com/mobula-dev/mobula/examples/tune.Params"}}],"results":[{"name":"last","type":{"kind":"KIND_FLOAT","bits":64}}]}],"definitions":[
+{"id":"github.com/mobula-dev/mobula/examples/tune.Params","name":"Params","doc":"Params are what is searched.","form":"FORM_STRUCTURE","fields":[{"name":"Rate","type":{"kind":"KIND_FLOAT","bits":64}},{"name":"Momentum","type":{"kind":"KIND_FLOAT","bits":64}}]}]}
+`)
 }

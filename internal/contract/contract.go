@@ -8,13 +8,17 @@
 //	Item{Name text}
 //
 // so that it can stand in generated code and travel with a call. Types are nil, bool, int, float, complex, text, bytes, time, duration, error, message and any; [T] is a
-// list or an array, {K: V} a map, (A, B) a tuple, A|B a union, *T a ref, @ an actor, and T? may be nil or missing.
+// list or an array, {K: V} a map, (A, B) a tuple, A|B a union, *T a ref, @ an actor, and T? may be nil or missing. The parameter ...xs stands for any number of
+// arguments, and limit= is given by its name only.
 package contract
 
 import (
 	"slices"
 	"strings"
 )
+
+// Marks in the names of parameters.
+const anyNumber, byName = "...", "="
 
 // Kind is the kind of a type.
 type Kind byte
@@ -71,6 +75,9 @@ type Field struct {
 type Func struct {
 	Params  []Field
 	Results []*Type
+
+	noZeros  bool // what is missing in an argument is an error there, not a zero
+	keywords bool // arguments that may be left out come by their names
 }
 
 // String returns the parameters and results as contracts write them behind a name, then a line for each declared type that they mention.
@@ -180,128 +187,4 @@ func writeFields(b *strings.Builder, open string, fields []Field, end string, ar
 		}
 	}
 	b.WriteString(end)
-}
-
-// comparison is the state of Differences.
-type comparison struct {
-	out  []string
-	seen map[[2]*Type]bool
-	// lost is what becomes of a field that the reader does not have: an argument's is lost, and a result's was added.
-	lost bool
-}
-
-// Differences lists why calls by what caller believes no longer work, in words that name the place; none if they do. Here is what the caller believes, and there
-// what the function is.
-func Differences(caller, function *Func) []string {
-	c := comparison{seen: map[[2]*Type]bool{}, lost: true}
-	for i, p := range caller.Params {
-		name := "parameter " + p.Name
-		if i >= len(function.Params) {
-			c.add(name + " is gone")
-			continue
-		}
-		c.fits(p.Type, function.Params[i].Type, name, false)
-	}
-	for _, p := range function.Params[min(len(caller.Params), len(function.Params)):] {
-		if !p.Optional {
-			c.add("parameter " + p.Name + " was added, and has to be given")
-		}
-	}
-	if len(caller.Results) != len(function.Results) {
-		c.add("the number of results is another")
-		return c.out
-	}
-	c.lost, c.seen = false, map[[2]*Type]bool{}
-	for i, r := range caller.Results {
-		c.fits(function.Results[i], r, "the result", true)
-	}
-	return c.out
-}
-
-func (c *comparison) add(text string) {
-	if !slices.Contains(c.out, text) {
-		c.out = append(c.out, text)
-	}
-}
-
-// fits checks that what is sent as one type can be read as another. With swapped the sender is the function.
-func (c *comparison) fits(from, to *Type, at string, swapped bool) {
-	from, mayBeNil := from.bare()
-	to, takesNil := to.bare()
-	if c.seen[[2]*Type{from, to}] || from.Kind == Any || to.Kind == Any {
-		return
-	}
-	c.seen[[2]*Type{from, to}] = true
-	if mayBeNil && !takesNil && swapped {
-		c.add(at + " may be nil now")
-	}
-	switch {
-	case from.Kind == Union || to.Kind == Union:
-		c.union(from, to, at, swapped)
-	case from.Kind == Structure && to.Kind == Structure:
-		c.fields(from, to, at, swapped)
-	case from.Kind == Structure && to.Kind == Map:
-		for _, f := range from.Fields {
-			c.fits(f.Type, to.Elems[1], at+"."+f.Name, swapped)
-		}
-	case from.Kind == Map && to.Kind == Structure:
-		for _, f := range to.Fields {
-			c.fits(from.Elems[1], f.Type, at+"."+f.Name, swapped)
-		}
-	case from.Kind == Tuple && to.Kind == List, from.Kind == List && to.Kind == Tuple:
-		for i := range max(len(from.Elems), len(to.Elems)) {
-			c.fits(from.Elems[min(i, len(from.Elems)-1)], to.Elems[min(i, len(to.Elems)-1)], at+"[]", swapped)
-		}
-	case from.Kind == to.Kind && len(from.Elems) == len(to.Elems):
-		for i := range from.Elems {
-			c.fits(from.Elems[i], to.Elems[i], at+"[]", swapped)
-		}
-	case from.Kind == Int && (to.Kind == Float || to.Kind == Complex), from.Kind == Float && to.Kind == Complex, from.Kind == Nil && takesNil:
-	default:
-		caller, function := from, to
-		if swapped {
-			caller, function = to, from
-		}
-		c.add(at + " is " + function.String() + ", and its callers have " + caller.String())
-	}
-}
-
-// union checks alternatives: each of the sender's has to fit one of the reader's.
-func (c *comparison) union(from, to *Type, at string, swapped bool) {
-	alternatives := func(t *Type) []*Type {
-		if t.Kind == Union {
-			return t.Elems
-		}
-		return []*Type{t}
-	}
-	for _, f := range alternatives(from) {
-		ok := slices.ContainsFunc(alternatives(to), func(t *Type) bool {
-			probe := comparison{seen: map[[2]*Type]bool{}, lost: c.lost}
-			probe.fits(f, t, at, swapped)
-			return len(probe.out) == 0
-		})
-		if !ok && swapped {
-			c.add(at + " may be " + f.String() + " now")
-		} else if !ok {
-			c.add(at + " can no longer be " + f.String())
-		}
-	}
-}
-
-// fields checks the fields of structures by their names.
-func (c *comparison) fields(from, to *Type, at string, swapped bool) {
-	for _, f := range from.Fields {
-		i := slices.IndexFunc(to.Fields, func(t Field) bool { return t.Name == f.Name })
-		switch {
-		case i >= 0:
-			c.fits(f.Type, to.Fields[i].Type, at+"."+f.Name, swapped)
-		case c.lost:
-			c.add(at + "." + f.Name + " is gone")
-		}
-	}
-	for _, t := range to.Fields {
-		if !c.lost && !t.Optional && !slices.ContainsFunc(from.Fields, func(f Field) bool { return f.Name == t.Name }) {
-			c.add(at + "." + t.Name + " is gone")
-		}
-	}
 }

@@ -128,3 +128,33 @@ func TestATypeThatLiesInItselfIsWritten(t *testing.T) {
 		}
 	}
 }
+
+func TestWhatBreaksCallersOfPython(t *testing.T) {
+	t.Parallel()
+	const old = "f(tree Tree, depth int?, limit= int?)\ng(...xs int?)\nTree{left <Tree|int>, right <Tree|int>, label text?}"
+	for _, c := range []struct{ old, now, want string }{
+		{"", "", ""},
+		{"tree Tree", "root Tree", ""},
+		{"limit= int?", "first= bool?, limit= int?", ""},
+		{"limit= int?", "wide bool?, limit int?", ""},
+		{"...xs", "...values", ""},
+		{"...xs", "xs", "parameter xs is gone"},
+		{"depth int?", "levels int?", "parameter depth is gone"},
+		{"depth int?", "depth= int?", "parameter depth is gone"},
+		{"limit= int?", "most= int?", "parameter limit is gone"},
+		{"limit= int?", "limit= int", "parameter limit has to be given now"},
+		{"limit= int?", "limit= int?, key= text", "parameter key was added, and has to be given"},
+		{"label text?", "label text", "parameter tree.label has to be given now"},
+		{"label text?", "label text?, size int?", ""},
+		{"label text?", "label text?, size int", "parameter tree.size was added, and has to be given"},
+	} {
+		var got []string
+		for name, f := range parse(t, strings.Replace(old, c.old, c.now, 1)).Funcs {
+			f.noZeros, f.keywords = true, true
+			got = append(got, Differences(parse(t, old).Funcs[name], f)...)
+		}
+		if strings.Join(got, "; ") != c.want {
+			t.Errorf("%q for %q: %q, want %q", c.now, c.old, got, c.want)
+		}
+	}
+}

@@ -37,6 +37,7 @@ type job struct {
 	workingDir   string
 	env          map[string]string
 	functions    map[string]uint64 // what the driver's stubs call: name to fingerprint
+	schemas      keptSchemas
 	sched        *scheduler.Job
 	templates    map[string]*template
 	numbered     map[uint32]*template // the same by their numbers

@@ -53,6 +53,9 @@ func (n *Node) onQuery(s *session, q *mobulav1.Query) error {
 	case *mobulav1.Query_ListNamedActors:
 		n.ask(s, q, r, func(ctx context.Context) error { return n.listNames(ctx, s, k.ListNamedActors, r) })
 		return nil
+	case *mobulav1.Query_ServedModule:
+		n.ask(s, q, r, func(context.Context) error { r.Error = n.putSchema(s.job, k.ServedModule); return nil })
+		return nil
 	default:
 		r.Error = &mobulav1.ErrorValue{
 			Kind: mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, Message: fmt.Sprintf("this node does not know the query %T", q.GetKind()),

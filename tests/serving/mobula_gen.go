@@ -14,7 +14,7 @@ import (
 
 // This line does not compile if the Mobula library is older than the generator that wrote this file. Then
 // update it with "go get github.com/mobula-dev/mobula@latest".
-const _ = stub.V2
+const _ = stub.V3
 
 // ModelHandle refers to an actor of type Model, which lives in a process of the cluster.
 //
@@ -148,4 +148,16 @@ func _() {
 	var _ ModelManyHasChanged_RunGoGenerate = (*Model).Many
 	type ModelOneHasChanged_RunGoGenerate func(*Model, int) int
 	var _ ModelOneHasChanged_RunGoGenerate = (*Model).One
+}
+
+// init registers the package's schema, which a cluster keeps with the job and compares with the stubs of
+// callers in other languages.
+func init() {
+	stub.Schema("github.com/mobula-dev/mobula/tests/serving", `
+{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/tests/serving","name":"serving","doc":"Package serving tests the Go package serve against real actors.","actors":[
+{"name":"Model","id":"github.com/mobula-dev/mobula/tests/serving.Model","doc":"Model multiplies.","constructors":[
+{"name":"NewModel","id":"github.com/mobula-dev/mobula/tests/serving.NewModel","doc":"NewModel makes a model.","parameters":[{"name":"factor","type":{"kind":"KIND_INT","bits":64}}]}],"methods":[
+{"name":"Many","id":"github.com/mobula-dev/mobula/tests/serving.Model.Many","doc":"Many gives for each number its product and the size of the batch. It forgets those that are negative.","parameters":[{"name":"xs","type":{"kind":"KIND_TENSOR","element":{"kind":"KIND_INT","bits":64},"rank":1}}],"results":[{"type":{"kind":"KIND_LIST","element":{"kind":"KIND_TENSOR","element":{"kind":"KIND_INT","bits":64},"length":"2","rank":1}}}]},
+{"name":"One","id":"github.com/mobula-dev/mobula/tests/serving.Model.One","doc":"One multiplies a number. A negative one ends the process.","parameters":[{"name":"x","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}]}]}]}
+`)
 }

@@ -164,6 +164,10 @@ func Init(ctx context.Context, options ...InitOption) (_ context.Context, stop f
 			}
 		})
 	}
+	if err := rt.Connect(ctx); err != nil {
+		stop()
+		return ctx, func() {}, public(err)
+	}
 	return core.WithRuntime(ctx, rt), stop, nil
 }
 

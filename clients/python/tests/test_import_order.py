@@ -13,7 +13,7 @@ import mobula
 PACKAGE = Path(mobula.__file__).parent
 
 # From the bottom. What has no name here is public, and stands on all of them; what the node or a shell starts stands on everything.
-ORDER = ("_wire", "_values", "_session", "_runtime_env", "_calls", "_worker", "_program")
+ORDER = ("_wire", "_values", "_session", "_runtime_env", "_calls", "_schema", "_worker", "_program")
 BOTTOM = ("_fast", "_gen", "_moved", "_task_error", "_version", "exceptions")
 ENTRY = ("__main__", "_bench_process", "_cli", "_compare", "_worker_process", "_zygote")
 

@@ -4,9 +4,9 @@ import { loadavg } from "node:os";
 import { Account } from "../build/stubs/actors.js";
 import * as mobula from "../dist/index.js";
 
-const ROUNDS = 11;
-const PIPELINED = 50_000;
-const ROUND_MS = 500;
+const ROUNDS = 101;
+const PIPELINED = 20_000;
+const ROUND_MS = 100;
 
 const program = process.argv[2] ?? "clients/typescript/build/actors";
 mobula.stubs.goProgram(program);
@@ -29,7 +29,7 @@ async function pipelined(deposit) {
 
 const median = (figures) => figures.toSorted((a, b) => a - b)[Math.floor(figures.length / 2)];
 
-console.log("| line | calls/s | µs of processor time in Node.js |\n|---|--:|--:|");
+console.log("| line | calls/s | µs of processor time in Node.js | of the rate by name in the same round |\n|---|--:|--:|--:|");
 for (const measure of [oneAtATime, pipelined]) {
   const lines = Object.entries(ways).map(([way, deposit]) => ({ way, deposit, rates: [], costs: [] }));
   for (const { deposit } of lines) await measure(deposit); // once for the compiler
@@ -43,7 +43,8 @@ for (const measure of [oneAtATime, pipelined]) {
     }
   }
   for (const { way, rates, costs } of lines) {
-    console.log(`| ${measure.name}, ${way} | ${Math.round(median(rates)).toLocaleString("en")} | ${median(costs).toFixed(1)} |`);
+    const ratio = median(rates.map((rate, round) => rate / lines[0].rates[round])).toFixed(3);
+    console.log(`| ${measure.name}, ${way} | ${Math.round(median(rates)).toLocaleString("en")} | ${median(costs).toFixed(1)} | ${ratio} |`);
   }
 }
 console.log(`\nMedians of ${ROUNDS} rounds in turn. Node.js ${process.version}, load of the machine ${loadavg()[0].toFixed(1)}`);

@@ -84,23 +84,31 @@ export function actor<A extends readonly unknown[], C>(name: string, code: new (
  * Returns the function that a module of TypeScript or JavaScript exports, or registers with `remote`, under that name, without loading the module here. The
  * module is what one imports in the working directory, "./tools.js" or "package/tools", or the URL of a file: `import.meta.resolve("./tools.js")`.
  */
-export function typescriptFunction<F extends AnyFunction = (...args: unknown[]) => unknown>(module: string, name: string): Remote<F, TaskOptions> {
-  return remoteFunction({ name: (directory) => fullName(module, name, directory), language: Language.TYPESCRIPT }, {});
+export function typescriptFunction<F extends AnyFunction = (...args: unknown[]) => unknown>(
+  module: string,
+  name: string,
+  contract = "",
+): Remote<F, TaskOptions> {
+  return remoteFunction({ name: (directory) => fullName(module, name, directory), language: Language.TYPESCRIPT, contract }, {});
 }
 
 /** Returns the class that a module of TypeScript or JavaScript exports, or registers with `actor`, under that name. See `typescriptFunction`. */
-export function typescriptClass<C, A extends readonly unknown[] = unknown[]>(module: string, name: string): ActorClass<C, A> {
-  return actorClass((directory) => fullName(module, name, directory), Language.TYPESCRIPT, {});
+export function typescriptClass<C, A extends readonly unknown[] = unknown[]>(module: string, name: string, contract = ""): ActorClass<C, A> {
+  return actorClass((directory) => fullName(module, name, directory), Language.TYPESCRIPT, {}, { contract });
 }
 
 /** Returns the function of that name in a module of Python. `F` is its type, as far as you care: `(xs: number[]) => number`. */
-export function pythonFunction<F extends AnyFunction = (...args: unknown[]) => unknown>(module: string, name: string): Remote<F, TaskOptions> {
-  return remoteFunction({ name: () => `${module}.${name}`, language: Language.PYTHON }, {});
+export function pythonFunction<F extends AnyFunction = (...args: unknown[]) => unknown>(
+  module: string,
+  name: string,
+  contract = "",
+): Remote<F, TaskOptions> {
+  return remoteFunction({ name: () => `${module}.${name}`, language: Language.PYTHON, contract }, {});
 }
 
 /** Returns the class of that name in a module of Python. `C` has its methods, and `A` lists the parameters of its constructor. */
-export function pythonClass<C, A extends readonly unknown[] = unknown[]>(module: string, name: string): ActorClass<C, A> {
-  return actorClass(() => `${module}.${name}`, Language.PYTHON, {});
+export function pythonClass<C, A extends readonly unknown[] = unknown[]>(module: string, name: string, contract = ""): ActorClass<C, A> {
+  return actorClass(() => `${module}.${name}`, Language.PYTHON, {}, { contract });
 }
 
 /** Returns the function "import/path.Function" of Go, as mobula-gen has registered it in the program `executable`. */
@@ -190,19 +198,40 @@ function returns(options: TaskOptions & MethodOptions, streaming: boolean): Pick
   } as Called;
 }
 
+/** Submits a call, and returns its ref, its refs or its stream. */
+export type Submit = (args: readonly unknown[], streams: boolean) => unknown;
+
+const SUBMIT = Symbol("submit");
+
+/** Returns how a function or a method is called by who has its arguments as a list already. */
+export function submitOf(remote: object): Submit {
+  return (remote as { [SUBMIT]: Submit })[SUBMIT];
+}
+
+/** Stands behind the arguments of a call of Python, and says that the last ones go by these names. */
+export class Keywords {
+  readonly names: readonly string[];
+
+  constructor(names: readonly string[]) {
+    this.names = names;
+  }
+}
+
 /** Returns a function or a method by how it is called. */
-function remoteOf<F extends AnyFunction, O>(
-  make: (args: readonly unknown[], streams: boolean) => unknown,
-  options: (more: O) => unknown,
-): Remote<F, O> {
-  return { remote: (...args: unknown[]) => make(args, false), stream: (...args: unknown[]) => make(args, true), options } as unknown as Remote<F, O>;
+function remoteOf<F extends AnyFunction, O>(make: Submit, options: (more: O) => unknown): Remote<F, O> {
+  return {
+    remote: (...args: unknown[]) => make(args, false),
+    stream: (...args: unknown[]) => make(args, true),
+    options,
+    [SUBMIT]: make,
+  } as unknown as Remote<F, O>;
 }
 
 function actorClass<C, A extends readonly unknown[]>(
   className: Place["name"],
   language: Language,
   options: ActorOptions,
-  maker?: Omit<Place, "language">,
+  maker?: Partial<Omit<Place, "language">>,
 ): ActorClass<C, A> {
   const { name = className, ...rest } = maker ?? {};
   const shared = { ...rest, language, kind: TemplateKind.ACTOR, numReturns: 1, portable: true, options: encodeOptions(options) } as Called;
@@ -305,7 +334,9 @@ function submit(
   session.admit();
   const uses: Entry[] = actor ? [actor] : [];
   const refArgs: { position: number; objectId: Uint8Array }[] = [];
-  const values = args.map((arg, position) => {
+  const last = args.at(-1);
+  const keywords = last instanceof Keywords ? last.names : undefined;
+  const values = (keywords ? args.slice(0, -1) : args).map((arg, position) => {
     if (!(arg instanceof Ref)) return arg;
     const entry = use(session, heldBy(arg));
     uses.push(entry);
@@ -328,6 +359,7 @@ function submit(
   const call = {
     args: encodeValue(packed),
     refArgs,
+    keywords,
     timeoutNs: nanoseconds(timeoutMs),
     actor: actor?.id,
     trace: submitted(called.name ?? "", running()?.trace ?? NO_TRACE),

@@ -1,5 +1,6 @@
 // What a generated module believes of its functions, as text (internal/contract has the grammar). The program that serves them compares it with what it has; here it
 // stops the calls that no compiler has looked at.
+import { Keywords } from "./calls.js";
 import { MobulaError } from "./errors.js";
 import { Ref } from "./refs.js";
 import { Complex, Duration, Float, Tensor } from "./values/types.js";
@@ -12,8 +13,8 @@ interface Field {
   readonly check: Check;
 }
 
-/** Throws for arguments, in the form in which they are sent, that the function cannot take. */
-export type CheckArguments = (args: readonly unknown[]) => void;
+/** Throws for arguments, in the form in which they are sent, that the function cannot take. It returns them as they are submitted. */
+export type CheckArguments = (args: readonly unknown[]) => readonly unknown[];
 
 const isReal = (value: unknown) => typeof value === "number" || typeof value === "bigint" || value instanceof Float;
 const isRecord = (value: unknown): value is Record<string, unknown> => Object.prototype.toString.call(value) === "[object Object]";
@@ -34,8 +35,11 @@ const WORDS = new Map<string, (value: unknown) => boolean>([
 export class Contract {
   readonly #lines: ReadonlyMap<string, string>;
   readonly #structures = new Map<string, readonly Field[]>();
+  readonly #keywords: boolean;
 
-  constructor(text: string) {
+  /** With `keywords` its functions take arguments by name too. */
+  constructor(text: string, keywords = false) {
+    this.#keywords = keywords;
     this.#lines = new Map(text.split("\n").map((line) => [line.split(/[({]/, 1)[0] ?? "", line]));
   }
 
@@ -54,17 +58,21 @@ export class Contract {
 
   /** Returns the check of a function's arguments; one that the contract lacks takes any. */
   checker(name: string): CheckArguments {
-    if (!this.#lines.has(name)) return () => {};
+    if (!this.#lines.has(name)) return (args) => args;
     const parameters = this.#fields(name);
     const refuse = (what: string) =>
       new MobulaError("INVALID_ARGUMENT", `${name}: ${what}`, { execution: "not executed", hint: `it is declared as ${this.#lines.get(name)}` });
+    const rest = parameters.findIndex(({ name }) => name.startsWith("..."));
+    const places = rest < 0 ? parameters.length : rest;
+    const keywords = this.#keywords && rest < 0;
     return (args) => {
-      if (args.length > parameters.length) throw refuse(`${args.length} arguments are given, and it takes ${parameters.length}`);
-      for (let i = 0; i < parameters.length; i++) {
-        const { name, check } = parameters[i] as Field;
+      if (rest < 0 && args.length > places) throw refuse(`${args.length} arguments are given, and it takes ${places}`);
+      for (let i = 0; i < places || i < args.length; i++) {
+        const { name, check } = parameters[Math.min(i, places)] as Field;
         const wrong = args[i] instanceof Ref ? undefined : check(args[i]);
-        if (wrong) throw refuse(`argument ${name}${wrong}`);
+        if (wrong) throw refuse(`argument ${name.replace("=", "")}${wrong}`);
       }
+      return keywords ? named(args, parameters) : args;
     };
   }
 
@@ -111,6 +119,14 @@ export class Contract {
     const fits = WORDS.get(type);
     return fits ? (value) => (fits(value) ? undefined : misfit(value)) : () => undefined;
   }
+}
+
+/** Has those arguments go by name that must: Python takes them only so, or one before them is left out and keeps its default. */
+function named(args: readonly unknown[], parameters: readonly Field[]): readonly unknown[] {
+  const first = args.findIndex((arg, i) => arg === undefined || parameters[i]?.name.endsWith("="));
+  if (first < 0) return args;
+  const given = (_: unknown, i: number) => i >= first && args[i] !== undefined;
+  return [...args.slice(0, first), ...args.filter(given), new Keywords(parameters.filter(given).map(({ name }) => name.replace("=", "")))];
 }
 
 function each(entries: Iterable<readonly [unknown, unknown]>, check: Check): string | undefined {

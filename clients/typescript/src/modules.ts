@@ -45,6 +45,11 @@ export function fullName(module: string, name: string, directory: string): strin
   return inside.startsWith("..") || isAbsolute(inside) ? `${path}#${name}` : `./${inside.replaceAll(sep, "/")}#${name}`;
 }
 
+/** Returns where the schema of a module lies, by the file that workers import. */
+export function schemaFile(file: string): string {
+  return `${file}.schema.json`;
+}
+
 /** Returns the file of the module that called this package; undefined if it has none. */
 function callingFile(): string | undefined {
   const { prepareStackTrace, stackTraceLimit } = Error;

@@ -1,4 +1,5 @@
 import { type Actor, actorHandle, found, session, setSession } from "./calls.js";
+import { connectStubs } from "./connect.js";
 import { MobulaError } from "./errors.js";
 import { type Notice, Notice_Kind, Role } from "./gen/mobula/v1/session_pb.js";
 import { Language } from "./gen/mobula/v1/task_pb.js";
@@ -48,6 +49,10 @@ export async function init(options: InitOptions = {}): Promise<Cluster> {
   try {
     const opened = await opening;
     setSession(opened);
+    await connectStubs().catch(async (error: unknown) => {
+      await shutdown();
+      throw error;
+    });
     const { namespace, nodeId, nodePid } = opened.welcome;
     return { namespace, nodeId: Buffer.from(nodeId).toString("hex"), nodePid, [Symbol.asyncDispose]: shutdown };
   } catch (error) {
@@ -158,7 +163,7 @@ export function kill(actor: Actor<unknown>, { restart = false } = {}): void {
 /** Finds an actor by its name, in the program's namespace or another. */
 export async function getActor<C>(name: string, { namespace = "", ...patience }: Patience & { readonly namespace?: string } = {}): Promise<Actor<C>> {
   const s = session();
-  const { actor } = await s.findActor(name, namespace, patience);
+  const { actor } = await s.query({ case: "getActor", value: { name, namespace } }, patience);
   if (!actor) throw new MobulaError("NOT_FOUND", `there is no actor ${name}`);
   const id = new Uint8Array(20);
   id.set(actor.actorId);

@@ -399,12 +399,11 @@ export class Session {
     this.pass(FrameKind.KILL_ACTOR, toBinary(KillActorSchema, create(KillActorSchema, { actorId, noRestart })));
   }
 
-  /** Looks an actor up by its name. */
-  async findActor(name: string, namespace: string, patience: Patience): Promise<Reply> {
+  /** Asks the node, and rejects with the error that it answers. */
+  async query(kind: NonNullable<MessageInitShape<typeof QuerySchema>["kind"]>, patience: Patience = {}): Promise<Reply> {
     this.check();
     const id = ++this.#query;
     let reply: Reply | MobulaError | undefined;
-    const kind = { case: "getActor", value: { name, namespace } } as const;
     this.#frames.send(FrameKind.QUERY, toBinary(QuerySchema, create(QuerySchema, { id, kind })));
     await this.wait(patience, (wake) => {
       this.#queries.set(id, (answer) => {

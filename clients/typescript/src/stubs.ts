@@ -14,9 +14,12 @@ import {
   pythonFunction,
   type Remote,
   type RemoteSeveral,
+  type Submit,
+  submitOf,
   typescriptClass,
   typescriptFunction,
 } from "./calls.js";
+import { CONNECT, connectors } from "./connect.js";
 import { type CheckArguments, Contract } from "./contract.js";
 import { MobulaError, type RemoteError } from "./errors.js";
 import { knownErrors } from "./known-errors.js";
@@ -32,6 +35,8 @@ export interface Shape {
   readonly read: (value: unknown) => unknown;
   /** Makes of what a program passes what is sent; without it that is the same. */
   readonly write?: (value: never) => unknown;
+  /** Whether it is that of all further arguments too. */
+  readonly rest?: true;
 }
 
 /** What is known of a function or a method. */
@@ -122,49 +127,61 @@ function programOf(goPackage: string): string {
 }
 
 /**
- * Returns the source for a package of Go, by its import path. The contract is what the declarations believe of it, a line for each function and each type: a program
- * that has changed so that a call could not work refuses it.
+ * Returns the source for a package of Go, by its import path. The contract is what the declarations believe of it, a line for each function and each type: if the program
+ * has changed so that a call could not work, `init` fails, or else the call.
  */
 export function goPackage(path: string, believed = ""): Source {
-  const contract = new Contract(believed);
   return source(
-    (name) => goFunction(`${path}.${name}`, programOf(path), contract.concerning(name)),
-    (name, maker) => goActor(`${path}.${name}`, programOf(path), maker, contract.concerning(maker)),
-    contract,
+    (name, contract) => goFunction(`${path}.${name}`, programOf(path), contract),
+    (name, contract, maker) => goActor(`${path}.${name}`, programOf(path), maker, contract),
+    believed,
   );
 }
 
 /** Returns the source for a module of Python. */
-export function pythonModule(module: string): Source {
+export function pythonModule(module: string, believed = ""): Source {
   return source(
-    (name) => pythonFunction(module, name),
-    (name) => pythonClass(module, name),
+    (name, contract) => pythonFunction(module, name, contract),
+    (name, contract) => pythonClass(module, name, contract),
+    believed,
+    { keywords: true },
   );
 }
 
 /** Returns the source for a module of TypeScript or JavaScript, as one imports it in the working directory. */
-export function typescriptModule(module: string): Source {
+export function typescriptModule(module: string, believed = ""): Source {
   return source(
-    (name) => typescriptFunction(module, name),
-    (name) => typescriptClass(module, name),
+    (name, contract) => typescriptFunction(module, name, contract),
+    (name, contract) => typescriptClass(module, name, contract),
+    believed,
   );
 }
 
 const NO_CONTRACT = new Contract("");
 
+/** Of the actors whose methods were declared so: for handles that come within values. */
+const contracts = new WeakMap<DeclaredActor["methods"], readonly [Contract, type: string]>();
+
 type Plain = Remote<AnyFunction, TaskOptions>;
 type PlainClass = ReturnType<typeof goActor>;
 
-function source(functionOf: (name: string) => Plain, classOf: (name: string, maker: string) => PlainClass, contract = NO_CONTRACT): Source {
+function source(
+  functionOf: (name: string, contract: string) => Plain,
+  classOf: (name: string, contract: string, maker: string) => PlainClass,
+  believed: string,
+  { keywords = false } = {},
+): Source {
+  const contract = new Contract(believed, keywords);
+  if (believed) connectors.push(() => functionOf(CONNECT, believed));
   const declare = (declared: string | DeclaredFunction): unknown => {
     const { options = {}, ...known } = typeof declared === "string" ? { name: declared } : declared;
-    return shaped(() => functionOf(known.name), known, options, contract.checker(known.name));
+    return shaped(() => functionOf(known.name, contract.concerning(known.name)), known, options, contract.checker(known.name));
   };
   return {
     function: <F extends AnyFunction>(declared: string | DeclaredFunction) => declare(declared) as Remote<F, TaskOptions>,
     several: <F extends AnyFunction>(declared: DeclaredFunction) => declare(declared) as RemoteSeveral<F, TaskOptions>,
     actor: <H, A extends readonly unknown[]>(declared: DeclaredActor) =>
-      maker<H, A>(() => classOf(declared.name, declared.maker), declared, declared.options ?? {}, contract),
+      maker<H, A>(() => classOf(declared.name, contract.concerning(declared.maker), declared.maker), declared, declared.options ?? {}, contract),
   };
 }
 
@@ -175,24 +192,24 @@ function shaped<O extends TaskOptions | MethodOptions>(
   options: O,
   check: CheckArguments,
 ): Remote<AnyFunction, O> {
-  let found: Remote<AnyFunction, O> | undefined;
+  let found: Submit | undefined;
   const { takes, gives, results } = declared;
   const read = gives?.read ?? plain.read;
   const called = () => {
     if (found) return found;
     const given = results ? { ...options, numReturns: results.length } : options;
-    found = Object.keys(given).length > 0 ? (find().options(given as O) as Remote<AnyFunction, O>) : find();
+    found = submitOf(Object.keys(given).length > 0 ? find().options(given as O) : find());
     return found;
   };
   const calls = {
     remote: (...args: never[]) => {
-      const ref: unknown = called().remote(...sentAll(args, takes, check));
+      const ref = called()(sentAll(args, takes, check), false);
       if (results) for (const [i, one] of (ref as object[]).entries()) heldBy(one).read = (results[i] ?? plain).read;
       else heldBy(ref as object).read = read;
       return ref;
     },
     stream: (...args: never[]) => {
-      const stream = called().stream(...sentAll(args, takes, check));
+      const stream = called()(sentAll(args, takes, check), true) as object;
       heldBy(stream).read = read;
       return stream;
     },
@@ -207,9 +224,9 @@ function sent(arg: unknown, shape: Shape | null | undefined): unknown {
 }
 
 function sentAll(args: readonly unknown[], takes: Declared["takes"], check: CheckArguments): never[] {
-  const all = takes ? args.map((arg, i) => sent(arg, takes[i])) : args;
-  check(all);
-  return all as never[];
+  if (!takes) return check(args) as never[];
+  const last = takes.at(-1)?.rest ? takes.length - 1 : args.length;
+  return check(args.map((arg, i) => sent(arg, takes[Math.min(i, last)]))) as never[];
 }
 
 function maker<H, A extends readonly unknown[]>(
@@ -221,10 +238,8 @@ function maker<H, A extends readonly unknown[]>(
   const { takes, methods } = declared;
   const check = contract.checker(declared.maker);
   let found: PlainClass | undefined;
-  const typed = (raw: Actor<unknown>) => {
-    Object.assign(heldBy(raw).actor ?? {}, { contract: (method: string) => contract.concerning(`${declared.name}.${method}`) });
-    return handle(raw, methods, contract, declared.name) as H;
-  };
+  contracts.set(methods, [contract, declared.name]);
+  const typed = (raw: Actor<unknown>) => handle(raw, methods) as H;
   return {
     remote: (...args) => {
       found ??= find().options(options);
@@ -236,7 +251,9 @@ function maker<H, A extends readonly unknown[]>(
 }
 
 /** Returns a handle whose methods have their names here. */
-function handle(raw: Actor<unknown>, methods: DeclaredActor["methods"], contract = NO_CONTRACT, type = ""): object {
+function handle(raw: Actor<unknown>, methods: DeclaredActor["methods"]): object {
+  const [contract, type] = contracts.get(methods) ?? [NO_CONTRACT, ""];
+  Object.assign(heldBy(raw).actor ?? {}, { contract: (method: string) => contract.concerning(`${type}.${method}`) });
   const named = raw as unknown as Record<string, Remote<AnyFunction, MethodOptions>>;
   const made: Record<string, unknown> = {};
   for (const [name, known] of Object.entries(methods)) {
@@ -289,6 +306,11 @@ export function list(element: Shape = plain): Shape {
     read: (value) => ((value ?? []) as unknown[]).map(element.read),
     ...(write ? { write: (value: unknown) => (Array.isArray(value) ? value.map((one) => sent(one, element)) : value) } : {}),
   };
+}
+
+/** Any number of last arguments. */
+export function rest(element: Shape): Shape {
+  return { ...element, rest: true };
 }
 
 /** A list whose elements have shapes of their own. */

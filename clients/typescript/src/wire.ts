@@ -15,6 +15,8 @@ export interface Call {
   /** The encoded arguments. */
   readonly args: Uint8Array;
   readonly refArgs: readonly { readonly position: number; readonly objectId: Uint8Array }[];
+  /** The names of the last arguments, if these go by name. */
+  readonly keywords: readonly string[] | undefined;
   /** The handle of the actor, for a call of a method. */
   readonly actor: Uint8Array | undefined;
   readonly timeoutNs: number;
@@ -27,13 +29,12 @@ export function encodeSubmit(
   sequence: number,
   result: Uint8Array,
   template: number,
-  { args, refArgs, actor, timeoutNs, trace }: Call,
+  { args, refArgs, keywords, actor, timeoutNs, trace }: Call,
   parent: TaskNumber | undefined,
 ): Uint8Array {
   const { traceparent, tracestate } = trace;
-  const message = new Writer(
-    10 * FIELD_BYTES + 3 * (traceparent.length + tracestate.length) + args.length + 2 * TASK_BYTES + refArgs.length * (20 + 3 * FIELD_BYTES),
-  );
+  const texts = 3 * (traceparent.length + tracestate.length) + (keywords?.reduce((sum, name) => sum + FIELD_BYTES + 3 * name.length, 0) ?? 0);
+  const message = new Writer(10 * FIELD_BYTES + texts + args.length + 2 * TASK_BYTES + refArgs.length * (20 + 3 * FIELD_BYTES));
   message.uint(1, sequence);
   message.bytes(2, result, TASK_BYTES);
   message.uint(3, template);
@@ -49,6 +50,7 @@ export function encodeSubmit(
   if (traceparent) message.bytes(8, Buffer.from(traceparent));
   if (tracestate) message.bytes(9, Buffer.from(tracestate));
   if (parent) message.same(11, parent);
+  if (keywords) for (const name of keywords) message.bytes(12, Buffer.from(name));
   return message.take();
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/mobula-dev/mobula/codegen/schema"
 	"github.com/mobula-dev/mobula/codegen/tsgen"
 	schemav1 "github.com/mobula-dev/mobula/gen/mobula/schema/v1"
+	"github.com/mobula-dev/mobula/internal/contract"
 )
 
 // targets are what is written beside the Go stubs; empty for nothing.
@@ -100,7 +101,7 @@ func goStubs(s *schemav1.Schema) (generated, error) {
 	if s.GetLanguage() == schemav1.Language_LANGUAGE_TYPESCRIPT {
 		language = "TypeScript"
 	}
-	content, err := gogen.Foreign(m, language, s.GetModule(), gogen.Config{Header: parse.Header})
+	content, err := gogen.Foreign(m, language, s.GetModule(), gogen.Config{Header: parse.Header, Contract: contract.Of(schema.Lift(s))})
 	return generated{filepath.Join(m.Name, m.Name+".go"), content}, err
 }
 

@@ -86,7 +86,7 @@ for path in pathlib.Path().glob("*/__init__.py"):
     for one in vars(importlib.import_module(path.parent.name)).values():
         for declared in vars(one).values() if isinstance(one, type) else [one]:
             if isinstance(declared, (stubs.Function, stubs.MethodOf)):
-                stubs._check.Parameters(declared.__wrapped__, ()).check((), {})
+                stubs._check.Parameters(declared.__wrapped__, False).check((), {})
 `
 
 // checkPython has ruff, mypy and pyright look at generated packages, as strictly as they can.
@@ -146,6 +146,14 @@ func TestGeneratedPackagesReachTheirProgram(t *testing.T) {
 	if out, err := goTool(t, dir, "build", "-o", "program", "./shop"); err != nil {
 		t.Fatalf("go build: %v\n%s", err, out)
 	}
+	rewrite(t, dir, filepath.Join("shop", "main.go"), "Sum(xs []float64)", "Sum(xs []string)", "total += x", "total += float64(len(x))",
+		"Doubled(xs []int32)", "Doubled(xs []int32, more ...int)", "Cents int64", "Price int64", "item.Cents", "item.Price")
+	if code, out, errs := gen(t, dir); code != exitFresh {
+		t.Fatalf("exit %d\n%s%s", code, out, errs)
+	}
+	if out, err := goTool(t, dir, "build", "-o", "changed", "./shop"); err != nil {
+		t.Fatalf("go build: %v\n%s", err, out)
+	}
 	node, err := filepath.Abs(filepath.Join(repository, "bin", "mobula"))
 	if err != nil {
 		t.Fatal(err)
@@ -164,20 +172,13 @@ func TestGeneratedPackagesReachTheirProgram(t *testing.T) {
 		python := filepath.Join(filepath.Dir(tool(t, ".venv/bin/mypy", "make python")), "python")
 		accept(t, dir, filepath.Join(filepath.Dir(python), "mypy"), "--strict", "--python-executable="+python, "--cache-dir="+t.TempDir(), "client.py")
 		client(t, "program", python, "client.py")
-		rewrite(t, dir, filepath.Join("shop", "main.go"), "Sum(xs []float64)", "Sum(xs []string)", "total += x", "total += float64(len(x))",
-			"Doubled(xs []int32)", "Doubled(xs []int32, more ...int)", "Cents int64", "Price int64", "item.Cents", "item.Price")
-		if code, out, errs := gen(t, dir); code != exitFresh {
-			t.Fatalf("exit %d\n%s%s", code, out, errs)
-		}
-		if out, err := goTool(t, dir, "build", "-o", "changed", "./shop"); err != nil {
-			t.Fatalf("go build: %v\n%s", err, out)
-		}
 		client(t, "changed", python, "changed.py")
 	})
 	t.Run("typescript", func(t *testing.T) {
 		t.Parallel()
 		compile(t, dir, `"outDir": "js", "rootDir": "."`)
 		client(t, "program", "node", "js/client.js")
+		client(t, "changed", "node", "js/changed.js")
 	})
 }
 

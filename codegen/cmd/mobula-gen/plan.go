@@ -70,7 +70,11 @@ func generate(p *parse.Package) ([]generated, error) {
 	at := func(name string) string { return filepath.Join(p.Dir, name) }
 	var out []generated
 	if p.Model != nil {
-		stubs, err := gogen.File(p.Model, gogen.Config{Header: parse.Header, Build: p.Build, Scope: p.Scope})
+		described, err := schema.Compact(schema.Lift(schema.Of(p.Model)))
+		if err != nil {
+			return nil, err
+		}
+		stubs, err := gogen.File(p.Model, gogen.Config{Header: parse.Header, Build: p.Build, Scope: p.Scope, Schema: described})
 		if err != nil {
 			return nil, fmt.Errorf("write stubs: %w", err)
 		}

@@ -14,7 +14,7 @@ import (
 
 // This line does not compile if the Mobula library is older than the generator that wrote this file. Then
 // update it with "go get github.com/mobula-dev/mobula@latest".
-const _ = stub.V2
+const _ = stub.V3
 
 // ModelHandle refers to an actor of type Model, which lives in a process of the cluster.
 //
@@ -64,15 +64,22 @@ var mobulaFuncs = func() (m struct {
 	NewModel    *stub.Func
 	Model_Judge *stub.Func
 }) {
+	module := stub.ForeignModule(stub.Python, "sentiment", `
+Judgement{good float, because [text]}
+Model()
+Model.judge(text text) Judgement
+`)
 	m.Model = stub.Actor(stub.ActorInfo{
 		Name: "sentiment.Model",
 	})
 	m.NewModel = stub.ForeignConstructor(m.Model, stub.ForeignInfo{
 		Language: stub.Python,
+		Module:   module,
 		Name:     "sentiment.Model",
 	})
 	m.Model_Judge = stub.ForeignMethod(m.Model, stub.ForeignInfo{
 		Language: stub.Python,
+		Module:   module,
 		Name:     "sentiment.Model.judge",
 		Params:   []string{"text"},
 	})

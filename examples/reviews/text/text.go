@@ -12,7 +12,7 @@ import (
 
 // This line does not compile if the Mobula library is older than the generator that wrote this file. Then
 // update it with "go get github.com/mobula-dev/mobula@latest".
-const _ = stub.V2
+const _ = stub.V3
 
 // SentencesRemote submits Sentences as a task and returns at once.
 //
@@ -37,8 +37,12 @@ func SentencesRefs(ctx context.Context, text, language mobula.Ref[string], opts 
 var mobulaFuncs = func() (m struct {
 	Sentences *stub.Func
 }) {
+	module := stub.ForeignModule(stub.TypeScript, "./text.js", `
+sentences(text text, language text) [text]
+`)
 	m.Sentences = stub.ForeignFunction(stub.ForeignInfo{
 		Language: stub.TypeScript,
+		Module:   module,
 		Name:     "./text.js#sentences",
 		Params:   []string{"text", "language"},
 	})

@@ -1730,7 +1730,9 @@ type FunctionRecord struct {
 	// Language that serves it.
 	Language Language `protobuf:"varint,4,opt,name=language,proto3,enum=mobula.v1.Language" json:"language,omitempty"`
 	// As in FunctionInfo; at most 4 KiB.
-	Signature     string `protobuf:"bytes,5,opt,name=signature,proto3" json:"signature,omitempty"`
+	Signature string `protobuf:"bytes,5,opt,name=signature,proto3" json:"signature,omitempty"`
+	// An encoded mobula.schema.v1.Schema, at most 1 MiB. With it the record stands for a whole module, and its name is a digest of these bytes.
+	Schema        []byte `protobuf:"bytes,6,opt,name=schema,proto3" json:"schema,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1798,6 +1800,13 @@ func (x *FunctionRecord) GetSignature() string {
 		return x.Signature
 	}
 	return ""
+}
+
+func (x *FunctionRecord) GetSchema() []byte {
+	if x != nil {
+		return x.Schema
+	}
+	return nil
 }
 
 // KeyRecord is a key and its value.
@@ -7181,13 +7190,14 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x19\n" +
 	"\bactor_id\x18\x03 \x01(\fR\aactorId\x12,\n" +
-	"\x05actor\x18\x04 \x01(\v2\x16.mobula.v1.ActorRecordR\x05actor\"\xac\x01\n" +
+	"\x05actor\x18\x04 \x01(\v2\x16.mobula.v1.ActorRecordR\x05actor\"\xc4\x01\n" +
 	"\x0eFunctionRecord\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\fR\x05jobId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12 \n" +
 	"\vfingerprint\x18\x03 \x01(\x04R\vfingerprint\x12/\n" +
 	"\blanguage\x18\x04 \x01(\x0e2\x13.mobula.v1.LanguageR\blanguage\x12\x1c\n" +
-	"\tsignature\x18\x05 \x01(\tR\tsignature\"k\n" +
+	"\tsignature\x18\x05 \x01(\tR\tsignature\x12\x16\n" +
+	"\x06schema\x18\x06 \x01(\fR\x06schema\"k\n" +
 	"\tKeyRecord\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x14\n" +

@@ -1545,6 +1545,83 @@ func (m *Query_ListNamedActors) MarshalToSizedBufferVT(dAtA []byte) (int, error)
 	}
 	return len(dAtA) - i, nil
 }
+func (m *Query_ServedModule) MarshalToVT(dAtA []byte) (int, error) {
+	size := m.SizeVT()
+	return m.MarshalToSizedBufferVT(dAtA[:size])
+}
+
+func (m *Query_ServedModule) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
+	i := len(dAtA)
+	if m.ServedModule != nil {
+		size, err := m.ServedModule.MarshalToSizedBufferVT(dAtA[:i])
+		if err != nil {
+			return 0, err
+		}
+		i -= size
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i--
+		dAtA[i] = 0x5a
+	} else {
+		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i--
+		dAtA[i] = 0x5a
+	}
+	return len(dAtA) - i, nil
+}
+func (m *ServedModule) MarshalVT() (dAtA []byte, err error) {
+	if m == nil {
+		return nil, nil
+	}
+	size := m.SizeVT()
+	dAtA = make([]byte, size)
+	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
+	if err != nil {
+		return nil, err
+	}
+	return dAtA[:n], nil
+}
+
+func (m *ServedModule) MarshalToVT(dAtA []byte) (int, error) {
+	size := m.SizeVT()
+	return m.MarshalToSizedBufferVT(dAtA[:size])
+}
+
+func (m *ServedModule) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
+	if m == nil {
+		return 0, nil
+	}
+	i := len(dAtA)
+	_ = i
+	var l int
+	_ = l
+	if m.unknownFields != nil {
+		i -= len(m.unknownFields)
+		copy(dAtA[i:], m.unknownFields)
+	}
+	if len(m.File) > 0 {
+		i -= len(m.File)
+		copy(dAtA[i:], m.File)
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.File)))
+		i--
+		dAtA[i] = 0x1a
+	}
+	if len(m.Contract) > 0 {
+		i -= len(m.Contract)
+		copy(dAtA[i:], m.Contract)
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Contract)))
+		i--
+		dAtA[i] = 0x12
+	}
+	if len(m.Schema) > 0 {
+		i -= len(m.Schema)
+		copy(dAtA[i:], m.Schema)
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Schema)))
+		i--
+		dAtA[i] = 0xa
+	}
+	return len(dAtA) - i, nil
+}
+
 func (m *StateCall) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
@@ -4286,6 +4363,42 @@ func (m *Query_ListNamedActors) SizeVT() (n int) {
 	}
 	return n
 }
+func (m *Query_ServedModule) SizeVT() (n int) {
+	if m == nil {
+		return 0
+	}
+	var l int
+	_ = l
+	if m.ServedModule != nil {
+		l = m.ServedModule.SizeVT()
+		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	} else {
+		n += 3
+	}
+	return n
+}
+func (m *ServedModule) SizeVT() (n int) {
+	if m == nil {
+		return 0
+	}
+	var l int
+	_ = l
+	l = len(m.Schema)
+	if l > 0 {
+		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	l = len(m.Contract)
+	if l > 0 {
+		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	l = len(m.File)
+	if l > 0 {
+		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	n += len(m.unknownFields)
+	return n
+}
+
 func (m *StateCall) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -5129,7 +5242,7 @@ func (m *FunctionInfo) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Name", wireType)
+				return wrongWireType("Name", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -5161,7 +5274,7 @@ func (m *FunctionInfo) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Fingerprint", wireType)
+				return wrongWireType("Fingerprint", wireType)
 			}
 			m.Fingerprint = 0
 			for shift := uint(0); ; shift += 7 {
@@ -5180,7 +5293,7 @@ func (m *FunctionInfo) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Signature", wireType)
+				return wrongWireType("Signature", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -5263,7 +5376,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ProtocolVersion", wireType)
+				return wrongWireType("ProtocolVersion", wireType)
 			}
 			m.ProtocolVersion = 0
 			for shift := uint(0); ; shift += 7 {
@@ -5282,7 +5395,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Build", wireType)
+				return wrongWireType("Build", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -5314,7 +5427,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Role", wireType)
+				return wrongWireType("Role", wireType)
 			}
 			m.Role = 0
 			for shift := uint(0); ; shift += 7 {
@@ -5333,7 +5446,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Secret", wireType)
+				return wrongWireType("Secret", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -5367,7 +5480,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Pid", wireType)
+				return wrongWireType("Pid", wireType)
 			}
 			m.Pid = 0
 			for shift := uint(0); ; shift += 7 {
@@ -5386,7 +5499,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			}
 		case 6:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Language", wireType)
+				return wrongWireType("Language", wireType)
 			}
 			m.Language = 0
 			for shift := uint(0); ; shift += 7 {
@@ -5405,7 +5518,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			}
 		case 7:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field LanguageVersion", wireType)
+				return wrongWireType("LanguageVersion", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -5437,7 +5550,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 8:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Program", wireType)
+				return wrongWireType("Program", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -5469,7 +5582,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 9:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Namespace", wireType)
+				return wrongWireType("Namespace", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -5501,7 +5614,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 10:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Functions", wireType)
+				return wrongWireType("Functions", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -5535,7 +5648,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 11:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ResultCreditBytes", wireType)
+				return wrongWireType("ResultCreditBytes", wireType)
 			}
 			m.ResultCreditBytes = 0
 			for shift := uint(0); ; shift += 7 {
@@ -5554,7 +5667,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			}
 		case 12:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field HasExecutable", wireType)
+				return wrongWireType("HasExecutable", wireType)
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -5574,7 +5687,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			m.HasExecutable = bool(v != 0)
 		case 13:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field WorkerArgs", wireType)
+				return wrongWireType("WorkerArgs", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -5606,7 +5719,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 14:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field WorkingDir", wireType)
+				return wrongWireType("WorkingDir", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -5638,7 +5751,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 15:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field WorkerEnv", wireType)
+				return wrongWireType("WorkerEnv", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -5765,7 +5878,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 16:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field WorkerId", wireType)
+				return wrongWireType("WorkerId", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -5799,7 +5912,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 17:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field OwnsNode", wireType)
+				return wrongWireType("OwnsNode", wireType)
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -5819,7 +5932,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			m.OwnsNode = bool(v != 0)
 		case 18:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field WantsLogs", wireType)
+				return wrongWireType("WantsLogs", wireType)
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -5839,7 +5952,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			m.WantsLogs = bool(v != 0)
 		case 19:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ReadsFiles", wireType)
+				return wrongWireType("ReadsFiles", wireType)
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -5859,7 +5972,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			m.ReadsFiles = bool(v != 0)
 		case 20:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Unpins", wireType)
+				return wrongWireType("Unpins", wireType)
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -5879,7 +5992,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			m.Unpins = bool(v != 0)
 		case 21:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field JobId", wireType)
+				return wrongWireType("JobId", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -5913,7 +6026,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 22:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Address", wireType)
+				return wrongWireType("Address", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -5945,7 +6058,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 23:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field SendsExecutable", wireType)
+				return wrongWireType("SendsExecutable", wireType)
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -5965,7 +6078,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			m.SendsExecutable = bool(v != 0)
 		case 24:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ExecutableHash", wireType)
+				return wrongWireType("ExecutableHash", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -6050,7 +6163,7 @@ func (m *Limits) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field FrameBytes", wireType)
+				return wrongWireType("FrameBytes", wireType)
 			}
 			m.FrameBytes = 0
 			for shift := uint(0); ; shift += 7 {
@@ -6069,7 +6182,7 @@ func (m *Limits) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field InlineBytes", wireType)
+				return wrongWireType("InlineBytes", wireType)
 			}
 			m.InlineBytes = 0
 			for shift := uint(0); ; shift += 7 {
@@ -6088,7 +6201,7 @@ func (m *Limits) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field NameBytes", wireType)
+				return wrongWireType("NameBytes", wireType)
 			}
 			m.NameBytes = 0
 			for shift := uint(0); ; shift += 7 {
@@ -6107,7 +6220,7 @@ func (m *Limits) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Args", wireType)
+				return wrongWireType("Args", wireType)
 			}
 			m.Args = 0
 			for shift := uint(0); ; shift += 7 {
@@ -6126,7 +6239,7 @@ func (m *Limits) UnmarshalVT(dAtA []byte) error {
 			}
 		case 5:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Returns", wireType)
+				return wrongWireType("Returns", wireType)
 			}
 			m.Returns = 0
 			for shift := uint(0); ; shift += 7 {
@@ -6145,7 +6258,7 @@ func (m *Limits) UnmarshalVT(dAtA []byte) error {
 			}
 		case 6:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field RefsPerValue", wireType)
+				return wrongWireType("RefsPerValue", wireType)
 			}
 			m.RefsPerValue = 0
 			for shift := uint(0); ; shift += 7 {
@@ -6164,7 +6277,7 @@ func (m *Limits) UnmarshalVT(dAtA []byte) error {
 			}
 		case 7:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field JobBytes", wireType)
+				return wrongWireType("JobBytes", wireType)
 			}
 			m.JobBytes = 0
 			for shift := uint(0); ; shift += 7 {
@@ -6183,7 +6296,7 @@ func (m *Limits) UnmarshalVT(dAtA []byte) error {
 			}
 		case 8:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field JobTasks", wireType)
+				return wrongWireType("JobTasks", wireType)
 			}
 			m.JobTasks = 0
 			for shift := uint(0); ; shift += 7 {
@@ -6202,7 +6315,7 @@ func (m *Limits) UnmarshalVT(dAtA []byte) error {
 			}
 		case 9:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field StoreBytes", wireType)
+				return wrongWireType("StoreBytes", wireType)
 			}
 			m.StoreBytes = 0
 			for shift := uint(0); ; shift += 7 {
@@ -6272,7 +6385,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field NodeId", wireType)
+				return wrongWireType("NodeId", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -6306,7 +6419,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field SessionId", wireType)
+				return wrongWireType("SessionId", wireType)
 			}
 			m.SessionId = 0
 			for shift := uint(0); ; shift += 7 {
@@ -6325,7 +6438,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field JobId", wireType)
+				return wrongWireType("JobId", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -6359,7 +6472,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field IdRoot", wireType)
+				return wrongWireType("IdRoot", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -6393,7 +6506,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Build", wireType)
+				return wrongWireType("Build", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -6425,7 +6538,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Limits", wireType)
+				return wrongWireType("Limits", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -6461,7 +6574,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 7:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field CreditBytes", wireType)
+				return wrongWireType("CreditBytes", wireType)
 			}
 			m.CreditBytes = 0
 			for shift := uint(0); ; shift += 7 {
@@ -6480,7 +6593,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			}
 		case 8:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field CreditCount", wireType)
+				return wrongWireType("CreditCount", wireType)
 			}
 			m.CreditCount = 0
 			for shift := uint(0); ; shift += 7 {
@@ -6499,7 +6612,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			}
 		case 9:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Namespace", wireType)
+				return wrongWireType("Namespace", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -6531,7 +6644,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 10:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Address", wireType)
+				return wrongWireType("Address", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -6563,7 +6676,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 11:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field NodePid", wireType)
+				return wrongWireType("NodePid", wireType)
 			}
 			m.NodePid = 0
 			for shift := uint(0); ; shift += 7 {
@@ -6582,7 +6695,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			}
 		case 12:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ItemCreditBytes", wireType)
+				return wrongWireType("ItemCreditBytes", wireType)
 			}
 			m.ItemCreditBytes = 0
 			for shift := uint(0); ; shift += 7 {
@@ -6652,7 +6765,7 @@ func (m *Refused) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Error", wireType)
+				return wrongWireType("Error", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -6739,7 +6852,7 @@ func (m *Goodbye) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Reason", wireType)
+				return wrongWireType("Reason", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -6822,7 +6935,7 @@ func (m *CallSite) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Id", wireType)
+				return wrongWireType("Id", wireType)
 			}
 			m.Id = 0
 			for shift := uint(0); ; shift += 7 {
@@ -6841,7 +6954,7 @@ func (m *CallSite) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Location", wireType)
+				return wrongWireType("Location", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -6924,7 +7037,7 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Sequence", wireType)
+				return wrongWireType("Sequence", wireType)
 			}
 			m.Sequence = 0
 			for shift := uint(0); ; shift += 7 {
@@ -6943,7 +7056,7 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field TaskId", wireType)
+				return wrongWireType("TaskId", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -6977,7 +7090,7 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Template", wireType)
+				return wrongWireType("Template", wireType)
 			}
 			m.Template = 0
 			for shift := uint(0); ; shift += 7 {
@@ -6996,7 +7109,7 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Args", wireType)
+				return wrongWireType("Args", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -7030,7 +7143,7 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field RefArgs", wireType)
+				return wrongWireType("RefArgs", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -7064,7 +7177,7 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ActorId", wireType)
+				return wrongWireType("ActorId", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -7098,7 +7211,7 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 7:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field TimeoutNs", wireType)
+				return wrongWireType("TimeoutNs", wireType)
 			}
 			m.TimeoutNs = 0
 			for shift := uint(0); ; shift += 7 {
@@ -7117,7 +7230,7 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 			}
 		case 8:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Traceparent", wireType)
+				return wrongWireType("Traceparent", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -7149,7 +7262,7 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 9:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Tracestate", wireType)
+				return wrongWireType("Tracestate", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -7181,7 +7294,7 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 10:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field CallSite", wireType)
+				return wrongWireType("CallSite", wireType)
 			}
 			m.CallSite = 0
 			for shift := uint(0); ; shift += 7 {
@@ -7200,7 +7313,7 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 			}
 		case 11:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Parent", wireType)
+				return wrongWireType("Parent", wireType)
 			}
 			m.Parent = 0
 			for shift := uint(0); ; shift += 7 {
@@ -7219,7 +7332,7 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 			}
 		case 12:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Keywords", wireType)
+				return wrongWireType("Keywords", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -7251,7 +7364,7 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 13:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Incarnation", wireType)
+				return wrongWireType("Incarnation", wireType)
 			}
 			m.Incarnation = 0
 			for shift := uint(0); ; shift += 7 {
@@ -7270,7 +7383,7 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 			}
 		case 14:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Spared", wireType)
+				return wrongWireType("Spared", wireType)
 			}
 			m.Spared = 0
 			for shift := uint(0); ; shift += 7 {
@@ -7340,7 +7453,7 @@ func (m *Put) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ObjectId", wireType)
+				return wrongWireType("ObjectId", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -7374,7 +7487,7 @@ func (m *Put) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Value", wireType)
+				return wrongWireType("Value", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -7408,7 +7521,7 @@ func (m *Put) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field CallSite", wireType)
+				return wrongWireType("CallSite", wireType)
 			}
 			m.CallSite = 0
 			for shift := uint(0); ; shift += 7 {
@@ -7478,7 +7591,7 @@ func (m *Hold) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ObjectIds", wireType)
+				return wrongWireType("ObjectIds", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -7512,7 +7625,7 @@ func (m *Hold) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Pin", wireType)
+				return wrongWireType("Pin", wireType)
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -7583,7 +7696,7 @@ func (m *Release) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ObjectIds", wireType)
+				return wrongWireType("ObjectIds", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -7668,7 +7781,7 @@ func (m *Get) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ObjectIds", wireType)
+				return wrongWireType("ObjectIds", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -7702,7 +7815,7 @@ func (m *Get) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ReadyOnly", wireType)
+				return wrongWireType("ReadyOnly", wireType)
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -7773,7 +7886,7 @@ func (m *Cancel) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ObjectId", wireType)
+				return wrongWireType("ObjectId", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -7807,7 +7920,7 @@ func (m *Cancel) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Force", wireType)
+				return wrongWireType("Force", wireType)
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -7827,7 +7940,7 @@ func (m *Cancel) UnmarshalVT(dAtA []byte) error {
 			m.Force = bool(v != 0)
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Recursive", wireType)
+				return wrongWireType("Recursive", wireType)
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -7898,7 +8011,7 @@ func (m *KillActor) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ActorId", wireType)
+				return wrongWireType("ActorId", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -7932,7 +8045,7 @@ func (m *KillActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field NoRestart", wireType)
+				return wrongWireType("NoRestart", wireType)
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -8003,7 +8116,7 @@ func (m *Credit) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Acked", wireType)
+				return wrongWireType("Acked", wireType)
 			}
 			m.Acked = 0
 			for shift := uint(0); ; shift += 7 {
@@ -8022,7 +8135,7 @@ func (m *Credit) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Bytes", wireType)
+				return wrongWireType("Bytes", wireType)
 			}
 			m.Bytes = 0
 			for shift := uint(0); ; shift += 7 {
@@ -8041,7 +8154,7 @@ func (m *Credit) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Count", wireType)
+				return wrongWireType("Count", wireType)
 			}
 			m.Count = 0
 			for shift := uint(0); ; shift += 7 {
@@ -8060,7 +8173,7 @@ func (m *Credit) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ItemBytes", wireType)
+				return wrongWireType("ItemBytes", wireType)
 			}
 			m.ItemBytes = 0
 			for shift := uint(0); ; shift += 7 {
@@ -8130,7 +8243,7 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Template", wireType)
+				return wrongWireType("Template", wireType)
 			}
 			m.Template = 0
 			for shift := uint(0); ; shift += 7 {
@@ -8149,7 +8262,7 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Tasks", wireType)
+				return wrongWireType("Tasks", wireType)
 			}
 			m.Tasks = 0
 			for shift := uint(0); ; shift += 7 {
@@ -8168,7 +8281,7 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Asks", wireType)
+				return wrongWireType("Asks", wireType)
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -8188,7 +8301,7 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 			m.Asks = bool(v != 0)
 		case 4:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Draining", wireType)
+				return wrongWireType("Draining", wireType)
 			}
 			m.Draining = 0
 			for shift := uint(0); ; shift += 7 {
@@ -8258,7 +8371,7 @@ func (m *Result) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Sequence", wireType)
+				return wrongWireType("Sequence", wireType)
 			}
 			m.Sequence = 0
 			for shift := uint(0); ; shift += 7 {
@@ -8277,7 +8390,7 @@ func (m *Result) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Index", wireType)
+				return wrongWireType("Index", wireType)
 			}
 			m.Index = 0
 			for shift := uint(0); ; shift += 7 {
@@ -8296,7 +8409,7 @@ func (m *Result) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ObjectId", wireType)
+				return wrongWireType("ObjectId", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -8330,7 +8443,7 @@ func (m *Result) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Value", wireType)
+				return wrongWireType("Value", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -8364,7 +8477,7 @@ func (m *Result) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Size", wireType)
+				return wrongWireType("Size", wireType)
 			}
 			m.Size = 0
 			for shift := uint(0); ; shift += 7 {
@@ -8434,7 +8547,7 @@ func (m *Notice) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Kind", wireType)
+				return wrongWireType("Kind", wireType)
 			}
 			m.Kind = 0
 			for shift := uint(0); ; shift += 7 {
@@ -8453,7 +8566,7 @@ func (m *Notice) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Pid", wireType)
+				return wrongWireType("Pid", wireType)
 			}
 			m.Pid = 0
 			for shift := uint(0); ; shift += 7 {
@@ -8472,7 +8585,7 @@ func (m *Notice) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Source", wireType)
+				return wrongWireType("Source", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -8504,7 +8617,7 @@ func (m *Notice) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Lines", wireType)
+				return wrongWireType("Lines", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -8587,7 +8700,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Id", wireType)
+				return wrongWireType("Id", wireType)
 			}
 			m.Id = 0
 			for shift := uint(0); ; shift += 7 {
@@ -8606,7 +8719,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field GetActor", wireType)
+				return wrongWireType("GetActor", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -8647,7 +8760,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field KeyValue", wireType)
+				return wrongWireType("KeyValue", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -8688,7 +8801,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Resources", wireType)
+				return wrongWireType("Resources", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -8729,7 +8842,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Explain", wireType)
+				return wrongWireType("Explain", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -8770,7 +8883,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field State", wireType)
+				return wrongWireType("State", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -8811,7 +8924,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 7:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field CreatePlacementGroup", wireType)
+				return wrongWireType("CreatePlacementGroup", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -8852,7 +8965,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 8:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field RemovePlacementGroup", wireType)
+				return wrongWireType("RemovePlacementGroup", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -8893,7 +9006,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 9:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ListPlacementGroups", wireType)
+				return wrongWireType("ListPlacementGroups", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -8934,7 +9047,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 10:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ListNamedActors", wireType)
+				return wrongWireType("ListNamedActors", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -8972,6 +9085,194 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 				}
 				m.Kind = &Query_ListNamedActors{ListNamedActors: v}
 			}
+			iNdEx = postIndex
+		case 11:
+			if wireType != 2 {
+				return wrongWireType("ServedModule", wireType)
+			}
+			var msglen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				msglen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if msglen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + msglen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			if oneof, ok := m.Kind.(*Query_ServedModule); ok {
+				if err := oneof.ServedModule.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+					return err
+				}
+			} else {
+				v := &ServedModule{}
+				if err := v.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+					return err
+				}
+				m.Kind = &Query_ServedModule{ServedModule: v}
+			}
+			iNdEx = postIndex
+		default:
+			iNdEx = preIndex
+			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			if err != nil {
+				return err
+			}
+			if (skippy < 0) || (iNdEx+skippy) < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if (iNdEx + skippy) > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
+			iNdEx += skippy
+		}
+	}
+
+	if iNdEx > l {
+		return io.ErrUnexpectedEOF
+	}
+	return nil
+}
+func (m *ServedModule) UnmarshalVT(dAtA []byte) error {
+	l := len(dAtA)
+	iNdEx := 0
+	for iNdEx < l {
+		preIndex := iNdEx
+		var wire uint64
+		for shift := uint(0); ; shift += 7 {
+			if shift >= 64 {
+				return protohelpers.ErrIntOverflow
+			}
+			if iNdEx >= l {
+				return io.ErrUnexpectedEOF
+			}
+			b := dAtA[iNdEx]
+			iNdEx++
+			wire |= uint64(b&0x7F) << shift
+			if b < 0x80 {
+				break
+			}
+		}
+		fieldNum := int32(wire >> 3)
+		wireType := int(wire & 0x7)
+		if wireType == 4 {
+			return fmt.Errorf("proto: ServedModule: wiretype end group for non-group")
+		}
+		if fieldNum <= 0 {
+			return fmt.Errorf("proto: ServedModule: illegal tag %d (wire type %d)", fieldNum, wire)
+		}
+		switch fieldNum {
+		case 1:
+			if wireType != 2 {
+				return wrongWireType("Schema", wireType)
+			}
+			var stringLen uint64
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				stringLen |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			intStringLen := int(stringLen)
+			if intStringLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + intStringLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Schema = string(dAtA[iNdEx:postIndex])
+			iNdEx = postIndex
+		case 2:
+			if wireType != 2 {
+				return wrongWireType("Contract", wireType)
+			}
+			var stringLen uint64
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				stringLen |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			intStringLen := int(stringLen)
+			if intStringLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + intStringLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Contract = string(dAtA[iNdEx:postIndex])
+			iNdEx = postIndex
+		case 3:
+			if wireType != 2 {
+				return wrongWireType("File", wireType)
+			}
+			var stringLen uint64
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				stringLen |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			intStringLen := int(stringLen)
+			if intStringLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + intStringLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.File = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		default:
 			iNdEx = preIndex
@@ -9026,7 +9327,7 @@ func (m *StateCall) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Method", wireType)
+				return wrongWireType("Method", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -9058,7 +9359,7 @@ func (m *StateCall) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Request", wireType)
+				return wrongWireType("Request", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -9143,7 +9444,7 @@ func (m *CreatePlacementGroup) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field PlacementGroupId", wireType)
+				return wrongWireType("PlacementGroupId", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -9177,7 +9478,7 @@ func (m *CreatePlacementGroup) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Bundles", wireType)
+				return wrongWireType("Bundles", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -9211,7 +9512,7 @@ func (m *CreatePlacementGroup) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Strategy", wireType)
+				return wrongWireType("Strategy", wireType)
 			}
 			m.Strategy = 0
 			for shift := uint(0); ; shift += 7 {
@@ -9230,7 +9531,7 @@ func (m *CreatePlacementGroup) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Name", wireType)
+				return wrongWireType("Name", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -9262,7 +9563,7 @@ func (m *CreatePlacementGroup) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Detached", wireType)
+				return wrongWireType("Detached", wireType)
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -9333,7 +9634,7 @@ func (m *Bundle) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Resources", wireType)
+				return wrongWireType("Resources", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -9497,7 +9798,7 @@ func (m *RemovePlacementGroup) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field PlacementGroupId", wireType)
+				return wrongWireType("PlacementGroupId", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -9582,7 +9883,7 @@ func (m *ListPlacementGroups) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field PlacementGroupId", wireType)
+				return wrongWireType("PlacementGroupId", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -9616,7 +9917,7 @@ func (m *ListPlacementGroups) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Name", wireType)
+				return wrongWireType("Name", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -9699,7 +10000,7 @@ func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field PlacementGroupId", wireType)
+				return wrongWireType("PlacementGroupId", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -9733,7 +10034,7 @@ func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Name", wireType)
+				return wrongWireType("Name", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -9765,7 +10066,7 @@ func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Strategy", wireType)
+				return wrongWireType("Strategy", wireType)
 			}
 			m.Strategy = 0
 			for shift := uint(0); ; shift += 7 {
@@ -9784,7 +10085,7 @@ func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field State", wireType)
+				return wrongWireType("State", wireType)
 			}
 			m.State = 0
 			for shift := uint(0); ; shift += 7 {
@@ -9803,7 +10104,7 @@ func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 			}
 		case 5:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Bundles", wireType)
+				return wrongWireType("Bundles", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -9837,7 +10138,7 @@ func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field BundleNodes", wireType)
+				return wrongWireType("BundleNodes", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -9869,7 +10170,7 @@ func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 7:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Reason", wireType)
+				return wrongWireType("Reason", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -9952,7 +10253,7 @@ func (m *ListNamedActors) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field AllNamespaces", wireType)
+				return wrongWireType("AllNamespaces", wireType)
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -10023,7 +10324,7 @@ func (m *NamedActor) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Name", wireType)
+				return wrongWireType("Name", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -10055,7 +10356,7 @@ func (m *NamedActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Namespace", wireType)
+				return wrongWireType("Namespace", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -10138,7 +10439,7 @@ func (m *GetActor) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Name", wireType)
+				return wrongWireType("Name", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -10170,7 +10471,7 @@ func (m *GetActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Namespace", wireType)
+				return wrongWireType("Namespace", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -10253,7 +10554,7 @@ func (m *KeyValue) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Op", wireType)
+				return wrongWireType("Op", wireType)
 			}
 			m.Op = 0
 			for shift := uint(0); ; shift += 7 {
@@ -10272,7 +10573,7 @@ func (m *KeyValue) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Namespace", wireType)
+				return wrongWireType("Namespace", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -10304,7 +10605,7 @@ func (m *KeyValue) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Key", wireType)
+				return wrongWireType("Key", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -10336,7 +10637,7 @@ func (m *KeyValue) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Value", wireType)
+				return wrongWireType("Value", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -10370,7 +10671,7 @@ func (m *KeyValue) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Version", wireType)
+				return wrongWireType("Version", wireType)
 			}
 			m.Version = 0
 			for shift := uint(0); ; shift += 7 {
@@ -10491,7 +10792,7 @@ func (m *ExplainTask) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ObjectId", wireType)
+				return wrongWireType("ObjectId", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -10576,7 +10877,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Id", wireType)
+				return wrongWireType("Id", wireType)
 			}
 			m.Id = 0
 			for shift := uint(0); ; shift += 7 {
@@ -10595,7 +10896,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Error", wireType)
+				return wrongWireType("Error", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -10631,7 +10932,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Actor", wireType)
+				return wrongWireType("Actor", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -10667,7 +10968,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Entries", wireType)
+				return wrongWireType("Entries", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -10701,7 +11002,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Total", wireType)
+				return wrongWireType("Total", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -10814,7 +11115,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Available", wireType)
+				return wrongWireType("Available", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -10927,7 +11228,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 7:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Text", wireType)
+				return wrongWireType("Text", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -10959,7 +11260,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 8:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field State", wireType)
+				return wrongWireType("State", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -10993,7 +11294,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 9:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field PlacementGroups", wireType)
+				return wrongWireType("PlacementGroups", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -11027,7 +11328,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 10:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field NamedActors", wireType)
+				return wrongWireType("NamedActors", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -11112,7 +11413,7 @@ func (m *ActorFound) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ActorId", wireType)
+				return wrongWireType("ActorId", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -11146,7 +11447,7 @@ func (m *ActorFound) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Class", wireType)
+				return wrongWireType("Class", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -11178,7 +11479,7 @@ func (m *ActorFound) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Template", wireType)
+				return wrongWireType("Template", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -11265,7 +11566,7 @@ func (m *KeyValueEntry) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Key", wireType)
+				return wrongWireType("Key", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -11297,7 +11598,7 @@ func (m *KeyValueEntry) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Value", wireType)
+				return wrongWireType("Value", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -11331,7 +11632,7 @@ func (m *KeyValueEntry) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Version", wireType)
+				return wrongWireType("Version", wireType)
 			}
 			m.Version = 0
 			for shift := uint(0); ; shift += 7 {
@@ -11401,7 +11702,7 @@ func (m *Segment) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Segment", wireType)
+				return wrongWireType("Segment", wireType)
 			}
 			m.Segment = 0
 			for shift := uint(0); ; shift += 7 {
@@ -11420,7 +11721,7 @@ func (m *Segment) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Size", wireType)
+				return wrongWireType("Size", wireType)
 			}
 			m.Size = 0
 			for shift := uint(0); ; shift += 7 {
@@ -11439,7 +11740,7 @@ func (m *Segment) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field File", wireType)
+				return wrongWireType("File", wireType)
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -11459,7 +11760,7 @@ func (m *Segment) UnmarshalVT(dAtA []byte) error {
 			m.File = bool(v != 0)
 		case 4:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field NodeFd", wireType)
+				return wrongWireType("NodeFd", wireType)
 			}
 			m.NodeFd = 0
 			for shift := uint(0); ; shift += 7 {
@@ -11529,7 +11830,7 @@ func (m *GrantRequest) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Id", wireType)
+				return wrongWireType("Id", wireType)
 			}
 			m.Id = 0
 			for shift := uint(0); ; shift += 7 {
@@ -11548,7 +11849,7 @@ func (m *GrantRequest) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Bytes", wireType)
+				return wrongWireType("Bytes", wireType)
 			}
 			m.Bytes = 0
 			for shift := uint(0); ; shift += 7 {
@@ -11567,7 +11868,7 @@ func (m *GrantRequest) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field CallSite", wireType)
+				return wrongWireType("CallSite", wireType)
 			}
 			m.CallSite = 0
 			for shift := uint(0); ; shift += 7 {
@@ -11586,7 +11887,7 @@ func (m *GrantRequest) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field TimeoutNs", wireType)
+				return wrongWireType("TimeoutNs", wireType)
 			}
 			m.TimeoutNs = 0
 			for shift := uint(0); ; shift += 7 {
@@ -11605,7 +11906,7 @@ func (m *GrantRequest) UnmarshalVT(dAtA []byte) error {
 			}
 		case 5:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Withdraw", wireType)
+				return wrongWireType("Withdraw", wireType)
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -11625,7 +11926,7 @@ func (m *GrantRequest) UnmarshalVT(dAtA []byte) error {
 			m.Withdraw = bool(v != 0)
 		case 6:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ByNode", wireType)
+				return wrongWireType("ByNode", wireType)
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -11696,7 +11997,7 @@ func (m *Grant) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Id", wireType)
+				return wrongWireType("Id", wireType)
 			}
 			m.Id = 0
 			for shift := uint(0); ; shift += 7 {
@@ -11715,7 +12016,7 @@ func (m *Grant) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Bytes", wireType)
+				return wrongWireType("Bytes", wireType)
 			}
 			m.Bytes = 0
 			for shift := uint(0); ; shift += 7 {
@@ -11734,7 +12035,7 @@ func (m *Grant) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Segment", wireType)
+				return wrongWireType("Segment", wireType)
 			}
 			m.Segment = 0
 			for shift := uint(0); ; shift += 7 {
@@ -11753,7 +12054,7 @@ func (m *Grant) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Error", wireType)
+				return wrongWireType("Error", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -11789,7 +12090,7 @@ func (m *Grant) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field NodeFd", wireType)
+				return wrongWireType("NodeFd", wireType)
 			}
 			m.NodeFd = 0
 			for shift := uint(0); ; shift += 7 {
@@ -11859,7 +12160,7 @@ func (m *Freed) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Blocks", wireType)
+				return wrongWireType("Blocks", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -11893,7 +12194,7 @@ func (m *Freed) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field GiveBack", wireType)
+				return wrongWireType("GiveBack", wireType)
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -11964,7 +12265,7 @@ func (m *Unpin) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ObjectIds", wireType)
+				return wrongWireType("ObjectIds", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -12049,7 +12350,7 @@ func (m *SegmentGone) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Segment", wireType)
+				return wrongWireType("Segment", wireType)
 			}
 			m.Segment = 0
 			for shift := uint(0); ; shift += 7 {
@@ -12119,7 +12420,7 @@ func (m *Collect) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field HeldBytes", wireType)
+				return wrongWireType("HeldBytes", wireType)
 			}
 			m.HeldBytes = 0
 			for shift := uint(0); ; shift += 7 {
@@ -12189,7 +12490,7 @@ func (m *Execute) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Handle", wireType)
+				return wrongWireType("Handle", wireType)
 			}
 			m.Handle = 0
 			for shift := uint(0); ; shift += 7 {
@@ -12208,7 +12509,7 @@ func (m *Execute) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Lane", wireType)
+				return wrongWireType("Lane", wireType)
 			}
 			m.Lane = 0
 			for shift := uint(0); ; shift += 7 {
@@ -12227,7 +12528,7 @@ func (m *Execute) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Template", wireType)
+				return wrongWireType("Template", wireType)
 			}
 			m.Template = 0
 			for shift := uint(0); ; shift += 7 {
@@ -12246,7 +12547,7 @@ func (m *Execute) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field TaskId", wireType)
+				return wrongWireType("TaskId", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -12280,7 +12581,7 @@ func (m *Execute) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Attempt", wireType)
+				return wrongWireType("Attempt", wireType)
 			}
 			m.Attempt = 0
 			for shift := uint(0); ; shift += 7 {
@@ -12299,7 +12600,7 @@ func (m *Execute) UnmarshalVT(dAtA []byte) error {
 			}
 		case 6:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Args", wireType)
+				return wrongWireType("Args", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -12333,7 +12634,7 @@ func (m *Execute) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 7:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Resolved", wireType)
+				return wrongWireType("Resolved", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -12367,7 +12668,7 @@ func (m *Execute) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 8:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ActorId", wireType)
+				return wrongWireType("ActorId", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -12401,7 +12702,7 @@ func (m *Execute) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 9:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Incarnation", wireType)
+				return wrongWireType("Incarnation", wireType)
 			}
 			m.Incarnation = 0
 			for shift := uint(0); ; shift += 7 {
@@ -12420,7 +12721,7 @@ func (m *Execute) UnmarshalVT(dAtA []byte) error {
 			}
 		case 10:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field TimeoutNs", wireType)
+				return wrongWireType("TimeoutNs", wireType)
 			}
 			m.TimeoutNs = 0
 			for shift := uint(0); ; shift += 7 {
@@ -12439,7 +12740,7 @@ func (m *Execute) UnmarshalVT(dAtA []byte) error {
 			}
 		case 11:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Traceparent", wireType)
+				return wrongWireType("Traceparent", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -12471,7 +12772,7 @@ func (m *Execute) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 12:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Tracestate", wireType)
+				return wrongWireType("Tracestate", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -12503,7 +12804,7 @@ func (m *Execute) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 13:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Resources", wireType)
+				return wrongWireType("Resources", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -12688,11 +12989,11 @@ func (m *Execute) UnmarshalVT(dAtA []byte) error {
 					m.Gpus = append(m.Gpus, v)
 				}
 			} else {
-				return fmt.Errorf("proto: wrong wireType = %d for field Gpus", wireType)
+				return wrongWireType("Gpus", wireType)
 			}
 		case 15:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Keywords", wireType)
+				return wrongWireType("Keywords", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -12724,7 +13025,7 @@ func (m *Execute) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 16:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field MayRunAgain", wireType)
+				return wrongWireType("MayRunAgain", wireType)
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -12744,7 +13045,7 @@ func (m *Execute) UnmarshalVT(dAtA []byte) error {
 			m.MayRunAgain = bool(v != 0)
 		case 17:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field QueuedNs", wireType)
+				return wrongWireType("QueuedNs", wireType)
 			}
 			m.QueuedNs = 0
 			for shift := uint(0); ; shift += 7 {
@@ -12763,7 +13064,7 @@ func (m *Execute) UnmarshalVT(dAtA []byte) error {
 			}
 		case 18:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Checkpoint", wireType)
+				return wrongWireType("Checkpoint", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -12850,7 +13151,7 @@ func (m *Checkpoint) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ActorId", wireType)
+				return wrongWireType("ActorId", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -12884,7 +13185,7 @@ func (m *Checkpoint) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ObjectId", wireType)
+				return wrongWireType("ObjectId", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -12918,7 +13219,7 @@ func (m *Checkpoint) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Value", wireType)
+				return wrongWireType("Value", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -13003,7 +13304,7 @@ func (m *Done) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Handle", wireType)
+				return wrongWireType("Handle", wireType)
 			}
 			m.Handle = 0
 			for shift := uint(0); ; shift += 7 {
@@ -13022,7 +13323,7 @@ func (m *Done) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Results", wireType)
+				return wrongWireType("Results", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -13054,7 +13355,7 @@ func (m *Done) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Failed", wireType)
+				return wrongWireType("Failed", wireType)
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -13074,7 +13375,7 @@ func (m *Done) UnmarshalVT(dAtA []byte) error {
 			m.Failed = bool(v != 0)
 		case 4:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field RunNs", wireType)
+				return wrongWireType("RunNs", wireType)
 			}
 			m.RunNs = 0
 			for shift := uint(0); ; shift += 7 {
@@ -13093,7 +13394,7 @@ func (m *Done) UnmarshalVT(dAtA []byte) error {
 			}
 		case 5:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ExitActor", wireType)
+				return wrongWireType("ExitActor", wireType)
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -13113,7 +13414,7 @@ func (m *Done) UnmarshalVT(dAtA []byte) error {
 			m.ExitActor = bool(v != 0)
 		case 6:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ErrorNames", wireType)
+				return wrongWireType("ErrorNames", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -13145,7 +13446,7 @@ func (m *Done) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 7:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ExitWorker", wireType)
+				return wrongWireType("ExitWorker", wireType)
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -13216,7 +13517,7 @@ func (m *Yield) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Handle", wireType)
+				return wrongWireType("Handle", wireType)
 			}
 			m.Handle = 0
 			for shift := uint(0); ; shift += 7 {
@@ -13235,7 +13536,7 @@ func (m *Yield) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Index", wireType)
+				return wrongWireType("Index", wireType)
 			}
 			m.Index = 0
 			for shift := uint(0); ; shift += 7 {
@@ -13254,7 +13555,7 @@ func (m *Yield) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Value", wireType)
+				return wrongWireType("Value", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -13339,7 +13640,7 @@ func (m *Consumed) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ObjectId", wireType)
+				return wrongWireType("ObjectId", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -13373,7 +13674,7 @@ func (m *Consumed) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Items", wireType)
+				return wrongWireType("Items", wireType)
 			}
 			m.Items = 0
 			for shift := uint(0); ; shift += 7 {
@@ -13392,7 +13693,7 @@ func (m *Consumed) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Handle", wireType)
+				return wrongWireType("Handle", wireType)
 			}
 			m.Handle = 0
 			for shift := uint(0); ; shift += 7 {
@@ -13462,7 +13763,7 @@ func (m *Blocked) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Handle", wireType)
+				return wrongWireType("Handle", wireType)
 			}
 			m.Handle = 0
 			for shift := uint(0); ; shift += 7 {
@@ -13553,11 +13854,11 @@ func (m *Blocked) UnmarshalVT(dAtA []byte) error {
 					m.Returned = append(m.Returned, v)
 				}
 			} else {
-				return fmt.Errorf("proto: wrong wireType = %d for field Returned", wireType)
+				return wrongWireType("Returned", wireType)
 			}
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Awaited", wireType)
+				return wrongWireType("Awaited", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -13591,7 +13892,7 @@ func (m *Blocked) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Asked", wireType)
+				return wrongWireType("Asked", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -13627,7 +13928,7 @@ func (m *Blocked) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Room", wireType)
+				return wrongWireType("Room", wireType)
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -13698,7 +13999,7 @@ func (m *Awaited) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ObjectIds", wireType)
+				return wrongWireType("ObjectIds", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -13732,7 +14033,7 @@ func (m *Awaited) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Need", wireType)
+				return wrongWireType("Need", wireType)
 			}
 			m.Need = 0
 			for shift := uint(0); ; shift += 7 {
@@ -13802,7 +14103,7 @@ func (m *Unblocked) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Handle", wireType)
+				return wrongWireType("Handle", wireType)
 			}
 			m.Handle = 0
 			for shift := uint(0); ; shift += 7 {
@@ -13872,7 +14173,7 @@ func (m *Revoke) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Lane", wireType)
+				return wrongWireType("Lane", wireType)
 			}
 			m.Lane = 0
 			for shift := uint(0); ; shift += 7 {
@@ -13942,7 +14243,7 @@ func (m *Revoked) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Lane", wireType)
+				return wrongWireType("Lane", wireType)
 			}
 			m.Lane = 0
 			for shift := uint(0); ; shift += 7 {
@@ -14033,7 +14334,7 @@ func (m *Revoked) UnmarshalVT(dAtA []byte) error {
 					m.Returned = append(m.Returned, v)
 				}
 			} else {
-				return fmt.Errorf("proto: wrong wireType = %d for field Returned", wireType)
+				return wrongWireType("Returned", wireType)
 			}
 		default:
 			iNdEx = preIndex
@@ -14088,7 +14389,7 @@ func (m *CancelTask) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Handle", wireType)
+				return wrongWireType("Handle", wireType)
 			}
 			m.Handle = 0
 			for shift := uint(0); ; shift += 7 {
@@ -14107,7 +14408,7 @@ func (m *CancelTask) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Reason", wireType)
+				return wrongWireType("Reason", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -14190,7 +14491,7 @@ func (m *ActorGone) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ActorId", wireType)
+				return wrongWireType("ActorId", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -14224,7 +14525,7 @@ func (m *ActorGone) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Incarnation", wireType)
+				return wrongWireType("Incarnation", wireType)
 			}
 			m.Incarnation = 0
 			for shift := uint(0); ; shift += 7 {
@@ -14243,7 +14544,7 @@ func (m *ActorGone) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Death", wireType)
+				return wrongWireType("Death", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -14330,7 +14631,7 @@ func (m *Exit) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Reason", wireType)
+				return wrongWireType("Reason", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -14434,7 +14735,7 @@ func (m *Submit) UnmarshalVTUnsafe(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Sequence", wireType)
+				return wrongWireType("Sequence", wireType)
 			}
 			m.Sequence = 0
 			for shift := uint(0); ; shift += 7 {
@@ -14453,7 +14754,7 @@ func (m *Submit) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field TaskId", wireType)
+				return wrongWireType("TaskId", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -14484,7 +14785,7 @@ func (m *Submit) UnmarshalVTUnsafe(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Template", wireType)
+				return wrongWireType("Template", wireType)
 			}
 			m.Template = 0
 			for shift := uint(0); ; shift += 7 {
@@ -14503,7 +14804,7 @@ func (m *Submit) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Args", wireType)
+				return wrongWireType("Args", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -14534,7 +14835,7 @@ func (m *Submit) UnmarshalVTUnsafe(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field RefArgs", wireType)
+				return wrongWireType("RefArgs", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -14568,7 +14869,7 @@ func (m *Submit) UnmarshalVTUnsafe(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ActorId", wireType)
+				return wrongWireType("ActorId", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -14599,7 +14900,7 @@ func (m *Submit) UnmarshalVTUnsafe(dAtA []byte) error {
 			iNdEx = postIndex
 		case 7:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field TimeoutNs", wireType)
+				return wrongWireType("TimeoutNs", wireType)
 			}
 			m.TimeoutNs = 0
 			for shift := uint(0); ; shift += 7 {
@@ -14618,7 +14919,7 @@ func (m *Submit) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 		case 8:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Traceparent", wireType)
+				return wrongWireType("Traceparent", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -14654,7 +14955,7 @@ func (m *Submit) UnmarshalVTUnsafe(dAtA []byte) error {
 			iNdEx = postIndex
 		case 9:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Tracestate", wireType)
+				return wrongWireType("Tracestate", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -14690,7 +14991,7 @@ func (m *Submit) UnmarshalVTUnsafe(dAtA []byte) error {
 			iNdEx = postIndex
 		case 10:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field CallSite", wireType)
+				return wrongWireType("CallSite", wireType)
 			}
 			m.CallSite = 0
 			for shift := uint(0); ; shift += 7 {
@@ -14709,7 +15010,7 @@ func (m *Submit) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 		case 11:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Parent", wireType)
+				return wrongWireType("Parent", wireType)
 			}
 			m.Parent = 0
 			for shift := uint(0); ; shift += 7 {
@@ -14728,7 +15029,7 @@ func (m *Submit) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 		case 12:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Keywords", wireType)
+				return wrongWireType("Keywords", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -14764,7 +15065,7 @@ func (m *Submit) UnmarshalVTUnsafe(dAtA []byte) error {
 			iNdEx = postIndex
 		case 13:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Incarnation", wireType)
+				return wrongWireType("Incarnation", wireType)
 			}
 			m.Incarnation = 0
 			for shift := uint(0); ; shift += 7 {
@@ -14783,7 +15084,7 @@ func (m *Submit) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 		case 14:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Spared", wireType)
+				return wrongWireType("Spared", wireType)
 			}
 			m.Spared = 0
 			for shift := uint(0); ; shift += 7 {
@@ -14859,7 +15160,7 @@ func (m *Release) UnmarshalVTUnsafe(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ObjectIds", wireType)
+				return wrongWireType("ObjectIds", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -14932,6 +15233,9 @@ func (m *Notice) UnmarshalVTUnsafe(dAtA []byte) error {
 	return m.UnmarshalVT(dAtA)
 }
 func (m *Query) UnmarshalVTUnsafe(dAtA []byte) error {
+	return m.UnmarshalVT(dAtA)
+}
+func (m *ServedModule) UnmarshalVTUnsafe(dAtA []byte) error {
 	return m.UnmarshalVT(dAtA)
 }
 func (m *StateCall) UnmarshalVTUnsafe(dAtA []byte) error {

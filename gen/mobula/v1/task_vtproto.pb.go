@@ -1303,7 +1303,7 @@ func (m *SchedulingStrategy_NodeAffinity) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field NodeId", wireType)
+				return wrongWireType("NodeId", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -1337,7 +1337,7 @@ func (m *SchedulingStrategy_NodeAffinity) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Soft", wireType)
+				return wrongWireType("Soft", wireType)
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -1408,7 +1408,7 @@ func (m *SchedulingStrategy_PlacementGroup) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field PlacementGroupId", wireType)
+				return wrongWireType("PlacementGroupId", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -1442,7 +1442,7 @@ func (m *SchedulingStrategy_PlacementGroup) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field BundleIndex", wireType)
+				return wrongWireType("BundleIndex", wireType)
 			}
 			m.BundleIndex = 0
 			for shift := uint(0); ; shift += 7 {
@@ -1461,7 +1461,7 @@ func (m *SchedulingStrategy_PlacementGroup) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field CaptureChildTasks", wireType)
+				return wrongWireType("CaptureChildTasks", wireType)
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -1532,7 +1532,7 @@ func (m *SchedulingStrategy_NodeLabels) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Hard", wireType)
+				return wrongWireType("Hard", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -1659,7 +1659,7 @@ func (m *SchedulingStrategy_NodeLabels) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Soft", wireType)
+				return wrongWireType("Soft", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -1837,7 +1837,7 @@ func (m *SchedulingStrategy) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Spread", wireType)
+				return wrongWireType("Spread", wireType)
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -1858,7 +1858,7 @@ func (m *SchedulingStrategy) UnmarshalVT(dAtA []byte) error {
 			m.Kind = &SchedulingStrategy_Spread{Spread: b}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field NodeAffinity", wireType)
+				return wrongWireType("NodeAffinity", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -1899,7 +1899,7 @@ func (m *SchedulingStrategy) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field PlacementGroup", wireType)
+				return wrongWireType("PlacementGroup", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -1940,7 +1940,7 @@ func (m *SchedulingStrategy) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field NodeLabels", wireType)
+				return wrongWireType("NodeLabels", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -2032,7 +2032,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field NumCpus", wireType)
+				return wrongWireType("NumCpus", wireType)
 			}
 			var v int64
 			for shift := uint(0); ; shift += 7 {
@@ -2052,7 +2052,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			m.NumCpus = &v
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field NumGpus", wireType)
+				return wrongWireType("NumGpus", wireType)
 			}
 			var v int64
 			for shift := uint(0); ; shift += 7 {
@@ -2072,7 +2072,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			m.NumGpus = &v
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Memory", wireType)
+				return wrongWireType("Memory", wireType)
 			}
 			var v int64
 			for shift := uint(0); ; shift += 7 {
@@ -2092,7 +2092,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			m.Memory = &v
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Resources", wireType)
+				return wrongWireType("Resources", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -2205,7 +2205,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field AcceleratorType", wireType)
+				return wrongWireType("AcceleratorType", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -2237,7 +2237,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field LabelSelector", wireType)
+				return wrongWireType("LabelSelector", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -2364,7 +2364,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 7:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field FallbackStrategy", wireType)
+				return wrongWireType("FallbackStrategy", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -2396,7 +2396,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 8:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field SchedulingStrategy", wireType)
+				return wrongWireType("SchedulingStrategy", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -2432,7 +2432,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 9:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field NumReturns", wireType)
+				return wrongWireType("NumReturns", wireType)
 			}
 			var v int32
 			for shift := uint(0); ; shift += 7 {
@@ -2452,7 +2452,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			m.NumReturns = &v
 		case 10:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Streaming", wireType)
+				return wrongWireType("Streaming", wireType)
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -2472,7 +2472,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			m.Streaming = bool(v != 0)
 		case 11:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field GeneratorBackpressure", wireType)
+				return wrongWireType("GeneratorBackpressure", wireType)
 			}
 			m.GeneratorBackpressure = 0
 			for shift := uint(0); ; shift += 7 {
@@ -2491,7 +2491,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			}
 		case 12:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field MaxRetries", wireType)
+				return wrongWireType("MaxRetries", wireType)
 			}
 			var v int32
 			for shift := uint(0); ; shift += 7 {
@@ -2511,7 +2511,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			m.MaxRetries = &v
 		case 13:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field RetryExceptions", wireType)
+				return wrongWireType("RetryExceptions", wireType)
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -2531,7 +2531,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			m.RetryExceptions = bool(v != 0)
 		case 14:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field RetryExceptionNames", wireType)
+				return wrongWireType("RetryExceptionNames", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -2563,7 +2563,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 15:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field MaxCalls", wireType)
+				return wrongWireType("MaxCalls", wireType)
 			}
 			m.MaxCalls = 0
 			for shift := uint(0); ; shift += 7 {
@@ -2582,7 +2582,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			}
 		case 16:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field MaxRestarts", wireType)
+				return wrongWireType("MaxRestarts", wireType)
 			}
 			var v int32
 			for shift := uint(0); ; shift += 7 {
@@ -2602,7 +2602,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			m.MaxRestarts = &v
 		case 17:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field MaxTaskRetries", wireType)
+				return wrongWireType("MaxTaskRetries", wireType)
 			}
 			var v int32
 			for shift := uint(0); ; shift += 7 {
@@ -2622,7 +2622,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			m.MaxTaskRetries = &v
 		case 18:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field MaxPendingCalls", wireType)
+				return wrongWireType("MaxPendingCalls", wireType)
 			}
 			var v int32
 			for shift := uint(0); ; shift += 7 {
@@ -2642,7 +2642,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			m.MaxPendingCalls = &v
 		case 19:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field MaxConcurrency", wireType)
+				return wrongWireType("MaxConcurrency", wireType)
 			}
 			m.MaxConcurrency = 0
 			for shift := uint(0); ; shift += 7 {
@@ -2661,7 +2661,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			}
 		case 20:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ConcurrencyGroups", wireType)
+				return wrongWireType("ConcurrencyGroups", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -2774,7 +2774,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 21:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ConcurrencyGroup", wireType)
+				return wrongWireType("ConcurrencyGroup", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -2806,7 +2806,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 22:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field AllowOutOfOrderExecution", wireType)
+				return wrongWireType("AllowOutOfOrderExecution", wireType)
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -2826,7 +2826,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			m.AllowOutOfOrderExecution = bool(v != 0)
 		case 23:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Lifetime", wireType)
+				return wrongWireType("Lifetime", wireType)
 			}
 			m.Lifetime = 0
 			for shift := uint(0); ; shift += 7 {
@@ -2845,7 +2845,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			}
 		case 24:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Name", wireType)
+				return wrongWireType("Name", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -2877,7 +2877,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 25:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Namespace", wireType)
+				return wrongWireType("Namespace", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -2909,7 +2909,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 26:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field GetIfExists", wireType)
+				return wrongWireType("GetIfExists", wireType)
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -2929,7 +2929,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			m.GetIfExists = bool(v != 0)
 		case 27:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Env", wireType)
+				return wrongWireType("Env", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -3056,7 +3056,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 28:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field RuntimeEnv", wireType)
+				return wrongWireType("RuntimeEnv", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -3088,7 +3088,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 29:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Isolation", wireType)
+				return wrongWireType("Isolation", wireType)
 			}
 			m.Isolation = 0
 			for shift := uint(0); ; shift += 7 {
@@ -3107,7 +3107,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			}
 		case 30:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Labels", wireType)
+				return wrongWireType("Labels", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -3234,7 +3234,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 31:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field NoTaskEvents", wireType)
+				return wrongWireType("NoTaskEvents", wireType)
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -3254,7 +3254,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			m.NoTaskEvents = bool(v != 0)
 		case 32:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field TensorTransport", wireType)
+				return wrongWireType("TensorTransport", wireType)
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -3274,7 +3274,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			m.TensorTransport = bool(v != 0)
 		case 33:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ObjectStoreMemory", wireType)
+				return wrongWireType("ObjectStoreMemory", wireType)
 			}
 			m.ObjectStoreMemory = 0
 			for shift := uint(0); ; shift += 7 {
@@ -3344,7 +3344,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Id", wireType)
+				return wrongWireType("Id", wireType)
 			}
 			m.Id = 0
 			for shift := uint(0); ; shift += 7 {
@@ -3363,7 +3363,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Kind", wireType)
+				return wrongWireType("Kind", wireType)
 			}
 			m.Kind = 0
 			for shift := uint(0); ; shift += 7 {
@@ -3382,7 +3382,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Name", wireType)
+				return wrongWireType("Name", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -3414,7 +3414,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Language", wireType)
+				return wrongWireType("Language", wireType)
 			}
 			m.Language = 0
 			for shift := uint(0); ; shift += 7 {
@@ -3433,7 +3433,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			}
 		case 5:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Fingerprint", wireType)
+				return wrongWireType("Fingerprint", wireType)
 			}
 			m.Fingerprint = 0
 			for shift := uint(0); ; shift += 7 {
@@ -3452,7 +3452,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			}
 		case 6:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field NumReturns", wireType)
+				return wrongWireType("NumReturns", wireType)
 			}
 			m.NumReturns = 0
 			for shift := uint(0); ; shift += 7 {
@@ -3471,7 +3471,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			}
 		case 7:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Options", wireType)
+				return wrongWireType("Options", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -3507,7 +3507,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 8:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Class", wireType)
+				return wrongWireType("Class", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -3539,7 +3539,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 9:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Definition", wireType)
+				return wrongWireType("Definition", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -3573,7 +3573,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 10:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Portable", wireType)
+				return wrongWireType("Portable", wireType)
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -3593,7 +3593,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			m.Portable = bool(v != 0)
 		case 11:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Description", wireType)
+				return wrongWireType("Description", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -3627,7 +3627,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 12:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Executable", wireType)
+				return wrongWireType("Executable", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -3659,7 +3659,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 13:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Contract", wireType)
+				return wrongWireType("Contract", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -3742,7 +3742,7 @@ func (m *RefArg) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Position", wireType)
+				return wrongWireType("Position", wireType)
 			}
 			m.Position = 0
 			for shift := uint(0); ; shift += 7 {
@@ -3761,7 +3761,7 @@ func (m *RefArg) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ObjectId", wireType)
+				return wrongWireType("ObjectId", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -3795,7 +3795,7 @@ func (m *RefArg) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Checkpoint", wireType)
+				return wrongWireType("Checkpoint", wireType)
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -3866,7 +3866,7 @@ func (m *ResolvedArg) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Position", wireType)
+				return wrongWireType("Position", wireType)
 			}
 			m.Position = 0
 			for shift := uint(0); ; shift += 7 {
@@ -3885,7 +3885,7 @@ func (m *ResolvedArg) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Value", wireType)
+				return wrongWireType("Value", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -3919,7 +3919,7 @@ func (m *ResolvedArg) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ObjectId", wireType)
+				return wrongWireType("ObjectId", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -4022,7 +4022,7 @@ func (m *RefArg) UnmarshalVTUnsafe(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Position", wireType)
+				return wrongWireType("Position", wireType)
 			}
 			m.Position = 0
 			for shift := uint(0); ; shift += 7 {
@@ -4041,7 +4041,7 @@ func (m *RefArg) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ObjectId", wireType)
+				return wrongWireType("ObjectId", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -4072,7 +4072,7 @@ func (m *RefArg) UnmarshalVTUnsafe(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Checkpoint", wireType)
+				return wrongWireType("Checkpoint", wireType)
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {

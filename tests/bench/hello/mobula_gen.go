@@ -14,7 +14,7 @@ import (
 
 // This line does not compile if the Mobula library is older than the generator that wrote this file. Then
 // update it with "go get github.com/mobula-dev/mobula@latest".
-const _ = stub.V2
+const _ = stub.V3
 
 // SquareRemote submits Square as a task and returns at once.
 //
@@ -64,4 +64,13 @@ func init() {
 func _() {
 	type SquareHasChanged_RunGoGenerate func(int) int
 	var _ SquareHasChanged_RunGoGenerate = Square
+}
+
+// init registers the package's schema, which a cluster keeps with the job and compares with the stubs of
+// callers in other languages.
+func init() {
+	stub.Schema("github.com/mobula-dev/mobula/tests/bench/hello", `
+{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/tests/bench/hello","name":"hello","doc":"Command hello is the smallest program of a user: one task, one result. The benchmark times it from its start to that result, and\nmeasures its executable and how long that takes to build again after a change.","functions":[
+{"name":"Square","id":"github.com/mobula-dev/mobula/tests/bench/hello.Square","doc":"Square returns x times x.","parameters":[{"name":"x","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}]}]}
+`)
 }

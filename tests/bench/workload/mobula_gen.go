@@ -14,7 +14,7 @@ import (
 
 // This line does not compile if the Mobula library is older than the generator that wrote this file. Then
 // update it with "go get github.com/mobula-dev/mobula@latest".
-const _ = stub.V2
+const _ = stub.V3
 
 // AfterRemote submits After as a task and returns at once.
 //
@@ -771,4 +771,37 @@ func _() {
 	var _ ServerSmallValueHasChanged_RunGoGenerate = (*Server).SmallValue
 	type ServerSmallValueArgHasChanged_RunGoGenerate func(*Server, int) []byte
 	var _ ServerSmallValueArgHasChanged_RunGoGenerate = (*Server).SmallValueArg
+}
+
+// init registers the package's schema, which a cluster keeps with the job and compares with the stubs of
+// callers in other languages.
+func init() {
+	stub.Schema("github.com/mobula-dev/mobula/tests/bench/workload", `
+{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/tests/bench/workload","name":"workload","doc":"Package workload holds the tasks and actors that the benchmark calls: those of \u0060ray microbenchmark\u0060, under the same names where Ray\ngives them one, and the few that the benchmark's own rows need. Every method returns the two bytes \"ok\", as Ray's do.","functions":[
+{"name":"After","id":"github.com/mobula-dev/mobula/tests/bench/workload.After","doc":"After is a task that waits for an argument.","parameters":[{"name":"gate","type":{"kind":"KIND_BYTES"}}],"results":[{"type":{"kind":"KIND_BYTES"}}]},
+{"name":"CallServers","id":"github.com/mobula-dev/mobula/tests/bench/workload.CallServers","doc":"CallServers makes n calls, one server after the other in turn, and gets all results.","parameters":[{"name":"servers","type":{"kind":"KIND_LIST","element":{"kind":"KIND_HANDLE","id":"github.com/mobula-dev/mobula/tests/bench/workload.Server"}}},{"name":"n","type":{"kind":"KIND_INT","bits":64}}]},
+{"name":"Look","id":"github.com/mobula-dev/mobula/tests/bench/workload.Look","doc":"Look is a task that reads an array where it lies.","parameters":[{"name":"a","type":{"kind":"KIND_TENSOR","element":{"kind":"KIND_INT","bits":64},"rank":1}}],"results":[{"type":{"kind":"KIND_BYTES"}}]},
+{"name":"ManyRefs","id":"github.com/mobula-dev/mobula/tests/bench/workload.ManyRefs","doc":"ManyRefs puts n objects and returns their refs.","parameters":[{"name":"n","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_LIST","element":{"kind":"KIND_REF","element":{"kind":"KIND_INT","bits":64}}}}]},
+{"name":"PutLarge","id":"github.com/mobula-dev/mobula/tests/bench/workload.PutLarge","doc":"PutLarge makes and puts an array of zeros n times and drops each object.","parameters":[{"name":"n","type":{"kind":"KIND_INT","bits":64}},{"name":"elements","type":{"kind":"KIND_INT","bits":64}}]},
+{"name":"PutSmall","id":"github.com/mobula-dev/mobula/tests/bench/workload.PutSmall","doc":"PutSmall puts the number 0 n times and drops each object.","parameters":[{"name":"n","type":{"kind":"KIND_INT","bits":64}}]},
+{"name":"SmallValue","id":"github.com/mobula-dev/mobula/tests/bench/workload.SmallValue","doc":"SmallValue is the empty task.","results":[{"type":{"kind":"KIND_BYTES"}}]},
+{"name":"Take","id":"github.com/mobula-dev/mobula/tests/bench/workload.Take","doc":"Take is a task that is given an array of its own.","parameters":[{"name":"a","type":{"kind":"KIND_TENSOR","element":{"kind":"KIND_INT","bits":64},"rank":1}}],"results":[{"type":{"kind":"KIND_BYTES"}}]},
+{"name":"Tally","id":"github.com/mobula-dev/mobula/tests/bench/workload.Tally","doc":"Tally returns its number and adds a byte to a file, whose length therefore counts the runs: those too whose result was lost with their node.","parameters":[{"name":"path","type":{"kind":"KIND_STRING"}},{"name":"number","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}]}],"actors":[
+{"name":"Client","id":"github.com/mobula-dev/mobula/tests/bench/workload.Client","doc":"Client is an actor that calls: servers, or tasks.","constructors":[
+{"name":"NewClient","id":"github.com/mobula-dev/mobula/tests/bench/workload.NewClient","doc":"NewClient makes a client of the servers.","parameters":[{"name":"servers","type":{"kind":"KIND_LIST","element":{"kind":"KIND_HANDLE","id":"github.com/mobula-dev/mobula/tests/bench/workload.Server"}}}]}],"methods":[
+{"name":"Calls","id":"github.com/mobula-dev/mobula/tests/bench/workload.Client.Calls","doc":"Calls makes n calls of each server and gets all results.","parameters":[{"name":"n","type":{"kind":"KIND_INT","bits":64}}]},
+{"name":"CallsWithArg","id":"github.com/mobula-dev/mobula/tests/bench/workload.Client.CallsWithArg","doc":"CallsWithArg puts one object, passes its ref in n calls of each server, and gets all results.","parameters":[{"name":"n","type":{"kind":"KIND_INT","bits":64}}]},
+{"name":"Tasks","id":"github.com/mobula-dev/mobula/tests/bench/workload.Client.Tasks","doc":"Tasks submits n tasks and gets all results.","parameters":[{"name":"n","type":{"kind":"KIND_INT","bits":64}}]}],"options":{"cpu":"0"}},
+{"name":"Gate","id":"github.com/mobula-dev/mobula/tests/bench/workload.Gate","doc":"Gate holds back what waits for it until it is opened.","constructors":[
+{"name":"NewGate","id":"github.com/mobula-dev/mobula/tests/bench/workload.NewGate","doc":"NewGate makes a closed gate."}],"methods":[
+{"name":"Open","id":"github.com/mobula-dev/mobula/tests/bench/workload.Gate.Open","doc":"Open opens the gate, once."},
+{"name":"Pass","id":"github.com/mobula-dev/mobula/tests/bench/workload.Gate.Pass","doc":"Pass returns when the gate is open.","results":[{"type":{"kind":"KIND_BYTES"}}]}],"options":{"cpu":"0","max_concurrency":"2"}},
+{"name":"Holder","id":"github.com/mobula-dev/mobula/tests/bench/workload.Holder","doc":"Holder keeps refs.","constructors":[
+{"name":"NewHolder","id":"github.com/mobula-dev/mobula/tests/bench/workload.NewHolder","doc":"NewHolder makes a holder without any."}],"methods":[
+{"name":"Keep","id":"github.com/mobula-dev/mobula/tests/bench/workload.Holder.Keep","doc":"Keep keeps some more.","parameters":[{"name":"refs","type":{"kind":"KIND_LIST","element":{"kind":"KIND_REF","element":{"kind":"KIND_INT","bits":64}}}}],"results":[{"type":{"kind":"KIND_BYTES"}}]}],"options":{"cpu":"0"}},
+{"name":"Server","id":"github.com/mobula-dev/mobula/tests/bench/workload.Server","doc":"Server is an actor that is called.","constructors":[
+{"name":"NewServer","id":"github.com/mobula-dev/mobula/tests/bench/workload.NewServer","doc":"NewServer makes a server."}],"methods":[
+{"name":"SmallValue","id":"github.com/mobula-dev/mobula/tests/bench/workload.Server.SmallValue","doc":"SmallValue is the empty method.","results":[{"type":{"kind":"KIND_BYTES"}}]},
+{"name":"SmallValueArg","id":"github.com/mobula-dev/mobula/tests/bench/workload.Server.SmallValueArg","doc":"SmallValueArg takes an argument and returns what SmallValue does.","parameters":[{"type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_BYTES"}}]}],"options":{"cpu":"0"}}]}
+`)
 }

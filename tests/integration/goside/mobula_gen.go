@@ -16,7 +16,7 @@ import (
 
 // This line does not compile if the Mobula library is older than the generator that wrote this file. Then
 // update it with "go get github.com/mobula-dev/mobula@latest".
-const _ = stub.V2
+const _ = stub.V3
 
 // AddRemote submits Add as a task and returns at once.
 //
@@ -683,4 +683,33 @@ func _() {
 		Tags []string
 	}
 	var _ Person = PersonHasChanged_RunGoGenerate
+}
+
+// init registers the package's schema, which a cluster keeps with the job and compares with the stubs of
+// callers in other languages.
+func init() {
+	stub.Schema("github.com/mobula-dev/mobula/tests/integration/goside", `
+{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/tests/integration/goside","name":"goside","doc":"Goside is the program that serves Go functions and actors to the tests of the Python client: clients/python/tests/test_crosslanguage.py.","functions":[
+{"name":"Add","id":"github.com/mobula-dev/mobula/tests/integration/goside.Add","doc":"Add returns the sum of a and b.","parameters":[{"name":"a","type":{"kind":"KIND_INT","bits":64}},{"name":"b","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}]},
+{"name":"Count","id":"github.com/mobula-dev/mobula/tests/integration/goside.Count","doc":"Count gives the numbers from 1 to n, and fails after them when that is below zero.","parameters":[{"name":"n","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}],"stream":true},
+{"name":"Crash","id":"github.com/mobula-dev/mobula/tests/integration/goside.Crash","doc":"Crash ends its process."},
+{"name":"Echo","id":"github.com/mobula-dev/mobula/tests/integration/goside.Echo","doc":"Echo returns any value as it came.","parameters":[{"name":"x","type":{"kind":"KIND_ANY"}}],"results":[{"type":{"kind":"KIND_ANY"}}]},
+{"name":"Kind","id":"github.com/mobula-dev/mobula/tests/integration/goside.Kind","doc":"Kind returns the name of the Go type that a value has become.","parameters":[{"name":"x","type":{"kind":"KIND_ANY"}}],"results":[{"type":{"kind":"KIND_STRING"}}]},
+{"name":"Later","id":"github.com/mobula-dev/mobula/tests/integration/goside.Later","doc":"Later returns a time an hour later, and how much later that is.","parameters":[{"name":"t","type":{"kind":"KIND_TIME"}}],"results":[{"type":{"kind":"KIND_TIME"}},{"type":{"kind":"KIND_DURATION"}}]},
+{"name":"Nothing","id":"github.com/mobula-dev/mobula/tests/integration/goside.Nothing","doc":"Nothing has no result."},
+{"name":"Older","id":"github.com/mobula-dev/mobula/tests/integration/goside.Older","doc":"Older returns a person who is a year older.","parameters":[{"name":"p","type":{"kind":"KIND_DECLARED","id":"github.com/mobula-dev/mobula/tests/integration/goside.Person"}}],"results":[{"type":{"kind":"KIND_DECLARED","id":"github.com/mobula-dev/mobula/tests/integration/goside.Person"}}]},
+{"name":"Open","id":"github.com/mobula-dev/mobula/tests/integration/goside.Open","doc":"Open fails.","parameters":[{"name":"box","type":{"kind":"KIND_STRING"}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}]},
+{"name":"Panic","id":"github.com/mobula-dev/mobula/tests/integration/goside.Panic","doc":"Panic panics.","results":[{"type":{"kind":"KIND_INT","bits":64}}]},
+{"name":"Ramp","id":"github.com/mobula-dev/mobula/tests/integration/goside.Ramp","doc":"Ramp returns the first n numbers.","parameters":[{"name":"n","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_TENSOR","element":{"kind":"KIND_FLOAT","bits":32},"rank":1}}]},
+{"name":"Sleep","id":"github.com/mobula-dev/mobula/tests/integration/goside.Sleep","doc":"Sleep says in a file that it runs, and how its context ended.","parameters":[{"name":"path","type":{"kind":"KIND_STRING"}}]},
+{"name":"Sum","id":"github.com/mobula-dev/mobula/tests/integration/goside.Sum","doc":"Sum returns the sum of many numbers.","parameters":[{"name":"xs","type":{"kind":"KIND_TENSOR","element":{"kind":"KIND_FLOAT","bits":64},"rank":1}}],"results":[{"type":{"kind":"KIND_FLOAT","bits":64}}]},
+{"name":"Total","id":"github.com/mobula-dev/mobula/tests/integration/goside.Total","doc":"Total takes refs, and gets them.","parameters":[{"name":"refs","type":{"kind":"KIND_LIST","element":{"kind":"KIND_REF","element":{"kind":"KIND_INT","bits":64}}}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}]},
+{"name":"Unsendable","id":"github.com/mobula-dev/mobula/tests/integration/goside.Unsendable","doc":"Unsendable returns what only looks as if it could be sent.","results":[{"type":{"kind":"KIND_MAP","key":{"kind":"KIND_STRING"},"element":{"kind":"KIND_ANY"}}}]}],"actors":[
+{"name":"Counter","id":"github.com/mobula-dev/mobula/tests/integration/goside.Counter","doc":"Counter counts.","constructors":[
+{"name":"NewCounter","id":"github.com/mobula-dev/mobula/tests/integration/goside.NewCounter","doc":"NewCounter makes a counter; it cannot start below zero.","parameters":[{"name":"start","type":{"kind":"KIND_INT","bits":64}}]}],"methods":[
+{"name":"Add","id":"github.com/mobula-dev/mobula/tests/integration/goside.Counter.Add","doc":"Add adds n and returns the sum.","parameters":[{"name":"n","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}]},
+{"name":"Fail","id":"github.com/mobula-dev/mobula/tests/integration/goside.Counter.Fail","doc":"Fail fails."},
+{"name":"Steps","id":"github.com/mobula-dev/mobula/tests/integration/goside.Counter.Steps","doc":"Steps counts on by one, n times.","parameters":[{"name":"n","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}],"stream":true}]}],"definitions":[
+{"id":"github.com/mobula-dev/mobula/tests/integration/goside.Person","name":"Person","doc":"Person is what a map with the names of its fields becomes.","form":"FORM_STRUCTURE","fields":[{"name":"Name","type":{"kind":"KIND_STRING"}},{"name":"age","type":{"kind":"KIND_INT","bits":64}},{"name":"Tags","type":{"kind":"KIND_LIST","element":{"kind":"KIND_STRING"}}}]}]}
+`)
 }

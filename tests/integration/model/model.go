@@ -15,7 +15,7 @@ import (
 
 // This line does not compile if the Mobula library is older than the generator that wrote this file. Then
 // update it with "go get github.com/mobula-dev/mobula@latest".
-const _ = stub.V2
+const _ = stub.V3
 
 // JudgeRemote submits Judge as a task and returns at once.
 //
@@ -322,66 +322,92 @@ var mobulaFuncs = func() (m struct {
 	Counter_Mood  *stub.Func
 	Counter_Steps *stub.Func
 }) {
+	module := stub.ForeignModule(stub.Python, "model", `
+Box{x int, label text?}
+Counter(start int?)
+Counter.add(n int?) int
+Counter.mood(j Judgement) text
+Counter.steps(n int) int
+Judgement{mood text, score float, words [text]?, next Judgement?}
+judge(text text, mode text?, limit= int?) Judgement
+norm(xs [float]) float
+scale(xs any, by float?) any
+split(x float, at time) int time
+total(...numbers int?) int
+use(counter @, boxes {text: Box}, level int, extra any) <int|text>
+words(text text) text
+`)
 	m.Counter = stub.Actor(stub.ActorInfo{
 		Name:    "model.Counter",
 		Options: []mobula.Option{mobula.MaxRestarts(2)},
 	})
 	m.Judge = stub.ForeignFunction(stub.ForeignInfo{
 		Language: stub.Python,
+		Module:   module,
 		Name:     "model.judge",
 		Params:   []string{"text", "mode", "limit"},
 		Options:  []mobula.Option{mobula.CPU(0.5), mobula.MaxRetries(1)},
 	})
 	m.Norm = stub.ForeignFunction(stub.ForeignInfo{
 		Language: stub.Python,
+		Module:   module,
 		Name:     "model.norm",
 		Params:   []string{"xs"},
 	})
 	m.Scale = stub.ForeignFunction(stub.ForeignInfo{
 		Language: stub.Python,
+		Module:   module,
 		Name:     "model.scale",
 		Params:   []string{"xs", "by"},
 	})
 	m.Split = stub.ForeignFunction(stub.ForeignInfo{
 		Language: stub.Python,
+		Module:   module,
 		Name:     "model.split",
 		Params:   []string{"x", "at"},
 		Returns:  2,
 	})
 	m.Total = stub.ForeignFunction(stub.ForeignInfo{
 		Language: stub.Python,
+		Module:   module,
 		Name:     "model.total",
 		Params:   []string{"numbers"},
 		Options:  []mobula.Option{mobula.Resource("scale", 0.001), mobula.RetryErrors("model.NotAText")},
 	})
 	m.Use = stub.ForeignFunction(stub.ForeignInfo{
 		Language: stub.Python,
+		Module:   module,
 		Name:     "model.use",
 		Params:   []string{"counter", "boxes", "level", "extra"},
 	})
 	m.Words = stub.ForeignFunction(stub.ForeignInfo{
 		Language: stub.Python,
+		Module:   module,
 		Name:     "model.words",
 		Params:   []string{"text"},
 		Stream:   true,
 	})
 	m.NewCounter = stub.ForeignConstructor(m.Counter, stub.ForeignInfo{
 		Language: stub.Python,
+		Module:   module,
 		Name:     "model.Counter",
 		Params:   []string{"start"},
 	})
 	m.Counter_Add = stub.ForeignMethod(m.Counter, stub.ForeignInfo{
 		Language: stub.Python,
+		Module:   module,
 		Name:     "model.Counter.add",
 		Params:   []string{"n"},
 	})
 	m.Counter_Mood = stub.ForeignMethod(m.Counter, stub.ForeignInfo{
 		Language: stub.Python,
+		Module:   module,
 		Name:     "model.Counter.mood",
 		Params:   []string{"j"},
 	})
 	m.Counter_Steps = stub.ForeignMethod(m.Counter, stub.ForeignInfo{
 		Language: stub.Python,
+		Module:   module,
 		Name:     "model.Counter.steps",
 		Params:   []string{"n"},
 		Stream:   true,

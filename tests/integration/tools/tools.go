@@ -14,7 +14,7 @@ import (
 
 // This line does not compile if the Mobula library is older than the generator that wrote this file. Then
 // update it with "go get github.com/mobula-dev/mobula@latest".
-const _ = stub.V2
+const _ = stub.V3
 
 // DivideRemote submits Divide as a task and returns at once.
 func DivideRemote(ctx context.Context, a, b float64, opts ...mobula.Option) (mobula.Ref[float64], mobula.Ref[float64]) {
@@ -252,55 +252,77 @@ var mobulaFuncs = func() (m struct {
 	Counter_Add   *stub.Func
 	Counter_Steps *stub.Func
 }) {
+	module := stub.ForeignModule(stub.TypeScript, "./tools.js", `
+Counter(start float?)
+Counter.add(by float) float
+Counter.steps(n float) float
+EverythingInline{x float}
+Size{width float, height float?, inner Size?}
+divide(a float, b float) float float
+everything(level int, table {text: [bool]}, record {text: int}, vector [float], pair (text, float), ref *text, anything any, mixed <text|float>?, inline EverythingInline, took duration)
+later(when time?) time?
+lines(text text) text
+render(url text, format text?, size Size?) bytes
+total(...numbers float?) float
+`)
 	m.Counter = stub.Actor(stub.ActorInfo{
 		Name:    "./tools.js#Counter",
 		Options: []mobula.Option{mobula.MaxRestarts(2)},
 	})
 	m.Divide = stub.ForeignFunction(stub.ForeignInfo{
 		Language: stub.TypeScript,
+		Module:   module,
 		Name:     "./tools.js#divide",
 		Params:   []string{"a", "b"},
 		Returns:  2,
 	})
 	m.Everything = stub.ForeignFunction(stub.ForeignInfo{
 		Language: stub.TypeScript,
+		Module:   module,
 		Name:     "./tools.js#everything",
 		Params:   []string{"level", "table", "record", "vector", "pair", "ref", "anything", "mixed", "inline", "took"},
 	})
 	m.Later = stub.ForeignFunction(stub.ForeignInfo{
 		Language: stub.TypeScript,
+		Module:   module,
 		Name:     "./tools.js#later",
 		Params:   []string{"when"},
 		Options:  []mobula.Option{mobula.CPU(0.5), mobula.MaxRetries(1)},
 	})
 	m.Lines = stub.ForeignFunction(stub.ForeignInfo{
 		Language: stub.TypeScript,
+		Module:   module,
 		Name:     "./tools.js#lines",
 		Params:   []string{"text"},
 		Stream:   true,
 	})
 	m.Render = stub.ForeignFunction(stub.ForeignInfo{
 		Language: stub.TypeScript,
+		Module:   module,
 		Name:     "./tools.js#render",
 		Params:   []string{"url", "Format", "Size"},
 	})
 	m.Total = stub.ForeignFunction(stub.ForeignInfo{
 		Language: stub.TypeScript,
+		Module:   module,
 		Name:     "./tools.js#total",
 		Params:   []string{"numbers"},
 	})
 	m.NewCounter = stub.ForeignConstructor(m.Counter, stub.ForeignInfo{
 		Language: stub.TypeScript,
+		Module:   module,
 		Name:     "./tools.js#Counter",
 		Params:   []string{"Start"},
 	})
 	m.Counter_Add = stub.ForeignMethod(m.Counter, stub.ForeignInfo{
 		Language: stub.TypeScript,
+		Module:   module,
 		Name:     "./tools.js#Counter.add",
 		Params:   []string{"by"},
 	})
 	m.Counter_Steps = stub.ForeignMethod(m.Counter, stub.ForeignInfo{
 		Language: stub.TypeScript,
+		Module:   module,
 		Name:     "./tools.js#Counter.steps",
 		Params:   []string{"n"},
 		Stream:   true,

@@ -14,7 +14,7 @@ import (
 
 // This line does not compile if the Mobula library is older than the generator that wrote this file. Then
 // update it with "go get github.com/mobula-dev/mobula@latest".
-const _ = stub.V2
+const _ = stub.V3
 
 // AskForRemote submits AskFor as a task and returns at once.
 //
@@ -468,4 +468,26 @@ func _() {
 	var _ FriendAskLaterHasChanged_RunGoGenerate = (*Friend).AskLater
 	type FriendMeetHasChanged_RunGoGenerate func(*Friend, FriendHandle)
 	var _ FriendMeetHasChanged_RunGoGenerate = (*Friend).Meet
+}
+
+// init registers the package's schema, which a cluster keeps with the job and compares with the stubs of
+// callers in other languages.
+func init() {
+	stub.Schema("github.com/mobula-dev/mobula/tests/integration/user", `
+{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/tests/integration/user","name":"user","doc":"Package user is what the integration tests run remotely as users write it: contexts that are at hand, goroutines, errors of the standard library.","functions":[
+{"name":"AskFor","id":"github.com/mobula-dev/mobula/tests/integration/user.AskFor","doc":"AskFor asks a friend and waits for the answer.","parameters":[{"name":"f","type":{"kind":"KIND_HANDLE","id":"github.com/mobula-dev/mobula/tests/integration/user.Friend"}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}]},
+{"name":"Crash","id":"github.com/mobula-dev/mobula/tests/integration/user.Crash","doc":"Crash ends its process by a panic outside of the function's own goroutine.","options":{"max_retries":"0"}},
+{"name":"Leaves","id":"github.com/mobula-dev/mobula/tests/integration/user.Leaves","doc":"Leaves counts the leaves of a tree of that depth, each node a task. Nothing in it passes on a context.","parameters":[{"name":"depth","type":{"kind":"KIND_INT","bits":64}},{"name":"how","type":{"kind":"KIND_STRING"}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}]},
+{"name":"Print","id":"github.com/mobula-dev/mobula/tests/integration/user.Print","doc":"Print prints numbered lines.","parameters":[{"name":"lines","type":{"kind":"KIND_INT","bits":64}}]}],"actors":[
+{"name":"Forest","id":"github.com/mobula-dev/mobula/tests/integration/user.Forest","doc":"Forest is an actor.","constructors":[
+{"name":"NewForest","id":"github.com/mobula-dev/mobula/tests/integration/user.NewForest","doc":"NewForest waits for tasks while it is made.","parameters":[{"name":"trees","type":{"kind":"KIND_INT","bits":64}}]}],"methods":[
+{"name":"Leaves","id":"github.com/mobula-dev/mobula/tests/integration/user.Forest.Leaves","doc":"Leaves counts the leaves of all trees.","parameters":[{"name":"depth","type":{"kind":"KIND_INT","bits":64}},{"name":"how","type":{"kind":"KIND_STRING"}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}]}]},
+{"name":"Friend","id":"github.com/mobula-dev/mobula/tests/integration/user.Friend","doc":"Friend is an actor that knows others, itself perhaps.","constructors":[
+{"name":"NewFriend","id":"github.com/mobula-dev/mobula/tests/integration/user.NewFriend"}],"methods":[
+{"name":"Ask","id":"github.com/mobula-dev/mobula/tests/integration/user.Friend.Ask","doc":"Ask asks its friends that many times over, and waits for their answers.","parameters":[{"name":"hops","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}]},
+{"name":"AskAny","id":"github.com/mobula-dev/mobula/tests/integration/user.Friend.AskAny","doc":"AskAny waits for the first answer of a friend or of a task that ends.","parameters":[{"name":"gate","type":{"kind":"KIND_REF","element":{"kind":"KIND_INT","bits":64}}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}]},
+{"name":"AskByTask","id":"github.com/mobula-dev/mobula/tests/integration/user.Friend.AskByTask","doc":"AskByTask has a task ask another friend, and waits for it.","results":[{"type":{"kind":"KIND_INT","bits":64}}]},
+{"name":"AskLater","id":"github.com/mobula-dev/mobula/tests/integration/user.Friend.AskLater","doc":"AskLater does what Ask does in a goroutine that names no call.","parameters":[{"name":"hops","type":{"kind":"KIND_INT","bits":64}}],"results":[{"name":"n","type":{"kind":"KIND_INT","bits":64}}]},
+{"name":"Meet","id":"github.com/mobula-dev/mobula/tests/integration/user.Friend.Meet","doc":"Meet tells it of another.","parameters":[{"name":"other","type":{"kind":"KIND_HANDLE","id":"github.com/mobula-dev/mobula/tests/integration/user.Friend"}}]}]}]}
+`)
 }

@@ -15,7 +15,7 @@ import (
 
 // This line does not compile if the Mobula library is older than the generator that wrote this file. Then
 // update it with "go get github.com/mobula-dev/mobula@latest".
-const _ = stub.V2
+const _ = stub.V3
 
 // AddRemote submits Add as a task and returns at once.
 //
@@ -342,4 +342,22 @@ func _() {
 	var _ NewCounterHasChanged_RunGoGenerate = NewCounter
 	type CounterAddHasChanged_RunGoGenerate func(*Counter, int) int
 	var _ CounterAddHasChanged_RunGoGenerate = (*Counter).Add
+}
+
+// init registers the package's schema, which a cluster keeps with the job and compares with the stubs of
+// callers in other languages.
+func init() {
+	stub.Schema("github.com/mobula-dev/mobula/tests/languages/tools", `
+{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/tests/languages/tools","name":"tools","doc":"Tools is a program of Go for the test of tests/languages: its functions are called from all languages, and its main calls those of all languages.","functions":[
+{"name":"Add","id":"github.com/mobula-dev/mobula/tests/languages/tools.Add","doc":"Add returns the sum of a and b.","parameters":[{"name":"a","type":{"kind":"KIND_INT","bits":64}},{"name":"b","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}]},
+{"name":"Count","id":"github.com/mobula-dev/mobula/tests/languages/tools.Count","doc":"Count gives the numbers from 0 up to n.","parameters":[{"name":"n","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}],"stream":true},
+{"name":"Die","id":"github.com/mobula-dev/mobula/tests/languages/tools.Die","doc":"Die ends its process.","options":{"isolation":"process","max_retries":"0"}},
+{"name":"Double","id":"github.com/mobula-dev/mobula/tests/languages/tools.Double","doc":"Double returns the numbers times two.","parameters":[{"name":"xs","type":{"kind":"KIND_TENSOR","element":{"kind":"KIND_FLOAT","bits":64},"rank":1}}],"results":[{"type":{"kind":"KIND_TENSOR","element":{"kind":"KIND_FLOAT","bits":64},"rank":1}}]},
+{"name":"Echo","id":"github.com/mobula-dev/mobula/tests/languages/tools.Echo","doc":"Echo returns what it is given.","parameters":[{"name":"v","type":{"kind":"KIND_ANY"}}],"results":[{"type":{"kind":"KIND_ANY"}}]},
+{"name":"Fail","id":"github.com/mobula-dev/mobula/tests/languages/tools.Fail","doc":"Fail returns an error with a text.","parameters":[{"name":"text","type":{"kind":"KIND_STRING"}}]},
+{"name":"Wait","id":"github.com/mobula-dev/mobula/tests/languages/tools.Wait","doc":"Wait waits until it is cancelled."}],"actors":[
+{"name":"Counter","id":"github.com/mobula-dev/mobula/tests/languages/tools.Counter","doc":"Counter counts.","constructors":[
+{"name":"NewCounter","id":"github.com/mobula-dev/mobula/tests/languages/tools.NewCounter","doc":"NewCounter returns a Counter that begins at n.","parameters":[{"name":"n","type":{"kind":"KIND_INT","bits":64}}]}],"methods":[
+{"name":"Add","id":"github.com/mobula-dev/mobula/tests/languages/tools.Counter.Add","doc":"Add adds to the count and returns it.","parameters":[{"name":"by","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}]}]}]}
+`)
 }

@@ -17,10 +17,20 @@ const (
 	TypeScript = mobulav1.Language_LANGUAGE_TYPESCRIPT
 )
 
+// Module is a module of another language.
+type Module = core.Module
+
+// ForeignModule registers a module with what its stubs believe of it. mobula.Init has that compared with what the module is.
+func ForeignModule(language Language, name, contract string) *Module {
+	return core.RegisterModule(language, name, contract)
+}
+
 // ForeignInfo describes a function, a constructor or a method that another language serves.
 type ForeignInfo struct {
 	// Language is that of the function.
 	Language Language
+	// Module has it; without one its calls are not checked.
+	Module *Module
 	// Name is the whole name: that of its module, and its own within it.
 	Name string
 	// Params are the names of its parameters, for errors.
@@ -55,6 +65,7 @@ func (i ForeignInfo) of(kind mobulav1.TemplateKind, c *Class) *Func {
 	}
 	return core.Foreign(&Func{
 		Kind: kind, Name: i.Name, Language: i.Language, Params: i.Params, Returns: max(i.Returns, 1), Stream: i.Stream, Class: c,
+		Believed: i.Module.Concerning(i.Name),
 	}, options)
 }
 

@@ -14,11 +14,13 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/session"
 )
 
-// V1 and V2 are versions of this package's contract with generated code. Generated files name the version that they need; a library that
-// lacks it is too old for them. With V2 the types of a function are those of one type of functions, so that their order is known.
+// V1, V2 and V3 are versions of this package's contract with generated code. Generated files name the version that they need; a library that
+// lacks it is too old for them. With V2 the types of a function are those of one type of functions, so that their order is known. V3 has schemas and
+// the contracts of foreign modules.
 const (
 	V1 = 1
 	V2 = 2
+	V3 = 3
 )
 
 type (
@@ -127,6 +129,9 @@ func Method(c *Class, i MethodInfo) *Func {
 		Returns: max(i.Returns, 1), Stream: i.Stream, Class: c, Method: i.Handler,
 	}, i.Options, i.Types)
 }
+
+// Schema registers the schema of a package, as JSON.
+func Schema(path, schema string) { core.RegisterSchema(path, schema) }
 
 // NewCall begins a call of a function or a constructor.
 func NewCall(ctx context.Context, f *Func, args int, opts []mobula.Option) *Call {

@@ -1,8 +1,9 @@
 #!/usr/bin/env node
-import { existsSync, readFileSync, writeFileSync } from "node:fs";
-import { resolve } from "node:path";
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { dirname, resolve } from "node:path";
 import { parseArgs } from "node:util";
 
+import { schemaFile } from "../modules.js";
 import { Module } from "./module.js";
 import { describe } from "./problems.js";
 import type { Schema } from "./schema.js";
@@ -16,6 +17,7 @@ usage:
 flags:
   -o, --output FILE.json   the file to write; without it the schema is printed
   -m, --module SPECIFIER   what workers import, for one module; by default the file that the compiler writes, seen from here
+  --beside                 write each schema beside that file, where workers compare the stubs of their callers with it
 `;
 
 /** Loads the compiler, which is an optional peer. */
@@ -30,7 +32,12 @@ async function compiler(): Promise<Flags | string> {
 
 /** Runs the command and returns its exit code: 0, 2 for mistakes in the modules or on the command line, 3 when the file cannot be written or the compiler is missing. */
 async function run(args: string[]): Promise<number> {
-  const options = { output: { type: "string", short: "o" }, module: { type: "string", short: "m" }, help: { type: "boolean", short: "h" } } as const;
+  const options = {
+    output: { type: "string", short: "o" },
+    module: { type: "string", short: "m" },
+    beside: { type: "boolean" },
+    help: { type: "boolean", short: "h" },
+  } as const;
   let given: ReturnType<typeof parseArgs<{ options: typeof options; allowPositionals: true }>>;
   try {
     given = parseArgs({ args, options, allowPositionals: true });
@@ -49,6 +56,7 @@ async function run(args: string[]): Promise<number> {
   if (typeof loaded === "string") return fail(3, `${loaded}\n`);
   const api = new loaded.API({ cwd: process.cwd() });
   const schemas: Schema[] = [];
+  const files = new Map<string, string>();
   const lines: string[] = [];
   try {
     for (const name of positionals) {
@@ -59,6 +67,7 @@ async function run(args: string[]): Promise<number> {
         continue;
       }
       schemas.push(module.describe(values.module));
+      if (values.beside) files.set(schemaFile(module.specifier()), JSON.stringify(schemas.at(-1)));
       lines.push(...module.problems.map(describe));
     }
   } finally {
@@ -66,14 +75,15 @@ async function run(args: string[]): Promise<number> {
   }
   if (lines.length > 0) return fail(2, `${lines.join("\n")}\n`);
   const text = `${JSON.stringify(schemas.length === 1 ? schemas[0] : schemas, undefined, 2)}\n`;
-  if (values.output === undefined) {
-    process.stdout.write(text);
-    return 0;
-  }
-  try {
-    if (!existsSync(values.output) || readFileSync(values.output, "utf8") !== text) writeFileSync(values.output, text);
-  } catch (error) {
-    return fail(3, `${values.output} cannot be written: ${(error as Error).message}\n`);
+  if (values.output !== undefined) files.set(values.output, text);
+  if (files.size === 0) process.stdout.write(text);
+  for (const [file, content] of files) {
+    try {
+      if (file !== values.output) mkdirSync(dirname(file), { recursive: true }); // the compiler may run later
+      if (!existsSync(file) || readFileSync(file, "utf8") !== content) writeFileSync(file, content);
+    } catch (error) {
+      return fail(3, `${file} cannot be written: ${(error as Error).message}\n`);
+    }
   }
   return 0;
 }

@@ -94,7 +94,7 @@ export class Module {
       const nothing = "no function or class is registered at its top level";
       this.#problem(undefined, "the module has nothing to call", nothing, 'declare some, as in const square = mobula.remote("square", …)');
     }
-    const module = specifier ?? this.#specifier();
+    const module = specifier ?? this.specifier();
     const name = module.replace(/^.*\//, "").replace(/\.\w+$/, "");
     const byName = (a: { name: string }, b: { name: string }) => (a.name < b.name ? -1 : 1);
     const definitions = [...this.#types.definitions.values()].sort(byName);
@@ -114,7 +114,7 @@ export class Module {
   }
 
   /** Returns what workers import: the file that the compiler writes, from the working directory. */
-  #specifier(): string {
+  specifier(): string {
     const { outDir, rootDir, noEmit } = this.#project.program.getCompilerOptions() as { outDir?: string; rootDir?: string; noEmit?: boolean };
     const root = dirname(this.#project.configFileName || this.#path);
     let file = this.#path;

@@ -34,10 +34,9 @@ export class Finder {
     const at = fullName.lastIndexOf("#");
     if (at < 0) throw missing(`${fullName} names no function of TypeScript: that is "module#name"`);
     const [module, name] = [fullName.slice(0, at), fullName.slice(at + 1)];
-    const exported = await this.#load(module);
-    const file = new URL(module, pathToFileURL(`${this.#directory}/`)).pathname;
-    const found = lookUp(decodeURIComponent(file), name) ?? exported[name] ?? (exported.default as typeof exported | undefined)?.[name];
+    const found = await this.lookUp(module, name);
     if (typeof found === "function") return found as AnyFunction;
+    const exported = await this.#load(module);
     const own = names(this.#directory)
       .filter((one) => one.startsWith(`${module}#`))
       .map((one) => one.slice(at + 1));
@@ -48,6 +47,13 @@ export class Finder {
       `${module} ${what}; ${has}`,
       "export the function, or call remote() for it at the top level of the module and not within a function",
     );
+  }
+
+  /** Returns what a module registers or exports under a name. */
+  async lookUp(module: string, name: string): Promise<unknown> {
+    const exported = await this.#load(module);
+    const file = new URL(module, pathToFileURL(`${this.#directory}/`)).pathname;
+    return lookUp(decodeURIComponent(file), name) ?? exported[name] ?? (exported.default as typeof exported | undefined)?.[name];
   }
 
   #load(module: string): Promise<Readonly<Record<string, unknown>>> {

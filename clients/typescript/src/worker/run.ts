@@ -1,4 +1,5 @@
 import { type AnyFunction, found } from "../calls.js";
+import { CONNECT } from "../connect.js";
 import type { Entry } from "../entry.js";
 import { MobulaError } from "../errors.js";
 import { FrameKind } from "../gen/mobula/v1/session_pb.js";
@@ -64,6 +65,10 @@ async function resultsOf({ yielding }: Worker, call: Call, value: unknown): Prom
 
 /** Returns what a task calls. */
 async function codeOf(worker: Worker, { template }: Call): Promise<AnyFunction> {
+  if (template.contract) {
+    await worker.contracts.kept(template);
+    if (template.name.endsWith(CONNECT)) return () => null;
+  }
   if (template.kind === TemplateKind.METHOD) {
     const name = template.name.slice(template.class ? template.class.length + 1 : template.name.lastIndexOf(".") + 1);
     const actor = worker.actor as Record<string, unknown> | undefined;
@@ -75,6 +80,7 @@ async function codeOf(worker: Worker, { template }: Call): Promise<AnyFunction> 
   }
   const code = await worker.finder.find(template.name);
   if (template.kind === TemplateKind.FUNCTION) return code;
+  worker.contracts.schemaOf(template.name); // for stubs that find the actor later
   worker.actorClass = template.class || template.name;
   return (...args) => {
     worker.actor = new (code as unknown as new (...args: never[]) => object)(...args);

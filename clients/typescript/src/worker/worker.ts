@@ -7,6 +7,7 @@ import type { Session } from "../session.js";
 import type { TaskContext } from "../task.js";
 import { closeTracing, type Trace } from "../tracing.js";
 import type { TaskNumber } from "../wire.js";
+import { Contracts } from "./contracts.js";
 import type { Finder } from "./find.js";
 import { decodeCancelTask, decodeExecute, type Execute, encodeBlocked, encodeRevoked, encodeUnblocked } from "./messages.js";
 import { perform } from "./run.js";
@@ -110,6 +111,7 @@ class Lane {
 export class Worker {
   readonly session: Session;
   readonly finder: Finder;
+  readonly contracts: Contracts;
   readonly yielding: Yielding;
   /** The actor that lives in this process. */
   actor: object | undefined;
@@ -122,6 +124,7 @@ export class Worker {
   constructor(session: Session, finder: Finder) {
     this.session = session;
     this.finder = finder;
+    this.contracts = new Contracts(session, finder);
     this.yielding = new Yielding(session);
   }
 

@@ -304,7 +304,10 @@ type Schema struct {
 	// Types whose values live in a process of the cluster.
 	Actors []*Actor `protobuf:"bytes,6,rep,name=actors,proto3" json:"actors,omitempty"`
 	// What the declared types are that signatures mention.
-	Definitions   []*Definition `protobuf:"bytes,7,rep,name=definitions,proto3" json:"definitions,omitempty"`
+	Definitions []*Definition `protobuf:"bytes,7,rep,name=definitions,proto3" json:"definitions,omitempty"`
+	// Digest of the names and types of all that can be called, 16 hexadecimal digits: comments and options do not change it. A cluster sets it in the
+	// schemas that it keeps; tools that describe a source leave it out.
+	Fingerprint   string `protobuf:"bytes,8,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -386,6 +389,13 @@ func (x *Schema) GetDefinitions() []*Definition {
 		return x.Definitions
 	}
 	return nil
+}
+
+func (x *Schema) GetFingerprint() string {
+	if x != nil {
+		return x.Fingerprint
+	}
+	return ""
 }
 
 // Function is a function, a constructor or a method.
@@ -1098,7 +1108,7 @@ var File_mobula_schema_v1_schema_proto protoreflect.FileDescriptor
 
 const file_mobula_schema_v1_schema_proto_rawDesc = "" +
 	"\n" +
-	"\x1dmobula/schema/v1/schema.proto\x12\x10mobula.schema.v1\"\xa9\x02\n" +
+	"\x1dmobula/schema/v1/schema.proto\x12\x10mobula.schema.v1\"\xcb\x02\n" +
 	"\x06Schema\x126\n" +
 	"\blanguage\x18\x01 \x01(\x0e2\x1a.mobula.schema.v1.LanguageR\blanguage\x12\x16\n" +
 	"\x06module\x18\x02 \x01(\tR\x06module\x12\x12\n" +
@@ -1106,7 +1116,8 @@ const file_mobula_schema_v1_schema_proto_rawDesc = "" +
 	"\x03doc\x18\x04 \x01(\tR\x03doc\x128\n" +
 	"\tfunctions\x18\x05 \x03(\v2\x1a.mobula.schema.v1.FunctionR\tfunctions\x12/\n" +
 	"\x06actors\x18\x06 \x03(\v2\x17.mobula.schema.v1.ActorR\x06actors\x12>\n" +
-	"\vdefinitions\x18\a \x03(\v2\x1c.mobula.schema.v1.DefinitionR\vdefinitions\"\x99\x03\n" +
+	"\vdefinitions\x18\a \x03(\v2\x1c.mobula.schema.v1.DefinitionR\vdefinitions\x12 \n" +
+	"\vfingerprint\x18\b \x01(\tR\vfingerprint\"\x99\x03\n" +
 	"\bFunction\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x10\n" +

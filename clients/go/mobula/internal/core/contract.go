@@ -3,9 +3,7 @@ package core
 import (
 	"fmt"
 	"os"
-	"path/filepath"
 	"reflect"
-	"strings"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/contract"
@@ -47,20 +45,9 @@ func (f *Func) Stale(believed string) error {
 	if believed == "" || own == nil {
 		return nil
 	}
-	set, err := contract.Parse(believed)
-	if err != nil {
-		return nil //nolint:nilerr // a later version writes more than this one can read: the call itself will tell
-	}
-	for name, caller := range set.Funcs {
-		differences := contract.Differences(caller, own)
-		if len(differences) == 0 {
-			continue
-		}
-		return &Error{Value: &mobulav1.ErrorValue{
-			Kind: mobulav1.ErrorKind_ERROR_KIND_STALE_STUBS, Function: f.Name, Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
-			Message: fmt.Sprintf("the caller was generated for another %s than the program %s has: %s", name, filepath.Base(os.Args[0]), strings.Join(differences, "; ")),
-			Hint:    "generate the caller's package again with mobula-gen, or go back to the program that it was made for",
-		}}
+	if e := contract.Stale(believed, os.Args[0], func(string) *contract.Func { return own }); e != nil {
+		e.Function = f.Name
+		return &Error{Value: e}
 	}
 	return nil
 }

@@ -44,7 +44,9 @@ type Func struct {
 	// Language serves it; not set is Go. A function of another language is not registered (see Python), and its results are portable.
 	Language mobulav1.Language
 	// Program serves a function of Go that is not of this program, an absolute path; empty for others.
-	Program     string
+	Program string
+	// Believed is the contract of a function of another language; empty is unchecked.
+	Believed    string
 	Function    FunctionHandler
 	Constructor ConstructorHandler
 	Method      MethodHandler
@@ -63,8 +65,10 @@ type Class struct {
 
 // registry holds what generated code registered while package variables were initialised.
 var registry struct {
-	mu    sync.RWMutex // guards the fields below
-	funcs map[string]*Func
+	mu      sync.RWMutex // guards the fields below
+	funcs   map[string]*Func
+	schemas map[string]string // of the packages that have them, by import path
+	modules []*Module         // of other languages, for which there are stubs
 }
 
 // Register enters a function. What is wrong with it is told by its calls and by Problems: a package variable has nobody to tell.
@@ -203,5 +207,6 @@ func (t *template) Template() *mobulav1.Template {
 	return &mobulav1.Template{
 		Class: class, Kind: t.f.Kind, Name: t.f.Name, Language: language, Fingerprint: t.f.Fingerprint,
 		NumReturns: uint32(t.f.Returns), Options: t.options, Portable: language != mobulav1.Language_LANGUAGE_GO || t.f.Program != "", Executable: t.f.Program,
+		Contract: t.f.Believed,
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"os"
 	"runtime"
 	"runtime/debug"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -14,6 +15,7 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/core"
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/session"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/contract"
 	"github.com/mobula-dev/mobula/internal/errorvalue"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/telemetry"
@@ -129,8 +131,11 @@ func (u *userError) Exception() (name, stack string) {
 // goroutine stays as it was.
 func (w *Worker) invoke(c *call, o *outcome) {
 	f := c.tmpl.f
+	if c.tmpl.frame.GetExecutable() != "" { // else the driver has done it, whose program this is
+		w.described.Do(func() { w.rt.PutSchemas(context.Background()) })
+	}
 	if f == nil {
-		o.err = core.Unknown(c.tmpl.frame.GetName())
+		o.values, o.err = w.unregistered(c.tmpl.frame)
 		return
 	}
 	if err := checkStream(f, c.tmpl.frame.GetOptions().GetStreaming()); err != nil {
@@ -167,6 +172,20 @@ func (w *Worker) invoke(c *call, o *outcome) {
 	}()
 	o.out = core.NewResults(ctx, w.rt)
 	o.values, o.err = w.call(ctx, c, in, o.out)
+}
+
+// unregistered is the outcome of a call of what no generated code has registered.
+func (w *Worker) unregistered(t *mobulav1.Template) ([][]byte, error) {
+	path, connects := strings.CutSuffix(t.GetName(), "."+contract.Connect)
+	if !connects {
+		return nil, core.Unknown(t.GetName())
+	}
+	if err := w.rt.Connected(context.Background(), path, t.GetContract()); err != nil {
+		return nil, err
+	}
+	out := core.NewResults(context.Background(), w.rt)
+	core.Set[any](out, nil)
+	return out.Values, out.Err()
 }
 
 // call runs the function of a call.

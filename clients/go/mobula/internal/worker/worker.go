@@ -42,6 +42,8 @@ type Worker struct {
 
 	exit     chan struct{} // closed by an Exit frame
 	exitOnce sync.Once
+
+	described sync.Once // the node has been given the schemas of this program
 }
 
 // template is what the node registered under a number.

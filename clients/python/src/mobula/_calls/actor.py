@@ -306,11 +306,13 @@ class ForeignActorClass:
     def __call__(self, /, *args: Any, **kwargs: Any) -> NoReturn:
         raise TypeError(f"Actors cannot be instantiated directly. Instead of '{self._class_name}()', use '{self._class_name}.remote()'.")
 
-    def remote(self, *args: Any) -> ActorHandle[Any]:
+    def remote(self, /, *args: Any, **kwargs: Any) -> ActorHandle[Any]:
         """Makes an actor and returns its handle at once. An error of the constructor shows with the first call of a method.
 
         Raises TypeError for arguments that are not plain data, ValueError when the name is taken.
         """
+        if kwargs and self._language != PYTHON:
+            raise TypeError(f"{self._class_name} takes arguments by their place, not by name: {', '.join(kwargs)}")
         options = self._default_options
         name, namespace = options.get("name"), options.get("namespace")
         check_namespace(namespace)
@@ -328,7 +330,7 @@ class ForeignActorClass:
                 t.options.isolation = ISOLATED  # type: ignore[assignment]
             registered = s.announced.template(t.SerializeToString(deterministic=True))
             self._call = call = Call(s, registered, self._constructor_name, 1, portable=True)
-        made = call.submit(args, {})
+        made = call.submit(args, kwargs)
         s.failures.handled((made._id,))  # whoever calls the actor is told why it could not be made
         handle = held_handle(made._id, cls, options.get("max_task_retries") or 0, options.get("max_pending_calls") or -1)
         return handle if name is None else _await_name(handle, s, name, namespace, bool(options.get("get_if_exists")))

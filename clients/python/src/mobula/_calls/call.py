@@ -56,6 +56,9 @@ _CHILD = b"%b%b" + tags.SUBMIT_PARENT + b"%b"
 
 _OF_ACTOR = b"%b" + tags.SUBMIT_ACTOR_ID + tags.TASK_ID + b"%b"
 
+CONNECT = "<connect>"
+"""A function that every module has, and that does nothing: drivers call it with the contract of the whole module."""
+
 
 def is_generator(function: Any) -> bool:
     """Reports whether a function yields, in either way."""

@@ -321,18 +321,20 @@ class NameRecord(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., actor_id: _Optional[bytes] = ..., actor: _Optional[_Union[ActorRecord, _Mapping]] = ...) -> None: ...
 
 class FunctionRecord(_message.Message):
-    __slots__ = ("job_id", "name", "fingerprint", "language", "signature")
+    __slots__ = ("job_id", "name", "fingerprint", "language", "signature", "schema")
     JOB_ID_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     FINGERPRINT_FIELD_NUMBER: _ClassVar[int]
     LANGUAGE_FIELD_NUMBER: _ClassVar[int]
     SIGNATURE_FIELD_NUMBER: _ClassVar[int]
+    SCHEMA_FIELD_NUMBER: _ClassVar[int]
     job_id: bytes
     name: str
     fingerprint: int
     language: _task_pb2.Language
     signature: str
-    def __init__(self, job_id: _Optional[bytes] = ..., name: _Optional[str] = ..., fingerprint: _Optional[int] = ..., language: _Optional[_Union[_task_pb2.Language, str]] = ..., signature: _Optional[str] = ...) -> None: ...
+    schema: bytes
+    def __init__(self, job_id: _Optional[bytes] = ..., name: _Optional[str] = ..., fingerprint: _Optional[int] = ..., language: _Optional[_Union[_task_pb2.Language, str]] = ..., signature: _Optional[str] = ..., schema: _Optional[bytes] = ...) -> None: ...
 
 class KeyRecord(_message.Message):
     __slots__ = ("namespace", "key", "value", "version")

@@ -111,6 +111,7 @@ def init(
         RuntimeError: when a session is open, or an option is unknown.
         ConnectionError: when there is no node to join.
         ValueError: when resources are given for a node that runs already.
+        StaleStubsError: when a generated package that has been imported does not fit its program or module.
     """
     process.forked = False  # it gets one
     check_running()
@@ -263,7 +264,11 @@ def _open(
             raise ConnectionError(f"the node refused the session: {e}") from e
         raise
     process.session, process.node, process.printer = s, node, printer
-    _after_open(s, directory, environment)
+    try:
+        _after_open(s, directory, environment)
+    except BaseException:
+        _end()
+        raise
     return Context(process.info)
 
 

@@ -16,10 +16,11 @@ if TYPE_CHECKING:
 class RefusalError(Exception):
     """A call that fails by what was asked, not by what the user's code did: its text and its kind are those of the task's error."""
 
-    def __init__(self, kind: int, execution: int, message: str) -> None:
+    def __init__(self, kind: int, execution: int, message: str, hint: str = "") -> None:
         super().__init__(message)
         self.kind = kind
         self.execution = execution
+        self.hint = hint
 
     def encode(self, entry: Entry, execute: session_pb2.Execute, pid: int) -> bytes:
         """Returns the error value of the task."""
@@ -29,6 +30,7 @@ class RefusalError(Exception):
             kind=self.kind,  # type: ignore[arg-type]
             execution=self.execution,  # type: ignore[arg-type]
             message=str(self),
+            hint=self.hint,
             function=entry.name,
             task_id=execute.task_id,
             attempt=execute.attempt,

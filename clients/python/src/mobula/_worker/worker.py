@@ -175,11 +175,15 @@ class Worker:
         entry = self.entries.get(number)
         if entry is None:
             template = self.work.templates[number]
-            function = None
             if template.kind != METHOD:
                 self.threads.allow(threads.of(template))  # loading its code may import libraries, which look at it once
-                function = run.load(self.session, template)
-            entry = self.entries[number] = Entry(template, function)
+            if template.contract:
+                from mobula._worker import contract
+
+                entry = contract.entry(template)
+            else:
+                entry = Entry(template, None if template.kind == METHOD else run.load(self.session, template))
+            self.entries[number] = entry
         return entry
 
     def enter(self, execute: session_pb2.Execute) -> Task:

@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from mobula.gen._module import describe
-from mobula.gen._problems import Problem, SchemaError
+from mobula._schema.module import describe
+from mobula._schema.problems import Problem, SchemaError
 
 __all__ = ["Problem", "SchemaError", "describe"]

@@ -14,6 +14,7 @@ from mobula._calls.refs import ObjectRef
 from mobula._calls.signature import ANYTHING
 from mobula._calls.streams import ObjectRefGenerator
 from mobula._session.process import process
+from mobula.stubs._check import checked
 from mobula.stubs._function import SEVERAL, Arguments, Source, finisher
 from mobula.stubs._read import Reader
 
@@ -42,7 +43,7 @@ if TYPE_CHECKING:
             ...
 
         @classmethod
-        def _make(cls, constructor: str, *args: object) -> Self: ...
+        def _make(cls, constructor: str, /, *args: object, **kwargs: object) -> Self: ...
 
 else:
 
@@ -59,6 +60,9 @@ else:
             """Says whose actors these are."""
             if source is not None:
                 cls._source, cls._name = source, of
+                for name, constructor in list(vars(cls).items()):
+                    if isinstance(constructor, classmethod):
+                        setattr(cls, name, classmethod(checked(constructor.__func__)))
             cls._defaults, cls._makers = {**cls._defaults, **options}, {}
 
         @classmethod
@@ -74,7 +78,7 @@ else:
             return cls._of(get_actor(name, namespace))
 
         @classmethod
-        def _make(cls, constructor, *args):
+        def _make(cls, constructor, /, *args, **kwargs):
             source, program = cls._source, cls._source.executable()
             maker = cls._makers.get((constructor, program))
             if maker is None:
@@ -82,7 +86,7 @@ else:
                     source.full_name(cls._name), source.full_name(constructor), source.language, cls._defaults, program, source.contract(constructor)
                 )  # fmt: skip
                 cls._makers[constructor, program] = maker
-            return cls._of(maker.remote(*args))
+            return cls._of(maker.remote(*args, **kwargs))
 
         @classmethod
         def _of(cls, handle):

@@ -1,17 +1,16 @@
-"""Stops calls that no type checker has looked at: an argument of the wrong kind is refused before it is sent.
-
-What lies within a list or a structure is left to the function's own side, which reads it anyway.
-"""
+"""Stops calls that no type checker has looked at: an argument of the wrong kind, or with a part of the wrong kind, is refused before it is sent."""
 
 from __future__ import annotations
 
 import dataclasses
 import datetime
 import functools
+import inspect
+import itertools
 import numbers
 import types
 import typing
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Any
 
 from mobula._calls.refs import ObjectRef
@@ -42,34 +41,106 @@ def _kind(cls: object) -> str | None:
     return next((kind for kind, base in _KINDS if issubclass(cls, base)), None)
 
 
-def _taken(hint: Any) -> list[str | None]:
-    """Returns the kinds that a parameter takes, beside refs."""
+def has_parts(value: object) -> bool:
+    """Reports whether there is more to look at in a value than its class."""
+    return isinstance(value, (list, tuple, dict)) or dataclasses.is_dataclass(value)
+
+
+def _alternatives(hint: Any) -> list[Any]:
+    """Returns the types that a parameter takes, beside refs."""
     origin = typing.get_origin(hint) or hint
     if origin in (typing.Union, types.UnionType):
-        return [kind for one in typing.get_args(hint) for kind in _taken(one)]
+        return [alternative for one in typing.get_args(hint) for alternative in _alternatives(one)]
     if origin is ObjectRef:
         return []
-    return ["a float", "an int"] if origin is float else [_kind(origin)]
+    return [float, int] if origin is float else [type(None) if hint is None else hint]
+
+
+class _Misfit(typing.NamedTuple):
+    path: str
+    wanted: str
+    given: str
+
+
+class _Declared:
+    """A type, as far as values are compared with it."""
+
+    __slots__ = ("_elements", "_fitting", "_hints", "_kinds", "_values")
+
+    def __init__(self, hint: Any) -> None:
+        self._hints = _alternatives(hint)
+        self._kinds = [_kind(typing.get_origin(one) or one) for one in self._hints]
+        self._fitting: set[type] = set()  # classes without parts that have passed
+        self._elements, self._values = self._within(list, Sequence, tuple), self._within(dict, Mapping)
+
+    def _within(self, *origins: object) -> _Declared | None:
+        """Returns the type of all that lies in such a container, if only one can be meant."""
+        meant = [one for one in self._hints if typing.get_origin(one) in origins]
+        return _Declared(typing.get_args(meant[0])[-1]) if len(meant) == 1 and typing.get_origin(meant[0]) is not tuple else None
+
+    def misfit(self, value: Any) -> _Misfit | None:
+        """Returns the first part of a value that is of another kind than was declared."""
+        cls: type = type(value)
+        if cls in self._fitting or not self._kinds or None in self._kinds:
+            return None
+        kind = _kind(cls)
+        if kind is not None and kind not in self._kinds:
+            return _Misfit("", " or ".join(map(str, dict.fromkeys(self._kinds))), kind)
+        if not has_parts(value):
+            self._fitting.add(cls)
+        elif isinstance(value, (list, tuple)):
+            return self._elements._among(range(len(value)), value) if self._elements else None
+        elif isinstance(value, dict):
+            return self._values._among(value, value.values()) if self._values else None
+        elif cls in self._hints:
+            for name, field in _declared(cls).items():
+                if found := field.misfit(getattr(value, name)):
+                    return found._replace(path=f".{name}{found.path}")
+        return None
+
+    def _among(self, keys: Iterable[object], values: Collection[object]) -> _Misfit | None:
+        if not self._fitting.issuperset(map(type, values)):
+            for key, value in zip(keys, values, strict=True):
+                if found := self.misfit(value):
+                    return found._replace(path=f"[{key!r}]{found.path}")
+        return None
+
+
+@functools.cache
+def _declared(thing: object) -> dict[str, _Declared]:
+    """Returns the fields of a dataclass, or the parameters of a function. That waits for the first call: they mention what is declared later."""
+    return {name: _Declared(hint) for name, hint in type_hints(thing).items()}
 
 
 class Parameters:
     """The parameters of a declaration."""
 
-    __slots__ = ("_declared", "_names", "_taken")
+    __slots__ = ("_function", "_names", "_rest")
 
-    def __init__(self, declared: Any, names: Sequence[str]) -> None:
-        """Takes the names of those that are given by their place."""
-        self._declared = declared
-        self._names = names
-        self._taken: dict[str, list[str | None]] | None = None  # read at the first call: annotations mention what is declared later
+    def __init__(self, declared: Any, skip_first: bool) -> None:
+        self._function = declared
+        names, rest, _ = inspect.getargs(declared.__code__)
+        self._names, self._rest = names[skip_first : declared.__code__.co_argcount], rest or ""
 
     def check(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> None:
-        """Raises TypeError for an argument of a kind that its parameter does not take."""
-        if self._taken is None:
-            self._taken = {name: _taken(hint) for name, hint in type_hints(self._declared).items()}
-        for name, value in (*zip(self._names, args, strict=False), *kwargs.items()):
-            cls: type = type(value)
-            taken, kind = self._taken.get(name), _kind(cls)
-            if kind is not None and taken and None not in taken and kind not in taken:
-                wanted = " or ".join(map(str, dict.fromkeys(taken)))
-                raise TypeError(f"{self._declared.__qualname__}() takes {wanted} as '{name}', and was given {kind}")
+        """Raises TypeError for an argument, or a part of one, of a kind that its parameter does not take."""
+        declared = _declared(self._function)
+        for name, value in (*zip(itertools.chain(self._names, itertools.repeat(self._rest)), args, strict=False), *kwargs.items()):
+            try:
+                found = declared[name].misfit(value) if name in declared else None
+            except RecursionError:  # packing it tells whether it holds itself
+                continue
+            if found:
+                raise TypeError(f"{self._function.__qualname__}() takes {found.wanted} as '{name}{found.path}', and was given {found.given}")
+
+
+def checked(constructor: Callable[..., Any]) -> Callable[..., Any]:
+    """Returns the function of a class method, which checks its arguments first."""
+    parameters = Parameters(constructor, skip_first=True)
+
+    @functools.wraps(constructor)
+    def construct(cls: type, /, *args: Any, **kwargs: Any) -> Any:
+        parameters.check(args, kwargs)
+        return constructor(cls, *args, **kwargs)
+
+    return construct

@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, Generic, Literal, NoReturn, ParamSpec, TypeVar, Unpack, get_args
 
-from mobula._calls.call import GO, PYTHON, Call
+from mobula._calls.call import CONNECT, GO, PYTHON, Call
 from mobula._calls.function import foreign_call
 from mobula._calls.options import check_task
 from mobula._calls.refs import ObjectRef
@@ -14,7 +14,8 @@ from mobula._calls.signature import signature_of
 from mobula._calls.streams import ObjectRefGenerator
 from mobula._session.process import process
 from mobula.exceptions import InvalidArgumentError
-from mobula.stubs._check import Parameters
+from mobula.stubs._check import Parameters, has_parts
+from mobula.stubs._connect import sources
 from mobula.stubs._programs import program_of
 from mobula.stubs._read import Reader, reader_of, ref_class, returned, stream_class
 
@@ -41,12 +42,21 @@ class Source:
     def __init__(self, language: Literal["go", "python", "typescript"], module: str, contract: str = "") -> None:
         """Names the source: an import path of Go, a module of Python, a module's specifier of Node.js.
 
-        The contract is what the declarations believe of it, a line for each function and each type. A program that has changed so that a
-        call could not work refuses it.
+        The contract is what the declarations believe of it, a line for each function and each type. If the source has changed so that a
+        call could not work, ``mobula.init`` fails, or else the call.
         """
         self.language = LANGUAGES[language]
         self.module = module
         self._lines = {re.split(r"[({]", line, maxsplit=1)[0]: line for line in map(str.strip, contract.splitlines()) if line}
+        if self._lines:
+            sources[self.language, module] = self
+
+    def connect(self) -> ObjectRef[None]:
+        """Has the whole contract compared with the source. The ref is of a StaleStubsError if that does not keep it."""
+        options = {"num_cpus": 0, "max_retries": 0}
+        call = foreign_call(self.full_name(CONNECT), self.language, options, self.executable(), "\n".join(self._lines.values()))
+        outcome: ObjectRef[None] = call.submit((), {})
+        return outcome
 
     def function(
         self, name: str, /, *, isolated: bool = False, **options: Unpack[typed.TaskOptions]
@@ -174,14 +184,14 @@ class Arguments:
         self.signature = signature_of(declared, skip_first=skip_first)
         self.names = self.signature.names
         self.pack = language == GO and bool(declared.__code__.co_flags & _VARARGS)
-        self.parameters = Parameters(declared, self.names)
+        self.parameters = Parameters(declared, skip_first)
         self.plain: list[type] | None = None  # the types of the last arguments that needed nothing but to be sent: a loop pays for one check
 
     def arrange(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> tuple[tuple[Any, ...], dict[str, Any]]:
         """Returns the arguments in their order, and those that go by name. Raises TypeError when they do not fit."""
         self.signature.check(args, kwargs)
         self.parameters.check(args, kwargs)
-        if not kwargs and not self.pack:
+        if not kwargs and not self.pack and not any(map(has_parts, args)):
             self.plain = [*map(type, args)]
         if self.by_name:
             return args, kwargs

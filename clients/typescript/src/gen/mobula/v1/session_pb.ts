@@ -18,7 +18,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file mobula/v1/session.proto.
  */
 export const file_mobula_v1_session: GenFile = /*@__PURE__*/
-  fileDesc("Chdtb2J1bGEvdjEvc2Vzc2lvbi5wcm90bxIJbW9idWxhLnYxIkQKDEZ1bmN0aW9uSW5mbxIMCgRuYW1lGAEgASgJEhMKC2ZpbmdlcnByaW50GAIgASgEEhEKCXNpZ25hdHVyZRgDIAEoCSL2BAoFSGVsbG8SGAoQcHJvdG9jb2xfdmVyc2lvbhgBIAEoDRINCgVidWlsZBgCIAEoCRIdCgRyb2xlGAMgASgOMg8ubW9idWxhLnYxLlJvbGUSDgoGc2VjcmV0GAQgASgMEgsKA3BpZBgFIAEoBRIlCghsYW5ndWFnZRgGIAEoDjITLm1vYnVsYS52MS5MYW5ndWFnZRIYChBsYW5ndWFnZV92ZXJzaW9uGAcgASgJEg8KB3Byb2dyYW0YCCABKAkSEQoJbmFtZXNwYWNlGAkgASgJEioKCWZ1bmN0aW9ucxgKIAMoCzIXLm1vYnVsYS52MS5GdW5jdGlvbkluZm8SGwoTcmVzdWx0X2NyZWRpdF9ieXRlcxgLIAEoBBIWCg5oYXNfZXhlY3V0YWJsZRgMIAEoCBITCgt3b3JrZXJfYXJncxgNIAMoCRITCgt3b3JraW5nX2RpchgOIAEoCRIzCgp3b3JrZXJfZW52GA8gAygLMh8ubW9idWxhLnYxLkhlbGxvLldvcmtlckVudkVudHJ5EhEKCXdvcmtlcl9pZBgQIAEoDBIRCglvd25zX25vZGUYESABKAgSEgoKd2FudHNfbG9ncxgSIAEoCBITCgtyZWFkc19maWxlcxgTIAEoCBIOCgZ1bnBpbnMYFCABKAgSDgoGam9iX2lkGBUgASgMEg8KB2FkZHJlc3MYFiABKAkSGAoQc2VuZHNfZXhlY3V0YWJsZRgXIAEoCBIXCg9leGVjdXRhYmxlX2hhc2gYGCABKAwaMAoOV29ya2VyRW52RW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASK5AQoGTGltaXRzEhMKC2ZyYW1lX2J5dGVzGAEgASgNEhQKDGlubGluZV9ieXRlcxgCIAEoDRISCgpuYW1lX2J5dGVzGAMgASgNEgwKBGFyZ3MYBCABKA0SDwoHcmV0dXJucxgFIAEoDRIWCg5yZWZzX3Blcl92YWx1ZRgGIAEoDRIRCglqb2JfYnl0ZXMYByABKAQSEQoJam9iX3Rhc2tzGAggASgEEhMKC3N0b3JlX2J5dGVzGAkgASgEIv4BCgdXZWxjb21lEg8KB25vZGVfaWQYASABKAwSEgoKc2Vzc2lvbl9pZBgCIAEoBBIOCgZqb2JfaWQYAyABKAwSDwoHaWRfcm9vdBgEIAEoDBINCgVidWlsZBgFIAEoCRIhCgZsaW1pdHMYBiABKAsyES5tb2J1bGEudjEuTGltaXRzEhQKDGNyZWRpdF9ieXRlcxgHIAEoBBIUCgxjcmVkaXRfY291bnQYCCABKAQSEQoJbmFtZXNwYWNlGAkgASgJEg8KB2FkZHJlc3MYCiABKAkSEAoIbm9kZV9waWQYCyABKAUSGQoRaXRlbV9jcmVkaXRfYnl0ZXMYDCABKAQiLwoHUmVmdXNlZBIkCgVlcnJvchgBIAEoCzIVLm1vYnVsYS52MS5FcnJvclZhbHVlIhkKB0dvb2RieWUSDgoGcmVhc29uGAEgASgJIigKCENhbGxTaXRlEgoKAmlkGAEgASgNEhAKCGxvY2F0aW9uGAIgASgJIpkCCgZTdWJtaXQSEAoIc2VxdWVuY2UYASABKAQSDwoHdGFza19pZBgCIAEoDBIQCgh0ZW1wbGF0ZRgDIAEoDRIMCgRhcmdzGAQgASgMEiMKCHJlZl9hcmdzGAUgAygLMhEubW9idWxhLnYxLlJlZkFyZxIQCghhY3Rvcl9pZBgGIAEoDBISCgp0aW1lb3V0X25zGAcgASgDEhMKC3RyYWNlcGFyZW50GAggASgJEhIKCnRyYWNlc3RhdGUYCSABKAkSEQoJY2FsbF9zaXRlGAogASgNEg4KBnBhcmVudBgLIAEoBBIQCghrZXl3b3JkcxgMIAMoCRITCgtpbmNhcm5hdGlvbhgNIAEoDRIOCgZzcGFyZWQYDiABKA0iOgoDUHV0EhEKCW9iamVjdF9pZBgBIAEoDBINCgV2YWx1ZRgCIAEoDBIRCgljYWxsX3NpdGUYAyABKA0iJwoESG9sZBISCgpvYmplY3RfaWRzGAEgASgMEgsKA3BpbhgCIAEoCCIdCgdSZWxlYXNlEhIKCm9iamVjdF9pZHMYASABKAwiLQoDR2V0EhIKCm9iamVjdF9pZHMYASABKAwSEgoKcmVhZHlfb25seRgCIAEoCCI9CgZDYW5jZWwSEQoJb2JqZWN0X2lkGAEgASgMEg0KBWZvcmNlGAIgASgIEhEKCXJlY3Vyc2l2ZRgDIAEoCCIxCglLaWxsQWN0b3ISEAoIYWN0b3JfaWQYASABKAwSEgoKbm9fcmVzdGFydBgCIAEoCCJJCgZDcmVkaXQSDQoFYWNrZWQYASABKAQSDQoFYnl0ZXMYAiABKAQSDQoFY291bnQYAyABKAQSEgoKaXRlbV9ieXRlcxgEIAEoBCJfCgdWYWNhbmN5EhAKCHRlbXBsYXRlGAEgASgNEg0KBXRhc2tzGAIgASgNEgwKBGFza3MYAyABKAgSJQoIZHJhaW5pbmcYBCABKA4yEy5tb2J1bGEudjEuRHJhaW5pbmciWQoGUmVzdWx0EhAKCHNlcXVlbmNlGAEgASgEEg0KBWluZGV4GAIgASgNEhEKCW9iamVjdF9pZBgDIAEoDBINCgV2YWx1ZRgEIAEoDBIMCgRzaXplGAUgASgEIqwBCgZOb3RpY2USJAoEa2luZBgBIAEoDjIWLm1vYnVsYS52MS5Ob3RpY2UuS2luZBILCgNwaWQYAiABKAUSDgoGc291cmNlGAMgASgJEg0KBWxpbmVzGAQgAygJIlAKBEtpbmQSFAoQS0lORF9VTlNQRUNJRklFRBAAEg8KC0tJTkRfU1RET1VUEAESDwoLS0lORF9TVERFUlIQAhIQCgxLSU5EX1dBUk5JTkcQAyLxAwoFUXVlcnkSCgoCaWQYASABKAQSKAoJZ2V0X2FjdG9yGAIgASgLMhMubW9idWxhLnYxLkdldEFjdG9ySAASKAoJa2V5X3ZhbHVlGAMgASgLMhMubW9idWxhLnYxLktleVZhbHVlSAASLgoJcmVzb3VyY2VzGAQgASgLMhkubW9idWxhLnYxLlJlc291cmNlc1F1ZXJ5SAASKQoHZXhwbGFpbhgFIAEoCzIWLm1vYnVsYS52MS5FeHBsYWluVGFza0gAEiUKBXN0YXRlGAYgASgLMhQubW9idWxhLnYxLlN0YXRlQ2FsbEgAEkEKFmNyZWF0ZV9wbGFjZW1lbnRfZ3JvdXAYByABKAsyHy5tb2J1bGEudjEuQ3JlYXRlUGxhY2VtZW50R3JvdXBIABJBChZyZW1vdmVfcGxhY2VtZW50X2dyb3VwGAggASgLMh8ubW9idWxhLnYxLlJlbW92ZVBsYWNlbWVudEdyb3VwSAASPwoVbGlzdF9wbGFjZW1lbnRfZ3JvdXBzGAkgASgLMh4ubW9idWxhLnYxLkxpc3RQbGFjZW1lbnRHcm91cHNIABI3ChFsaXN0X25hbWVkX2FjdG9ycxgKIAEoCzIaLm1vYnVsYS52MS5MaXN0TmFtZWRBY3RvcnNIAEIGCgRraW5kIiwKCVN0YXRlQ2FsbBIOCgZtZXRob2QYASABKAkSDwoHcmVxdWVzdBgCIAEoDCKrAQoUQ3JlYXRlUGxhY2VtZW50R3JvdXASGgoScGxhY2VtZW50X2dyb3VwX2lkGAEgASgMEiIKB2J1bmRsZXMYAiADKAsyES5tb2J1bGEudjEuQnVuZGxlEjMKCHN0cmF0ZWd5GAMgASgOMiEubW9idWxhLnYxLlBsYWNlbWVudEdyb3VwU3RyYXRlZ3kSDAoEbmFtZRgEIAEoCRIQCghkZXRhY2hlZBgFIAEoCCJvCgZCdW5kbGUSMwoJcmVzb3VyY2VzGAEgAygLMiAubW9idWxhLnYxLkJ1bmRsZS5SZXNvdXJjZXNFbnRyeRowCg5SZXNvdXJjZXNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAM6AjgBIjIKFFJlbW92ZVBsYWNlbWVudEdyb3VwEhoKEnBsYWNlbWVudF9ncm91cF9pZBgBIAEoDCI/ChNMaXN0UGxhY2VtZW50R3JvdXBzEhoKEnBsYWNlbWVudF9ncm91cF9pZBgBIAEoDBIMCgRuYW1lGAIgASgJIsoCChJQbGFjZW1lbnRHcm91cEluZm8SGgoScGxhY2VtZW50X2dyb3VwX2lkGAEgASgMEgwKBG5hbWUYAiABKAkSMwoIc3RyYXRlZ3kYAyABKA4yIS5tb2J1bGEudjEuUGxhY2VtZW50R3JvdXBTdHJhdGVneRIyCgVzdGF0ZRgEIAEoDjIjLm1vYnVsYS52MS5QbGFjZW1lbnRHcm91cEluZm8uU3RhdGUSIgoHYnVuZGxlcxgFIAMoCzIRLm1vYnVsYS52MS5CdW5kbGUSFAoMYnVuZGxlX25vZGVzGAYgAygMEg4KBnJlYXNvbhgHIAEoCSJXCgVTdGF0ZRIVChFTVEFURV9VTlNQRUNJRklFRBAAEhEKDVNUQVRFX1BFTkRJTkcQARIRCg1TVEFURV9DUkVBVEVEEAISEQoNU1RBVEVfUkVNT1ZFRBADIikKD0xpc3ROYW1lZEFjdG9ycxIWCg5hbGxfbmFtZXNwYWNlcxgBIAEoCCItCgpOYW1lZEFjdG9yEgwKBG5hbWUYASABKAkSEQoJbmFtZXNwYWNlGAIgASgJIisKCEdldEFjdG9yEgwKBG5hbWUYASABKAkSEQoJbmFtZXNwYWNlGAIgASgJIuoBCghLZXlWYWx1ZRIiCgJvcBgBIAEoDjIWLm1vYnVsYS52MS5LZXlWYWx1ZS5PcBIRCgluYW1lc3BhY2UYAiABKAkSCwoDa2V5GAMgASgJEg0KBXZhbHVlGAQgASgMEg8KB3ZlcnNpb24YBSABKAQiegoCT3ASEgoOT1BfVU5TUEVDSUZJRUQQABIKCgZPUF9HRVQQARIKCgZPUF9QVVQQAhIUChBPUF9QVVRfSUZfQUJTRU5UEAMSFgoST1BfQ09NUEFSRV9BTkRfU0VUEAQSDQoJT1BfREVMRVRFEAUSCwoHT1BfTElTVBAGIhAKDlJlc291cmNlc1F1ZXJ5IiAKC0V4cGxhaW5UYXNrEhEKCW9iamVjdF9pZBgBIAEoDCLNAwoFUmVwbHkSCgoCaWQYASABKAQSJAoFZXJyb3IYAiABKAsyFS5tb2J1bGEudjEuRXJyb3JWYWx1ZRIkCgVhY3RvchgDIAEoCzIVLm1vYnVsYS52MS5BY3RvckZvdW5kEikKB2VudHJpZXMYBCADKAsyGC5tb2J1bGEudjEuS2V5VmFsdWVFbnRyeRIqCgV0b3RhbBgFIAMoCzIbLm1vYnVsYS52MS5SZXBseS5Ub3RhbEVudHJ5EjIKCWF2YWlsYWJsZRgGIAMoCzIfLm1vYnVsYS52MS5SZXBseS5BdmFpbGFibGVFbnRyeRIMCgR0ZXh0GAcgASgJEg0KBXN0YXRlGAggASgMEjcKEHBsYWNlbWVudF9ncm91cHMYCSADKAsyHS5tb2J1bGEudjEuUGxhY2VtZW50R3JvdXBJbmZvEisKDG5hbWVkX2FjdG9ycxgKIAMoCzIVLm1vYnVsYS52MS5OYW1lZEFjdG9yGiwKClRvdGFsRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgDOgI4ARowCg5BdmFpbGFibGVFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAM6AjgBIlQKCkFjdG9yRm91bmQSEAoIYWN0b3JfaWQYASABKAwSDQoFY2xhc3MYAiABKAkSJQoIdGVtcGxhdGUYAyABKAsyEy5tb2J1bGEudjEuVGVtcGxhdGUiPAoNS2V5VmFsdWVFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAwSDwoHdmVyc2lvbhgDIAEoBCJHCgdTZWdtZW50Eg8KB3NlZ21lbnQYASABKA0SDAoEc2l6ZRgCIAEoBBIMCgRmaWxlGAMgASgIEg8KB25vZGVfZmQYBCABKA0icwoMR3JhbnRSZXF1ZXN0EgoKAmlkGAEgASgEEg0KBWJ5dGVzGAIgASgEEhEKCWNhbGxfc2l0ZRgDIAEoDRISCgp0aW1lb3V0X25zGAQgASgDEhAKCHdpdGhkcmF3GAUgASgIEg8KB2J5X25vZGUYBiABKAgiagoFR3JhbnQSCgoCaWQYASABKAQSDQoFYnl0ZXMYAiABKAQSDwoHc2VnbWVudBgDIAEoDRIkCgVlcnJvchgEIAEoCzIVLm1vYnVsYS52MS5FcnJvclZhbHVlEg8KB25vZGVfZmQYBSABKA0iPAoFRnJlZWQSIAoGYmxvY2tzGAEgAygLMhAubW9idWxhLnYxLkJsb2NrEhEKCWdpdmVfYmFjaxgCIAEoCCIbCgVVbnBpbhISCgpvYmplY3RfaWRzGAEgASgMIh4KC1NlZ21lbnRHb25lEg8KB3NlZ21lbnQYASABKA0iHQoHQ29sbGVjdBISCgpoZWxkX2J5dGVzGAEgASgEItUDCgdFeGVjdXRlEg4KBmhhbmRsZRgBIAEoBBIMCgRsYW5lGAIgASgNEhAKCHRlbXBsYXRlGAMgASgNEg8KB3Rhc2tfaWQYBCABKAwSDwoHYXR0ZW1wdBgFIAEoDRIMCgRhcmdzGAYgASgMEigKCHJlc29sdmVkGAcgAygLMhYubW9idWxhLnYxLlJlc29sdmVkQXJnEhAKCGFjdG9yX2lkGAggASgMEhMKC2luY2FybmF0aW9uGAkgASgNEhIKCnRpbWVvdXRfbnMYCiABKAMSEwoLdHJhY2VwYXJlbnQYCyABKAkSEgoKdHJhY2VzdGF0ZRgMIAEoCRI0CglyZXNvdXJjZXMYDSADKAsyIS5tb2J1bGEudjEuRXhlY3V0ZS5SZXNvdXJjZXNFbnRyeRIMCgRncHVzGA4gAygNEhAKCGtleXdvcmRzGA8gAygJEhUKDW1heV9ydW5fYWdhaW4YECABKAgSEQoJcXVldWVkX25zGBEgASgDEioKCmNoZWNrcG9pbnQYEiABKAsyFi5tb2J1bGEudjEuUmVzb2x2ZWRBcmcaMAoOUmVzb3VyY2VzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgDOgI4ASJACgpDaGVja3BvaW50EhAKCGFjdG9yX2lkGAEgASgMEhEKCW9iamVjdF9pZBgCIAEoDBINCgV2YWx1ZRgDIAEoDCKFAQoERG9uZRIOCgZoYW5kbGUYASABKAQSDwoHcmVzdWx0cxgCIAMoDBIOCgZmYWlsZWQYAyABKAgSDgoGcnVuX25zGAQgASgDEhIKCmV4aXRfYWN0b3IYBSABKAgSEwoLZXJyb3JfbmFtZXMYBiADKAkSEwoLZXhpdF93b3JrZXIYByABKAgiNQoFWWllbGQSDgoGaGFuZGxlGAEgASgEEg0KBWluZGV4GAIgASgNEg0KBXZhbHVlGAMgASgMIjwKCENvbnN1bWVkEhEKCW9iamVjdF9pZBgBIAEoDBINCgVpdGVtcxgCIAEoBBIOCgZoYW5kbGUYAyABKAQigQEKB0Jsb2NrZWQSDgoGaGFuZGxlGAEgASgEEhAKCHJldHVybmVkGAIgAygEEiMKB2F3YWl0ZWQYAyADKAsyEi5tb2J1bGEudjEuQXdhaXRlZBIhCgVhc2tlZBgEIAEoCzISLm1vYnVsYS52MS5Bd2FpdGVkEgwKBHJvb20YBSABKAgiKwoHQXdhaXRlZBISCgpvYmplY3RfaWRzGAEgASgMEgwKBG5lZWQYAiABKA0iGwoJVW5ibG9ja2VkEg4KBmhhbmRsZRgBIAEoBCIWCgZSZXZva2USDAoEbGFuZRgBIAEoDSIpCgdSZXZva2VkEgwKBGxhbmUYASABKA0SEAoIcmV0dXJuZWQYAiADKAQiLAoKQ2FuY2VsVGFzaxIOCgZoYW5kbGUYASABKAQSDgoGcmVhc29uGAIgASgJIlgKCUFjdG9yR29uZRIQCghhY3Rvcl9pZBgBIAEoDBITCgtpbmNhcm5hdGlvbhgCIAEoDRIkCgVkZWF0aBgDIAEoCzIVLm1vYnVsYS52MS5FcnJvclZhbHVlIhYKBEV4aXQSDgoGcmVhc29uGAEgASgJKrAHCglGcmFtZUtpbmQSGgoWRlJBTUVfS0lORF9VTlNQRUNJRklFRBAAEhQKEEZSQU1FX0tJTkRfSEVMTE8QARIWChJGUkFNRV9LSU5EX1dFTENPTUUQAhIWChJGUkFNRV9LSU5EX1JFRlVTRUQQAxIWChJGUkFNRV9LSU5EX0dPT0RCWUUQBBIXChNGUkFNRV9LSU5EX1RFTVBMQVRFEAgSGAoURlJBTUVfS0lORF9DQUxMX1NJVEUQCRIVChFGUkFNRV9LSU5EX1NVQk1JVBAKEhIKDkZSQU1FX0tJTkRfUFVUEAsSEwoPRlJBTUVfS0lORF9IT0xEEAwSFgoSRlJBTUVfS0lORF9SRUxFQVNFEA0SEgoORlJBTUVfS0lORF9HRVQQDhIVChFGUkFNRV9LSU5EX0NBTkNFTBAPEhkKFUZSQU1FX0tJTkRfS0lMTF9BQ1RPUhAQEhUKEUZSQU1FX0tJTkRfQ1JFRElUEBESFQoRRlJBTUVfS0lORF9SRVNVTFQQEhIUChBGUkFNRV9LSU5EX1FVRVJZEBMSFAoQRlJBTUVfS0lORF9SRVBMWRAUEhUKEUZSQU1FX0tJTkRfTk9USUNFEBUSFwoTRlJBTUVfS0lORF9DT05TVU1FRBAWEhYKEkZSQU1FX0tJTkRfVkFDQU5DWRAXEhYKEkZSQU1FX0tJTkRfU0VHTUVOVBAgEhwKGEZSQU1FX0tJTkRfR1JBTlRfUkVRVUVTVBAhEhQKEEZSQU1FX0tJTkRfR1JBTlQQIhIUChBGUkFNRV9LSU5EX0ZSRUVEECMSFAoQRlJBTUVfS0lORF9VTlBJThAkEhsKF0ZSQU1FX0tJTkRfU0VHTUVOVF9HT05FECUSFgoSRlJBTUVfS0lORF9DT0xMRUNUECYSFgoSRlJBTUVfS0lORF9FWEVDVVRFEDASEwoPRlJBTUVfS0lORF9ET05FEDESFgoSRlJBTUVfS0lORF9CTE9DS0VEEDISGAoURlJBTUVfS0lORF9VTkJMT0NLRUQQMxIVChFGUkFNRV9LSU5EX1JFVk9LRRA0EhYKEkZSQU1FX0tJTkRfUkVWT0tFRBA1EhoKFkZSQU1FX0tJTkRfQ0FOQ0VMX1RBU0sQNhITCg9GUkFNRV9LSU5EX0VYSVQQNxIZChVGUkFNRV9LSU5EX0FDVE9SX0dPTkUQOBIUChBGUkFNRV9LSU5EX1lJRUxEEDkSGQoVRlJBTUVfS0lORF9DSEVDS1BPSU5UEDoqTQoEUm9sZRIUChBST0xFX1VOU1BFQ0lGSUVEEAASDwoLUk9MRV9EUklWRVIQARIPCgtST0xFX1dPUktFUhACEg0KCVJPTEVfTk9ERRADKl8KCERyYWluaW5nEhgKFERSQUlOSU5HX1VOU1BFQ0lGSUVEEAASEgoORFJBSU5JTkdfQkVHVU4QARIRCg1EUkFJTklOR19MQVNUEAISEgoORFJBSU5JTkdfUVVJRVQQAyrgAQoWUGxhY2VtZW50R3JvdXBTdHJhdGVneRIoCiRQTEFDRU1FTlRfR1JPVVBfU1RSQVRFR1lfVU5TUEVDSUZJRUQQABIhCh1QTEFDRU1FTlRfR1JPVVBfU1RSQVRFR1lfUEFDSxABEiMKH1BMQUNFTUVOVF9HUk9VUF9TVFJBVEVHWV9TUFJFQUQQAhIoCiRQTEFDRU1FTlRfR1JPVVBfU1RSQVRFR1lfU1RSSUNUX1BBQ0sQAxIqCiZQTEFDRU1FTlRfR1JPVVBfU1RSQVRFR1lfU1RSSUNUX1NQUkVBRBAEQjVaM2dpdGh1Yi5jb20vbW9idWxhLWRldi9tb2J1bGEvZ2VuL21vYnVsYS92MTttb2J1bGF2MWIGcHJvdG8z", [file_mobula_v1_task, file_mobula_v1_value]);
+  fileDesc("Chdtb2J1bGEvdjEvc2Vzc2lvbi5wcm90bxIJbW9idWxhLnYxIkQKDEZ1bmN0aW9uSW5mbxIMCgRuYW1lGAEgASgJEhMKC2ZpbmdlcnByaW50GAIgASgEEhEKCXNpZ25hdHVyZRgDIAEoCSL2BAoFSGVsbG8SGAoQcHJvdG9jb2xfdmVyc2lvbhgBIAEoDRINCgVidWlsZBgCIAEoCRIdCgRyb2xlGAMgASgOMg8ubW9idWxhLnYxLlJvbGUSDgoGc2VjcmV0GAQgASgMEgsKA3BpZBgFIAEoBRIlCghsYW5ndWFnZRgGIAEoDjITLm1vYnVsYS52MS5MYW5ndWFnZRIYChBsYW5ndWFnZV92ZXJzaW9uGAcgASgJEg8KB3Byb2dyYW0YCCABKAkSEQoJbmFtZXNwYWNlGAkgASgJEioKCWZ1bmN0aW9ucxgKIAMoCzIXLm1vYnVsYS52MS5GdW5jdGlvbkluZm8SGwoTcmVzdWx0X2NyZWRpdF9ieXRlcxgLIAEoBBIWCg5oYXNfZXhlY3V0YWJsZRgMIAEoCBITCgt3b3JrZXJfYXJncxgNIAMoCRITCgt3b3JraW5nX2RpchgOIAEoCRIzCgp3b3JrZXJfZW52GA8gAygLMh8ubW9idWxhLnYxLkhlbGxvLldvcmtlckVudkVudHJ5EhEKCXdvcmtlcl9pZBgQIAEoDBIRCglvd25zX25vZGUYESABKAgSEgoKd2FudHNfbG9ncxgSIAEoCBITCgtyZWFkc19maWxlcxgTIAEoCBIOCgZ1bnBpbnMYFCABKAgSDgoGam9iX2lkGBUgASgMEg8KB2FkZHJlc3MYFiABKAkSGAoQc2VuZHNfZXhlY3V0YWJsZRgXIAEoCBIXCg9leGVjdXRhYmxlX2hhc2gYGCABKAwaMAoOV29ya2VyRW52RW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASK5AQoGTGltaXRzEhMKC2ZyYW1lX2J5dGVzGAEgASgNEhQKDGlubGluZV9ieXRlcxgCIAEoDRISCgpuYW1lX2J5dGVzGAMgASgNEgwKBGFyZ3MYBCABKA0SDwoHcmV0dXJucxgFIAEoDRIWCg5yZWZzX3Blcl92YWx1ZRgGIAEoDRIRCglqb2JfYnl0ZXMYByABKAQSEQoJam9iX3Rhc2tzGAggASgEEhMKC3N0b3JlX2J5dGVzGAkgASgEIv4BCgdXZWxjb21lEg8KB25vZGVfaWQYASABKAwSEgoKc2Vzc2lvbl9pZBgCIAEoBBIOCgZqb2JfaWQYAyABKAwSDwoHaWRfcm9vdBgEIAEoDBINCgVidWlsZBgFIAEoCRIhCgZsaW1pdHMYBiABKAsyES5tb2J1bGEudjEuTGltaXRzEhQKDGNyZWRpdF9ieXRlcxgHIAEoBBIUCgxjcmVkaXRfY291bnQYCCABKAQSEQoJbmFtZXNwYWNlGAkgASgJEg8KB2FkZHJlc3MYCiABKAkSEAoIbm9kZV9waWQYCyABKAUSGQoRaXRlbV9jcmVkaXRfYnl0ZXMYDCABKAQiLwoHUmVmdXNlZBIkCgVlcnJvchgBIAEoCzIVLm1vYnVsYS52MS5FcnJvclZhbHVlIhkKB0dvb2RieWUSDgoGcmVhc29uGAEgASgJIigKCENhbGxTaXRlEgoKAmlkGAEgASgNEhAKCGxvY2F0aW9uGAIgASgJIpkCCgZTdWJtaXQSEAoIc2VxdWVuY2UYASABKAQSDwoHdGFza19pZBgCIAEoDBIQCgh0ZW1wbGF0ZRgDIAEoDRIMCgRhcmdzGAQgASgMEiMKCHJlZl9hcmdzGAUgAygLMhEubW9idWxhLnYxLlJlZkFyZxIQCghhY3Rvcl9pZBgGIAEoDBISCgp0aW1lb3V0X25zGAcgASgDEhMKC3RyYWNlcGFyZW50GAggASgJEhIKCnRyYWNlc3RhdGUYCSABKAkSEQoJY2FsbF9zaXRlGAogASgNEg4KBnBhcmVudBgLIAEoBBIQCghrZXl3b3JkcxgMIAMoCRITCgtpbmNhcm5hdGlvbhgNIAEoDRIOCgZzcGFyZWQYDiABKA0iOgoDUHV0EhEKCW9iamVjdF9pZBgBIAEoDBINCgV2YWx1ZRgCIAEoDBIRCgljYWxsX3NpdGUYAyABKA0iJwoESG9sZBISCgpvYmplY3RfaWRzGAEgASgMEgsKA3BpbhgCIAEoCCIdCgdSZWxlYXNlEhIKCm9iamVjdF9pZHMYASABKAwiLQoDR2V0EhIKCm9iamVjdF9pZHMYASABKAwSEgoKcmVhZHlfb25seRgCIAEoCCI9CgZDYW5jZWwSEQoJb2JqZWN0X2lkGAEgASgMEg0KBWZvcmNlGAIgASgIEhEKCXJlY3Vyc2l2ZRgDIAEoCCIxCglLaWxsQWN0b3ISEAoIYWN0b3JfaWQYASABKAwSEgoKbm9fcmVzdGFydBgCIAEoCCJJCgZDcmVkaXQSDQoFYWNrZWQYASABKAQSDQoFYnl0ZXMYAiABKAQSDQoFY291bnQYAyABKAQSEgoKaXRlbV9ieXRlcxgEIAEoBCJfCgdWYWNhbmN5EhAKCHRlbXBsYXRlGAEgASgNEg0KBXRhc2tzGAIgASgNEgwKBGFza3MYAyABKAgSJQoIZHJhaW5pbmcYBCABKA4yEy5tb2J1bGEudjEuRHJhaW5pbmciWQoGUmVzdWx0EhAKCHNlcXVlbmNlGAEgASgEEg0KBWluZGV4GAIgASgNEhEKCW9iamVjdF9pZBgDIAEoDBINCgV2YWx1ZRgEIAEoDBIMCgRzaXplGAUgASgEIqwBCgZOb3RpY2USJAoEa2luZBgBIAEoDjIWLm1vYnVsYS52MS5Ob3RpY2UuS2luZBILCgNwaWQYAiABKAUSDgoGc291cmNlGAMgASgJEg0KBWxpbmVzGAQgAygJIlAKBEtpbmQSFAoQS0lORF9VTlNQRUNJRklFRBAAEg8KC0tJTkRfU1RET1VUEAESDwoLS0lORF9TVERFUlIQAhIQCgxLSU5EX1dBUk5JTkcQAyKjBAoFUXVlcnkSCgoCaWQYASABKAQSKAoJZ2V0X2FjdG9yGAIgASgLMhMubW9idWxhLnYxLkdldEFjdG9ySAASKAoJa2V5X3ZhbHVlGAMgASgLMhMubW9idWxhLnYxLktleVZhbHVlSAASLgoJcmVzb3VyY2VzGAQgASgLMhkubW9idWxhLnYxLlJlc291cmNlc1F1ZXJ5SAASKQoHZXhwbGFpbhgFIAEoCzIWLm1vYnVsYS52MS5FeHBsYWluVGFza0gAEiUKBXN0YXRlGAYgASgLMhQubW9idWxhLnYxLlN0YXRlQ2FsbEgAEkEKFmNyZWF0ZV9wbGFjZW1lbnRfZ3JvdXAYByABKAsyHy5tb2J1bGEudjEuQ3JlYXRlUGxhY2VtZW50R3JvdXBIABJBChZyZW1vdmVfcGxhY2VtZW50X2dyb3VwGAggASgLMh8ubW9idWxhLnYxLlJlbW92ZVBsYWNlbWVudEdyb3VwSAASPwoVbGlzdF9wbGFjZW1lbnRfZ3JvdXBzGAkgASgLMh4ubW9idWxhLnYxLkxpc3RQbGFjZW1lbnRHcm91cHNIABI3ChFsaXN0X25hbWVkX2FjdG9ycxgKIAEoCzIaLm1vYnVsYS52MS5MaXN0TmFtZWRBY3RvcnNIABIwCg1zZXJ2ZWRfbW9kdWxlGAsgASgLMhcubW9idWxhLnYxLlNlcnZlZE1vZHVsZUgAQgYKBGtpbmQiPgoMU2VydmVkTW9kdWxlEg4KBnNjaGVtYRgBIAEoCRIQCghjb250cmFjdBgCIAEoCRIMCgRmaWxlGAMgASgJIiwKCVN0YXRlQ2FsbBIOCgZtZXRob2QYASABKAkSDwoHcmVxdWVzdBgCIAEoDCKrAQoUQ3JlYXRlUGxhY2VtZW50R3JvdXASGgoScGxhY2VtZW50X2dyb3VwX2lkGAEgASgMEiIKB2J1bmRsZXMYAiADKAsyES5tb2J1bGEudjEuQnVuZGxlEjMKCHN0cmF0ZWd5GAMgASgOMiEubW9idWxhLnYxLlBsYWNlbWVudEdyb3VwU3RyYXRlZ3kSDAoEbmFtZRgEIAEoCRIQCghkZXRhY2hlZBgFIAEoCCJvCgZCdW5kbGUSMwoJcmVzb3VyY2VzGAEgAygLMiAubW9idWxhLnYxLkJ1bmRsZS5SZXNvdXJjZXNFbnRyeRowCg5SZXNvdXJjZXNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAM6AjgBIjIKFFJlbW92ZVBsYWNlbWVudEdyb3VwEhoKEnBsYWNlbWVudF9ncm91cF9pZBgBIAEoDCI/ChNMaXN0UGxhY2VtZW50R3JvdXBzEhoKEnBsYWNlbWVudF9ncm91cF9pZBgBIAEoDBIMCgRuYW1lGAIgASgJIsoCChJQbGFjZW1lbnRHcm91cEluZm8SGgoScGxhY2VtZW50X2dyb3VwX2lkGAEgASgMEgwKBG5hbWUYAiABKAkSMwoIc3RyYXRlZ3kYAyABKA4yIS5tb2J1bGEudjEuUGxhY2VtZW50R3JvdXBTdHJhdGVneRIyCgVzdGF0ZRgEIAEoDjIjLm1vYnVsYS52MS5QbGFjZW1lbnRHcm91cEluZm8uU3RhdGUSIgoHYnVuZGxlcxgFIAMoCzIRLm1vYnVsYS52MS5CdW5kbGUSFAoMYnVuZGxlX25vZGVzGAYgAygMEg4KBnJlYXNvbhgHIAEoCSJXCgVTdGF0ZRIVChFTVEFURV9VTlNQRUNJRklFRBAAEhEKDVNUQVRFX1BFTkRJTkcQARIRCg1TVEFURV9DUkVBVEVEEAISEQoNU1RBVEVfUkVNT1ZFRBADIikKD0xpc3ROYW1lZEFjdG9ycxIWCg5hbGxfbmFtZXNwYWNlcxgBIAEoCCItCgpOYW1lZEFjdG9yEgwKBG5hbWUYASABKAkSEQoJbmFtZXNwYWNlGAIgASgJIisKCEdldEFjdG9yEgwKBG5hbWUYASABKAkSEQoJbmFtZXNwYWNlGAIgASgJIuoBCghLZXlWYWx1ZRIiCgJvcBgBIAEoDjIWLm1vYnVsYS52MS5LZXlWYWx1ZS5PcBIRCgluYW1lc3BhY2UYAiABKAkSCwoDa2V5GAMgASgJEg0KBXZhbHVlGAQgASgMEg8KB3ZlcnNpb24YBSABKAQiegoCT3ASEgoOT1BfVU5TUEVDSUZJRUQQABIKCgZPUF9HRVQQARIKCgZPUF9QVVQQAhIUChBPUF9QVVRfSUZfQUJTRU5UEAMSFgoST1BfQ09NUEFSRV9BTkRfU0VUEAQSDQoJT1BfREVMRVRFEAUSCwoHT1BfTElTVBAGIhAKDlJlc291cmNlc1F1ZXJ5IiAKC0V4cGxhaW5UYXNrEhEKCW9iamVjdF9pZBgBIAEoDCLNAwoFUmVwbHkSCgoCaWQYASABKAQSJAoFZXJyb3IYAiABKAsyFS5tb2J1bGEudjEuRXJyb3JWYWx1ZRIkCgVhY3RvchgDIAEoCzIVLm1vYnVsYS52MS5BY3RvckZvdW5kEikKB2VudHJpZXMYBCADKAsyGC5tb2J1bGEudjEuS2V5VmFsdWVFbnRyeRIqCgV0b3RhbBgFIAMoCzIbLm1vYnVsYS52MS5SZXBseS5Ub3RhbEVudHJ5EjIKCWF2YWlsYWJsZRgGIAMoCzIfLm1vYnVsYS52MS5SZXBseS5BdmFpbGFibGVFbnRyeRIMCgR0ZXh0GAcgASgJEg0KBXN0YXRlGAggASgMEjcKEHBsYWNlbWVudF9ncm91cHMYCSADKAsyHS5tb2J1bGEudjEuUGxhY2VtZW50R3JvdXBJbmZvEisKDG5hbWVkX2FjdG9ycxgKIAMoCzIVLm1vYnVsYS52MS5OYW1lZEFjdG9yGiwKClRvdGFsRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgDOgI4ARowCg5BdmFpbGFibGVFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAM6AjgBIlQKCkFjdG9yRm91bmQSEAoIYWN0b3JfaWQYASABKAwSDQoFY2xhc3MYAiABKAkSJQoIdGVtcGxhdGUYAyABKAsyEy5tb2J1bGEudjEuVGVtcGxhdGUiPAoNS2V5VmFsdWVFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAwSDwoHdmVyc2lvbhgDIAEoBCJHCgdTZWdtZW50Eg8KB3NlZ21lbnQYASABKA0SDAoEc2l6ZRgCIAEoBBIMCgRmaWxlGAMgASgIEg8KB25vZGVfZmQYBCABKA0icwoMR3JhbnRSZXF1ZXN0EgoKAmlkGAEgASgEEg0KBWJ5dGVzGAIgASgEEhEKCWNhbGxfc2l0ZRgDIAEoDRISCgp0aW1lb3V0X25zGAQgASgDEhAKCHdpdGhkcmF3GAUgASgIEg8KB2J5X25vZGUYBiABKAgiagoFR3JhbnQSCgoCaWQYASABKAQSDQoFYnl0ZXMYAiABKAQSDwoHc2VnbWVudBgDIAEoDRIkCgVlcnJvchgEIAEoCzIVLm1vYnVsYS52MS5FcnJvclZhbHVlEg8KB25vZGVfZmQYBSABKA0iPAoFRnJlZWQSIAoGYmxvY2tzGAEgAygLMhAubW9idWxhLnYxLkJsb2NrEhEKCWdpdmVfYmFjaxgCIAEoCCIbCgVVbnBpbhISCgpvYmplY3RfaWRzGAEgASgMIh4KC1NlZ21lbnRHb25lEg8KB3NlZ21lbnQYASABKA0iHQoHQ29sbGVjdBISCgpoZWxkX2J5dGVzGAEgASgEItUDCgdFeGVjdXRlEg4KBmhhbmRsZRgBIAEoBBIMCgRsYW5lGAIgASgNEhAKCHRlbXBsYXRlGAMgASgNEg8KB3Rhc2tfaWQYBCABKAwSDwoHYXR0ZW1wdBgFIAEoDRIMCgRhcmdzGAYgASgMEigKCHJlc29sdmVkGAcgAygLMhYubW9idWxhLnYxLlJlc29sdmVkQXJnEhAKCGFjdG9yX2lkGAggASgMEhMKC2luY2FybmF0aW9uGAkgASgNEhIKCnRpbWVvdXRfbnMYCiABKAMSEwoLdHJhY2VwYXJlbnQYCyABKAkSEgoKdHJhY2VzdGF0ZRgMIAEoCRI0CglyZXNvdXJjZXMYDSADKAsyIS5tb2J1bGEudjEuRXhlY3V0ZS5SZXNvdXJjZXNFbnRyeRIMCgRncHVzGA4gAygNEhAKCGtleXdvcmRzGA8gAygJEhUKDW1heV9ydW5fYWdhaW4YECABKAgSEQoJcXVldWVkX25zGBEgASgDEioKCmNoZWNrcG9pbnQYEiABKAsyFi5tb2J1bGEudjEuUmVzb2x2ZWRBcmcaMAoOUmVzb3VyY2VzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgDOgI4ASJACgpDaGVja3BvaW50EhAKCGFjdG9yX2lkGAEgASgMEhEKCW9iamVjdF9pZBgCIAEoDBINCgV2YWx1ZRgDIAEoDCKFAQoERG9uZRIOCgZoYW5kbGUYASABKAQSDwoHcmVzdWx0cxgCIAMoDBIOCgZmYWlsZWQYAyABKAgSDgoGcnVuX25zGAQgASgDEhIKCmV4aXRfYWN0b3IYBSABKAgSEwoLZXJyb3JfbmFtZXMYBiADKAkSEwoLZXhpdF93b3JrZXIYByABKAgiNQoFWWllbGQSDgoGaGFuZGxlGAEgASgEEg0KBWluZGV4GAIgASgNEg0KBXZhbHVlGAMgASgMIjwKCENvbnN1bWVkEhEKCW9iamVjdF9pZBgBIAEoDBINCgVpdGVtcxgCIAEoBBIOCgZoYW5kbGUYAyABKAQigQEKB0Jsb2NrZWQSDgoGaGFuZGxlGAEgASgEEhAKCHJldHVybmVkGAIgAygEEiMKB2F3YWl0ZWQYAyADKAsyEi5tb2J1bGEudjEuQXdhaXRlZBIhCgVhc2tlZBgEIAEoCzISLm1vYnVsYS52MS5Bd2FpdGVkEgwKBHJvb20YBSABKAgiKwoHQXdhaXRlZBISCgpvYmplY3RfaWRzGAEgASgMEgwKBG5lZWQYAiABKA0iGwoJVW5ibG9ja2VkEg4KBmhhbmRsZRgBIAEoBCIWCgZSZXZva2USDAoEbGFuZRgBIAEoDSIpCgdSZXZva2VkEgwKBGxhbmUYASABKA0SEAoIcmV0dXJuZWQYAiADKAQiLAoKQ2FuY2VsVGFzaxIOCgZoYW5kbGUYASABKAQSDgoGcmVhc29uGAIgASgJIlgKCUFjdG9yR29uZRIQCghhY3Rvcl9pZBgBIAEoDBITCgtpbmNhcm5hdGlvbhgCIAEoDRIkCgVkZWF0aBgDIAEoCzIVLm1vYnVsYS52MS5FcnJvclZhbHVlIhYKBEV4aXQSDgoGcmVhc29uGAEgASgJKrAHCglGcmFtZUtpbmQSGgoWRlJBTUVfS0lORF9VTlNQRUNJRklFRBAAEhQKEEZSQU1FX0tJTkRfSEVMTE8QARIWChJGUkFNRV9LSU5EX1dFTENPTUUQAhIWChJGUkFNRV9LSU5EX1JFRlVTRUQQAxIWChJGUkFNRV9LSU5EX0dPT0RCWUUQBBIXChNGUkFNRV9LSU5EX1RFTVBMQVRFEAgSGAoURlJBTUVfS0lORF9DQUxMX1NJVEUQCRIVChFGUkFNRV9LSU5EX1NVQk1JVBAKEhIKDkZSQU1FX0tJTkRfUFVUEAsSEwoPRlJBTUVfS0lORF9IT0xEEAwSFgoSRlJBTUVfS0lORF9SRUxFQVNFEA0SEgoORlJBTUVfS0lORF9HRVQQDhIVChFGUkFNRV9LSU5EX0NBTkNFTBAPEhkKFUZSQU1FX0tJTkRfS0lMTF9BQ1RPUhAQEhUKEUZSQU1FX0tJTkRfQ1JFRElUEBESFQoRRlJBTUVfS0lORF9SRVNVTFQQEhIUChBGUkFNRV9LSU5EX1FVRVJZEBMSFAoQRlJBTUVfS0lORF9SRVBMWRAUEhUKEUZSQU1FX0tJTkRfTk9USUNFEBUSFwoTRlJBTUVfS0lORF9DT05TVU1FRBAWEhYKEkZSQU1FX0tJTkRfVkFDQU5DWRAXEhYKEkZSQU1FX0tJTkRfU0VHTUVOVBAgEhwKGEZSQU1FX0tJTkRfR1JBTlRfUkVRVUVTVBAhEhQKEEZSQU1FX0tJTkRfR1JBTlQQIhIUChBGUkFNRV9LSU5EX0ZSRUVEECMSFAoQRlJBTUVfS0lORF9VTlBJThAkEhsKF0ZSQU1FX0tJTkRfU0VHTUVOVF9HT05FECUSFgoSRlJBTUVfS0lORF9DT0xMRUNUECYSFgoSRlJBTUVfS0lORF9FWEVDVVRFEDASEwoPRlJBTUVfS0lORF9ET05FEDESFgoSRlJBTUVfS0lORF9CTE9DS0VEEDISGAoURlJBTUVfS0lORF9VTkJMT0NLRUQQMxIVChFGUkFNRV9LSU5EX1JFVk9LRRA0EhYKEkZSQU1FX0tJTkRfUkVWT0tFRBA1EhoKFkZSQU1FX0tJTkRfQ0FOQ0VMX1RBU0sQNhITCg9GUkFNRV9LSU5EX0VYSVQQNxIZChVGUkFNRV9LSU5EX0FDVE9SX0dPTkUQOBIUChBGUkFNRV9LSU5EX1lJRUxEEDkSGQoVRlJBTUVfS0lORF9DSEVDS1BPSU5UEDoqTQoEUm9sZRIUChBST0xFX1VOU1BFQ0lGSUVEEAASDwoLUk9MRV9EUklWRVIQARIPCgtST0xFX1dPUktFUhACEg0KCVJPTEVfTk9ERRADKl8KCERyYWluaW5nEhgKFERSQUlOSU5HX1VOU1BFQ0lGSUVEEAASEgoORFJBSU5JTkdfQkVHVU4QARIRCg1EUkFJTklOR19MQVNUEAISEgoORFJBSU5JTkdfUVVJRVQQAyrgAQoWUGxhY2VtZW50R3JvdXBTdHJhdGVneRIoCiRQTEFDRU1FTlRfR1JPVVBfU1RSQVRFR1lfVU5TUEVDSUZJRUQQABIhCh1QTEFDRU1FTlRfR1JPVVBfU1RSQVRFR1lfUEFDSxABEiMKH1BMQUNFTUVOVF9HUk9VUF9TVFJBVEVHWV9TUFJFQUQQAhIoCiRQTEFDRU1FTlRfR1JPVVBfU1RSQVRFR1lfU1RSSUNUX1BBQ0sQAxIqCiZQTEFDRU1FTlRfR1JPVVBfU1RSQVRFR1lfU1RSSUNUX1NQUkVBRBAEQjVaM2dpdGh1Yi5jb20vbW9idWxhLWRldi9tb2J1bGEvZ2VuL21vYnVsYS92MTttb2J1bGF2MWIGcHJvdG8z", [file_mobula_v1_task, file_mobula_v1_value]);
 
 /**
  * FunctionInfo names a function or a method and the fingerprint of its signature.
@@ -1077,6 +1077,14 @@ export type Query = Message<"mobula.v1.Query"> & {
      */
     value: ListNamedActors;
     case: "listNamedActors";
+  } | {
+    /**
+     * What this process serves.
+     *
+     * @generated from field: mobula.v1.ServedModule served_module = 11;
+     */
+    value: ServedModule;
+    case: "servedModule";
   } | { case: undefined; value?: undefined };
 };
 
@@ -1086,6 +1094,42 @@ export type Query = Message<"mobula.v1.Query"> & {
  */
 export const QuerySchema: GenMessage<Query> = /*@__PURE__*/
   messageDesc(file_mobula_v1_session, 18);
+
+/**
+ * ServedModule has the schema of a module kept with the job, and compared with what a caller believes. The Reply has an error of kind STALE_STUBS
+ * if calls cannot work.
+ *
+ * @generated from message mobula.v1.ServedModule
+ */
+export type ServedModule = Message<"mobula.v1.ServedModule"> & {
+  /**
+   * A mobula.schema.v1.Schema, as JSON.
+   *
+   * @generated from field: string schema = 1;
+   */
+  schema: string;
+
+  /**
+   * As in Template; may be empty.
+   *
+   * @generated from field: string contract = 2;
+   */
+  contract: string;
+
+  /**
+   * The file or program that has the module, for people.
+   *
+   * @generated from field: string file = 3;
+   */
+  file: string;
+};
+
+/**
+ * Describes the message mobula.v1.ServedModule.
+ * Use `create(ServedModuleSchema)` to create a new message.
+ */
+export const ServedModuleSchema: GenMessage<ServedModule> = /*@__PURE__*/
+  messageDesc(file_mobula_v1_session, 19);
 
 /**
  * StateCall is a unary call of NodeService through the session, for clients without gRPC.
@@ -1113,7 +1157,7 @@ export type StateCall = Message<"mobula.v1.StateCall"> & {
  * Use `create(StateCallSchema)` to create a new message.
  */
 export const StateCallSchema: GenMessage<StateCall> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 19);
+  messageDesc(file_mobula_v1_session, 20);
 
 /**
  * CreatePlacementGroup reserves resources together: all bundles or none.
@@ -1162,7 +1206,7 @@ export type CreatePlacementGroup = Message<"mobula.v1.CreatePlacementGroup"> & {
  * Use `create(CreatePlacementGroupSchema)` to create a new message.
  */
 export const CreatePlacementGroupSchema: GenMessage<CreatePlacementGroup> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 20);
+  messageDesc(file_mobula_v1_session, 21);
 
 /**
  * Bundle is one reservation of a placement group.
@@ -1183,7 +1227,7 @@ export type Bundle = Message<"mobula.v1.Bundle"> & {
  * Use `create(BundleSchema)` to create a new message.
  */
 export const BundleSchema: GenMessage<Bundle> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 21);
+  messageDesc(file_mobula_v1_session, 22);
 
 /**
  * RemovePlacementGroup gives a group's resources back; what runs inside is ended.
@@ -1204,7 +1248,7 @@ export type RemovePlacementGroup = Message<"mobula.v1.RemovePlacementGroup"> & {
  * Use `create(RemovePlacementGroupSchema)` to create a new message.
  */
 export const RemovePlacementGroupSchema: GenMessage<RemovePlacementGroup> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 22);
+  messageDesc(file_mobula_v1_session, 23);
 
 /**
  * ListPlacementGroups asks for the job's groups, or for one.
@@ -1232,7 +1276,7 @@ export type ListPlacementGroups = Message<"mobula.v1.ListPlacementGroups"> & {
  * Use `create(ListPlacementGroupsSchema)` to create a new message.
  */
 export const ListPlacementGroupsSchema: GenMessage<ListPlacementGroups> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 23);
+  messageDesc(file_mobula_v1_session, 24);
 
 /**
  * PlacementGroupInfo is what is known of a group.
@@ -1295,7 +1339,7 @@ export type PlacementGroupInfo = Message<"mobula.v1.PlacementGroupInfo"> & {
  * Use `create(PlacementGroupInfoSchema)` to create a new message.
  */
 export const PlacementGroupInfoSchema: GenMessage<PlacementGroupInfo> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 24);
+  messageDesc(file_mobula_v1_session, 25);
 
 /**
  * Where it is in its life.
@@ -1336,7 +1380,7 @@ export enum PlacementGroupInfo_State {
  * Describes the enum mobula.v1.PlacementGroupInfo.State.
  */
 export const PlacementGroupInfo_StateSchema: GenEnum<PlacementGroupInfo_State> = /*@__PURE__*/
-  enumDesc(file_mobula_v1_session, 24, 0);
+  enumDesc(file_mobula_v1_session, 25, 0);
 
 /**
  * ListNamedActors asks for the names of live actors.
@@ -1357,7 +1401,7 @@ export type ListNamedActors = Message<"mobula.v1.ListNamedActors"> & {
  * Use `create(ListNamedActorsSchema)` to create a new message.
  */
 export const ListNamedActorsSchema: GenMessage<ListNamedActors> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 25);
+  messageDesc(file_mobula_v1_session, 26);
 
 /**
  * NamedActor is a live actor that has a name.
@@ -1385,7 +1429,7 @@ export type NamedActor = Message<"mobula.v1.NamedActor"> & {
  * Use `create(NamedActorSchema)` to create a new message.
  */
 export const NamedActorSchema: GenMessage<NamedActor> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 26);
+  messageDesc(file_mobula_v1_session, 27);
 
 /**
  * GetActor looks an actor up.
@@ -1413,7 +1457,7 @@ export type GetActor = Message<"mobula.v1.GetActor"> & {
  * Use `create(GetActorSchema)` to create a new message.
  */
 export const GetActorSchema: GenMessage<GetActor> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 27);
+  messageDesc(file_mobula_v1_session, 28);
 
 /**
  * KeyValue is one access to the control plane's key-value table.
@@ -1462,7 +1506,7 @@ export type KeyValue = Message<"mobula.v1.KeyValue"> & {
  * Use `create(KeyValueSchema)` to create a new message.
  */
 export const KeyValueSchema: GenMessage<KeyValue> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 28);
+  messageDesc(file_mobula_v1_session, 29);
 
 /**
  * What to do.
@@ -1524,7 +1568,7 @@ export enum KeyValue_Op {
  * Describes the enum mobula.v1.KeyValue.Op.
  */
 export const KeyValue_OpSchema: GenEnum<KeyValue_Op> = /*@__PURE__*/
-  enumDesc(file_mobula_v1_session, 28, 0);
+  enumDesc(file_mobula_v1_session, 29, 0);
 
 /**
  * ResourcesQuery asks for the totals and what is free.
@@ -1539,7 +1583,7 @@ export type ResourcesQuery = Message<"mobula.v1.ResourcesQuery"> & {
  * Use `create(ResourcesQuerySchema)` to create a new message.
  */
 export const ResourcesQuerySchema: GenMessage<ResourcesQuery> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 29);
+  messageDesc(file_mobula_v1_session, 30);
 
 /**
  * ExplainTask asks why a task has not finished.
@@ -1560,7 +1604,7 @@ export type ExplainTask = Message<"mobula.v1.ExplainTask"> & {
  * Use `create(ExplainTaskSchema)` to create a new message.
  */
 export const ExplainTaskSchema: GenMessage<ExplainTask> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 30);
+  messageDesc(file_mobula_v1_session, 31);
 
 /**
  * Reply answers a Query.
@@ -1644,7 +1688,7 @@ export type Reply = Message<"mobula.v1.Reply"> & {
  * Use `create(ReplySchema)` to create a new message.
  */
 export const ReplySchema: GenMessage<Reply> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 31);
+  messageDesc(file_mobula_v1_session, 32);
 
 /**
  * ActorFound is an actor that GetActor found; the asking session has a hold on its handle.
@@ -1679,7 +1723,7 @@ export type ActorFound = Message<"mobula.v1.ActorFound"> & {
  * Use `create(ActorFoundSchema)` to create a new message.
  */
 export const ActorFoundSchema: GenMessage<ActorFound> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 32);
+  messageDesc(file_mobula_v1_session, 33);
 
 /**
  * KeyValueEntry is one entry of the key-value table.
@@ -1714,7 +1758,7 @@ export type KeyValueEntry = Message<"mobula.v1.KeyValueEntry"> & {
  * Use `create(KeyValueEntrySchema)` to create a new message.
  */
 export const KeyValueEntrySchema: GenMessage<KeyValueEntry> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 33);
+  messageDesc(file_mobula_v1_session, 34);
 
 /**
  * Segment announces a shared-memory segment; its descriptor comes beside the frame.
@@ -1756,7 +1800,7 @@ export type Segment = Message<"mobula.v1.Segment"> & {
  * Use `create(SegmentSchema)` to create a new message.
  */
 export const SegmentSchema: GenMessage<Segment> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 34);
+  messageDesc(file_mobula_v1_session, 35);
 
 /**
  * GrantRequest asks for room in the object store.
@@ -1812,7 +1856,7 @@ export type GrantRequest = Message<"mobula.v1.GrantRequest"> & {
  * Use `create(GrantRequestSchema)` to create a new message.
  */
 export const GrantRequestSchema: GenMessage<GrantRequest> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 35);
+  messageDesc(file_mobula_v1_session, 36);
 
 /**
  * Grant answers a GrantRequest.
@@ -1861,7 +1905,7 @@ export type Grant = Message<"mobula.v1.Grant"> & {
  * Use `create(GrantSchema)` to create a new message.
  */
 export const GrantSchema: GenMessage<Grant> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 36);
+  messageDesc(file_mobula_v1_session, 37);
 
 /**
  * Freed tells a writer that objects in its segments are gone and their space may be used again.
@@ -1889,7 +1933,7 @@ export type Freed = Message<"mobula.v1.Freed"> & {
  * Use `create(FreedSchema)` to create a new message.
  */
 export const FreedSchema: GenMessage<Freed> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 37);
+  messageDesc(file_mobula_v1_session, 38);
 
 /**
  * Unpin tells the node that the client no longer reads stored values that were pinned for it, one pin each.
@@ -1910,7 +1954,7 @@ export type Unpin = Message<"mobula.v1.Unpin"> & {
  * Use `create(UnpinSchema)` to create a new message.
  */
 export const UnpinSchema: GenMessage<Unpin> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 38);
+  messageDesc(file_mobula_v1_session, 39);
 
 /**
  * SegmentGone says that a segment will not be used again: by its writer (it gave it back) or by the node (readers may unmap it).
@@ -1931,7 +1975,7 @@ export type SegmentGone = Message<"mobula.v1.SegmentGone"> & {
  * Use `create(SegmentGoneSchema)` to create a new message.
  */
 export const SegmentGoneSchema: GenMessage<SegmentGone> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 39);
+  messageDesc(file_mobula_v1_session, 40);
 
 /**
  * Collect asks a client to run its garbage collector and to send releases, because memory is short, and to unpin stored values that it does not read at
@@ -1953,7 +1997,7 @@ export type Collect = Message<"mobula.v1.Collect"> & {
  * Use `create(CollectSchema)` to create a new message.
  */
 export const CollectSchema: GenMessage<Collect> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 40);
+  messageDesc(file_mobula_v1_session, 41);
 
 /**
  * Execute gives a worker one task.
@@ -2093,7 +2137,7 @@ export type Execute = Message<"mobula.v1.Execute"> & {
  * Use `create(ExecuteSchema)` to create a new message.
  */
 export const ExecuteSchema: GenMessage<Execute> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 41);
+  messageDesc(file_mobula_v1_session, 42);
 
 /**
  * Checkpoint gives an actor's state to the node, for the next process in which it lives. The state before goes when this one is kept.
@@ -2128,7 +2172,7 @@ export type Checkpoint = Message<"mobula.v1.Checkpoint"> & {
  * Use `create(CheckpointSchema)` to create a new message.
  */
 export const CheckpointSchema: GenMessage<Checkpoint> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 42);
+  messageDesc(file_mobula_v1_session, 43);
 
 /**
  * Done gives the node the outcome of one Execute.
@@ -2191,7 +2235,7 @@ export type Done = Message<"mobula.v1.Done"> & {
  * Use `create(DoneSchema)` to create a new message.
  */
 export const DoneSchema: GenMessage<Done> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 43);
+  messageDesc(file_mobula_v1_session, 44);
 
 /**
  * Yield gives the node one item of a stream while its task runs. Object 0 of the task is the stream itself: it resolves to the number of items
@@ -2228,7 +2272,7 @@ export type Yield = Message<"mobula.v1.Yield"> & {
  * Use `create(YieldSchema)` to create a new message.
  */
 export const YieldSchema: GenMessage<Yield> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 44);
+  messageDesc(file_mobula_v1_session, 45);
 
 /**
  * Consumed says how far a stream was read. The producer of one with generator_backpressure pauses when it is as many items ahead as that option
@@ -2265,7 +2309,7 @@ export type Consumed = Message<"mobula.v1.Consumed"> & {
  * Use `create(ConsumedSchema)` to create a new message.
  */
 export const ConsumedSchema: GenMessage<Consumed> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 45);
+  messageDesc(file_mobula_v1_session, 46);
 
 /**
  * Blocked says that a running task waits in get, and gives back what stands behind it in its lane.
@@ -2315,7 +2359,7 @@ export type Blocked = Message<"mobula.v1.Blocked"> & {
  * Use `create(BlockedSchema)` to create a new message.
  */
 export const BlockedSchema: GenMessage<Blocked> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 46);
+  messageDesc(file_mobula_v1_session, 47);
 
 /**
  * Awaited is what one get waits for.
@@ -2343,7 +2387,7 @@ export type Awaited = Message<"mobula.v1.Awaited"> & {
  * Use `create(AwaitedSchema)` to create a new message.
  */
 export const AwaitedSchema: GenMessage<Awaited> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 47);
+  messageDesc(file_mobula_v1_session, 48);
 
 /**
  * Unblocked says that the task goes on.
@@ -2364,7 +2408,7 @@ export type Unblocked = Message<"mobula.v1.Unblocked"> & {
  * Use `create(UnblockedSchema)` to create a new message.
  */
 export const UnblockedSchema: GenMessage<Unblocked> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 48);
+  messageDesc(file_mobula_v1_session, 49);
 
 /**
  * Revoke asks a worker to give back what has not begun in a lane.
@@ -2385,7 +2429,7 @@ export type Revoke = Message<"mobula.v1.Revoke"> & {
  * Use `create(RevokeSchema)` to create a new message.
  */
 export const RevokeSchema: GenMessage<Revoke> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 49);
+  messageDesc(file_mobula_v1_session, 50);
 
 /**
  * Revoked answers Revoke.
@@ -2413,7 +2457,7 @@ export type Revoked = Message<"mobula.v1.Revoked"> & {
  * Use `create(RevokedSchema)` to create a new message.
  */
 export const RevokedSchema: GenMessage<Revoked> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 50);
+  messageDesc(file_mobula_v1_session, 51);
 
 /**
  * CancelTask ends the context of a running task.
@@ -2441,7 +2485,7 @@ export type CancelTask = Message<"mobula.v1.CancelTask"> & {
  * Use `create(CancelTaskSchema)` to create a new message.
  */
 export const CancelTaskSchema: GenMessage<CancelTask> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 51);
+  messageDesc(file_mobula_v1_session, 52);
 
 /**
  * ActorGone tells a worker that an actor's state may be dropped. A node tells it the one that had the actor made when its process has ended and it restarts,
@@ -2477,7 +2521,7 @@ export type ActorGone = Message<"mobula.v1.ActorGone"> & {
  * Use `create(ActorGoneSchema)` to create a new message.
  */
 export const ActorGoneSchema: GenMessage<ActorGone> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 52);
+  messageDesc(file_mobula_v1_session, 53);
 
 /**
  * Exit asks a worker to end: it finishes nothing more and closes its session.
@@ -2498,7 +2542,7 @@ export type Exit = Message<"mobula.v1.Exit"> & {
  * Use `create(ExitSchema)` to create a new message.
  */
 export const ExitSchema: GenMessage<Exit> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 53);
+  messageDesc(file_mobula_v1_session, 54);
 
 /**
  * FrameKind is the second field of a frame's header and says which message its payload is.

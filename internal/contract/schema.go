@@ -1,4 +1,4 @@
-package schema
+package contract
 
 import (
 	"fmt"
@@ -6,22 +6,21 @@ import (
 	"strings"
 
 	schemav1 "github.com/mobula-dev/mobula/gen/mobula/schema/v1"
-	"github.com/mobula-dev/mobula/internal/contract"
 )
 
-// Contract returns what callers of a schema's functions believe of them, as package contract reads it: a line for each function and each declared type, sorted.
-// Functions have their names within the module, and constructors and methods too. Structures without a name count as any value: see Lift.
-func Contract(s *schemav1.Schema) string {
-	w := contractWriter{schema: s, types: map[string]*schemav1.Definition{}, under: map[string]bool{}}
+// Of returns the contract of a schema, its lines sorted. Functions have their names within the module, and constructors and methods too. Structures without a name
+// count as any value.
+func Of(s *schemav1.Schema) string {
+	w := writer{schema: s, types: map[string]*schemav1.Definition{}, under: map[string]bool{}}
 	for _, d := range s.GetDefinitions() {
 		w.types[d.GetId()] = d
 	}
 	for _, f := range s.GetFunctions() {
-		w.function(Local(s, f.GetId()), f)
+		w.function(f)
 	}
 	for _, a := range s.GetActors() {
 		for _, f := range slices.Concat(a.GetConstructors(), a.GetMethods()) {
-			w.function(Local(s, f.GetId()), f)
+			w.function(f)
 		}
 	}
 	for _, d := range s.GetDefinitions() {
@@ -33,8 +32,23 @@ func Contract(s *schemav1.Schema) string {
 	return strings.Join(w.lines, "\n")
 }
 
-// contractWriter writes contracts.
-type contractWriter struct {
+// Local returns an identity without the module before it, as the source has it: "Square", "Account.Deposit", "Scale[float64]".
+func Local(s *schemav1.Schema, id string) string { return strings.TrimPrefix(id, s.GetModule()+".") }
+
+// Served returns the functions of a schema, each with how its language takes arguments.
+func Served(s *schemav1.Schema) (*Set, error) {
+	set, err := Parse(Of(s))
+	if err != nil {
+		return nil, err
+	}
+	for _, f := range set.Funcs {
+		f.noZeros, f.keywords = s.GetLanguage() != schemav1.Language_LANGUAGE_GO, s.GetLanguage() == schemav1.Language_LANGUAGE_PYTHON
+	}
+	return set, nil
+}
+
+// writer writes contracts.
+type writer struct {
 	schema *schemav1.Schema
 	types  map[string]*schemav1.Definition
 	lines  []string
@@ -42,7 +56,7 @@ type contractWriter struct {
 	under map[string]bool
 }
 
-func (w *contractWriter) function(name string, f *schemav1.Function) {
+func (w *writer) function(f *schemav1.Function) {
 	var params []string
 	for i, p := range f.GetParameters() {
 		t := w.typ(p.GetType())
@@ -56,16 +70,21 @@ func (w *contractWriter) function(name string, f *schemav1.Function) {
 		if name == "" {
 			name = fmt.Sprintf("arg%d", i+1)
 		}
+		if p.GetKeyword() {
+			name += byName
+		} else if p.GetVariadic() && w.schema.GetLanguage() != schemav1.Language_LANGUAGE_GO {
+			name = anyNumber + name
+		}
 		params = append(params, name+" "+t)
 	}
-	words := []string{name + "(" + strings.Join(params, ", ") + ")"}
+	words := []string{Local(w.schema, f.GetId()) + "(" + strings.Join(params, ", ") + ")"}
 	for _, r := range f.GetResults() {
 		words = append(words, w.typ(r.GetType()))
 	}
 	w.lines = append(w.lines, strings.Join(words, " "))
 }
 
-func (w *contractWriter) fields(fields []*schemav1.Field) string {
+func (w *writer) fields(fields []*schemav1.Field) string {
 	var out []string
 	for _, f := range fields {
 		if strings.ContainsAny(f.GetName(), " ,(){}\n") {
@@ -80,18 +99,18 @@ func (w *contractWriter) fields(fields []*schemav1.Field) string {
 	return "{" + strings.Join(out, ", ") + "}"
 }
 
-// contractKinds are the kinds that are a word of a contract.
-var contractKinds = map[schemav1.Type_Kind]contract.Kind{
-	schemav1.Type_KIND_NIL: contract.Nil, schemav1.Type_KIND_BOOL: contract.Bool, schemav1.Type_KIND_INT: contract.Int, schemav1.Type_KIND_UINT: contract.Int,
-	schemav1.Type_KIND_FLOAT: contract.Float, schemav1.Type_KIND_COMPLEX: contract.Complex, schemav1.Type_KIND_STRING: contract.Text,
-	schemav1.Type_KIND_BYTES: contract.Bytes, schemav1.Type_KIND_TIME: contract.Time, schemav1.Type_KIND_DURATION: contract.Duration,
-	schemav1.Type_KIND_ERROR: contract.Error, schemav1.Type_KIND_MESSAGE: contract.Message, schemav1.Type_KIND_HANDLE: contract.Actor,
+// wordKinds are the kinds that are a word of a contract.
+var wordKinds = map[schemav1.Type_Kind]Kind{
+	schemav1.Type_KIND_NIL: Nil, schemav1.Type_KIND_BOOL: Bool, schemav1.Type_KIND_INT: Int, schemav1.Type_KIND_UINT: Int,
+	schemav1.Type_KIND_FLOAT: Float, schemav1.Type_KIND_COMPLEX: Complex, schemav1.Type_KIND_STRING: Text,
+	schemav1.Type_KIND_BYTES: Bytes, schemav1.Type_KIND_TIME: Time, schemav1.Type_KIND_DURATION: Duration,
+	schemav1.Type_KIND_ERROR: Error, schemav1.Type_KIND_MESSAGE: Message, schemav1.Type_KIND_HANDLE: Actor,
 }
 
 // typ returns a type as contracts write it.
-func (w *contractWriter) typ(t *schemav1.Type) string {
-	if k, ok := contractKinds[t.GetKind()]; ok {
-		return (&contract.Type{Kind: k}).String()
+func (w *writer) typ(t *schemav1.Type) string {
+	if k, ok := wordKinds[t.GetKind()]; ok {
+		return (&Type{Kind: k}).String()
 	}
 	switch t.GetKind() {
 	case schemav1.Type_KIND_LIST:
@@ -118,7 +137,7 @@ func (w *contractWriter) typ(t *schemav1.Type) string {
 	}
 }
 
-func (w *contractWriter) join(types []*schemav1.Type, between string) string {
+func (w *writer) join(types []*schemav1.Type, between string) string {
 	var out []string
 	for _, t := range types {
 		out = append(out, w.typ(t))
@@ -126,7 +145,7 @@ func (w *contractWriter) join(types []*schemav1.Type, between string) string {
 	return strings.Join(out, between)
 }
 
-func (w *contractWriter) declared(d *schemav1.Definition) string {
+func (w *writer) declared(d *schemav1.Definition) string {
 	switch d.GetForm() {
 	case schemav1.Definition_FORM_STRUCTURE:
 		return d.GetName()
@@ -135,6 +154,9 @@ func (w *contractWriter) declared(d *schemav1.Definition) string {
 	case schemav1.Definition_FORM_BINARY:
 		return "bytes"
 	case schemav1.Definition_FORM_ENUM:
+		if len(d.GetValues()) == 0 {
+			return "any"
+		}
 		if _, isText := d.GetValues()[0].GetValue().(*schemav1.EnumValue_Text); isText {
 			return "text"
 		}

@@ -15,7 +15,7 @@ from typing import Any, Literal, TypeAlias
 from mobula._calls.actor import ActorClass
 from mobula._calls.handle import ActorHandle
 from mobula._calls.refs import ObjectRef
-from mobula.gen._problems import Refusal
+from mobula._schema.problems import Refusal
 
 Json: TypeAlias = dict[str, Any]
 

@@ -5,18 +5,19 @@ from __future__ import annotations
 import importlib
 import inspect
 import json
+import types
 import typing
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 from mobula._calls.actor import ActorClass
 from mobula._calls.call import is_generator
 from mobula._calls.function import RemoteFunction
 from mobula._calls.method import METHOD_ATTRIBUTE
+from mobula._schema.problems import Problem, Refusal, SchemaError
+from mobula._schema.source import Source
+from mobula._schema.types import STREAMS, Json, Types, doc_of, hints_of, pascal
 from mobula._values.errors import class_name
-from mobula.gen._problems import Problem, Refusal, SchemaError
-from mobula.gen._source import Source
-from mobula.gen._types import STREAMS, Json, Types, doc_of, hints_of, pascal
 
 _OPTIONS = {
     "num_cpus": "cpu", "num_gpus": "gpu", "memory": "memory", "max_retries": "max_retries", "max_restarts": "max_restarts",
@@ -26,6 +27,7 @@ _OPTIONS = {
 """Options by what they are called in schemas."""
 
 _UNSET = object()
+_ANY: Json = {"kind": "KIND_ANY"}
 
 
 def describe(name: str) -> Json:
@@ -37,6 +39,15 @@ def describe(name: str) -> Json:
         SchemaError: something cannot be called from other languages. It tells everything that cannot.
         ImportError: there is no such module, and whatever else importing it raises.
     """
+    module = _Module(name)
+    schema = module.describe()
+    if module.problems:
+        raise SchemaError(sorted(module.problems))
+    return schema
+
+
+def as_served(name: str) -> Json:
+    """Returns the schema of a module in which what cannot be described is any value: a function without annotations breaks no other one."""
     return _Module(name).describe()
 
 
@@ -61,8 +72,6 @@ class _Module:
                 actors.append(self.actor(thing, name))
         if not functions and not actors:
             self.problem("", "", f"{self.name} has nothing to call", "no function or class in it is remote", "decorate some with @mobula.remote")
-        if self.problems:
-            raise SchemaError(sorted(self.problems))
         out: Json = {"language": "LANGUAGE_PYTHON", "module": self.name, "name": self.name.rpartition(".")[2]}
         out.update(doc_of(self.module))
         definitions = sorted(self.types.definitions.values(), key=lambda d: str(d["id"]))
@@ -94,31 +103,30 @@ class _Module:
             hints = hints_of(function)
         except Refusal as e:
             self.problem(where, "", f"{where} cannot be described", e.why, e.fix)
-            return out
+            hints = _vague_hints(function, options.get("num_returns"))
         parameters = []
         for p in list(inspect.signature(function).parameters.values())[method_of is not None :]:
             if p.kind is p.VAR_KEYWORD:
                 self.problem(where, p.name, f"{where} takes any keywords", "callers in other languages know parameters by their names", "list them")
                 continue
             parameter = self.typed(where, p.name, f"parameter {p.name} of {where}", hints.get(p.name, _UNSET), pascal(name) + pascal(p.name))
-            if parameter is not None:
-                parameters.append({"name": p.name, "type": parameter} | _rest(p))
+            parameters.append({"name": p.name, "type": parameter} | _rest(p))
         if parameters:
             out["parameters"] = parameters
         if function.__name__ != "__init__":
             out |= self.results(where, pascal(name), hints.get("return", _UNSET), is_generator(function), options.get("num_returns"))
         return out | self.options(options)
 
-    def typed(self, where: str, part: str, what: str, hint: Any, name: str) -> Json | None:
-        """Converts an annotation; None when it cannot be, which is a problem."""
+    def typed(self, where: str, part: str, what: str, hint: Any, name: str) -> Json:
+        """Converts an annotation; to any value when it cannot be, which is a problem."""
         if hint is _UNSET:
             self.problem(where, part, f"{what} has no type", "callers in other languages need one", "annotate it; typing.Any is any plain value")
-            return None
+            return _ANY
         try:
             return self.types.convert(hint, name)
         except Refusal as e:
             self.problem(where, part, f"{what}{e.path and ', at ' + e.path.lstrip('.') + ','} cannot cross", e.why, e.fix)
-            return None
+            return _ANY
 
     def results(self, where: str, name: str, hint: Any, yields: bool, count: Any) -> Json:
         """Describes what a function returns: nothing, one value, several, or a stream."""
@@ -130,17 +138,16 @@ class _Module:
         if yields or count == "streaming":
             item = args[0] if args and (origin in STREAMS or origin.__name__ in ("Iterable", "AsyncIterable")) else _UNSET
             converted = self.typed(where, "return", f"what {where} yields", item, name)
-            return {} if converted is None else {"results": [{"type": converted}], "stream": True}
+            return {"results": [{"type": converted}], "stream": True}
         if hint is type(None) or count == 0:
             return {}
         if isinstance(count, int) and count > 1:
             if origin is not tuple or len(args) != count:
                 self.problem(where, "return", f"{what} is not a tuple of {count} types", f"it has num_returns={count}", "annotate it with as many")
-                return {}
+                return {"results": [{"type": _ANY}] * count}
             parts = [self.typed(where, "return", f"result {i + 1} of {where}", a, f"{name}{i + 1}") for i, a in enumerate(args)]
-            return {"results": [{"type": p} for p in parts if p is not None]}
-        converted = self.typed(where, "return", what, hint, name)
-        return {} if converted is None else {"results": [{"type": converted}]}
+            return {"results": [{"type": p} for p in parts]}
+        return {"results": [{"type": self.typed(where, "return", what, hint, name)}]}
 
     def options(self, options: Mapping[str, Any]) -> Json:
         """Returns the options that hold where a call gives none, as texts."""
@@ -153,6 +160,18 @@ class _Module:
         if options.get("lifetime") == "detached":
             out["lifetime"] = "detached"
         return {"options": dict(sorted(out.items()))} if out else {}
+
+
+def _vague_hints(function: Callable[..., Any], count: Any) -> dict[str, Any]:
+    """Stands for annotations that cannot be evaluated."""
+    hints: dict[str, Any] = dict.fromkeys([*inspect.signature(function).parameters, "return"], Any)
+    if is_generator(function) or count == "streaming":
+        hints["return"] = Iterator[Any]
+    elif isinstance(count, int) and count > 1:
+        hints["return"] = types.GenericAlias(tuple, (Any,) * count)
+    elif function.__annotations__.get("return", Any) in (None, "None"):
+        hints["return"] = type(None)
+    return hints
 
 
 def _attributes(cls: type) -> dict[str, Any]:

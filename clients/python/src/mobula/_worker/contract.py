@@ -1,0 +1,49 @@
+"""What generated stubs believe of a module is compared with its annotations, by the node, before any of its functions runs for them."""
+
+from __future__ import annotations
+
+import functools
+import importlib
+import json
+import sys
+from typing import TYPE_CHECKING
+
+from mobula._calls.call import CONNECT, METHOD
+from mobula._schema.module import as_served
+from mobula._session.ask import ask
+from mobula._worker import portable
+from mobula._worker.run import Entry
+
+if TYPE_CHECKING:
+    from mobula._gen import task_pb2, value_pb2
+
+_SCHEMA_MAX = 1000 << 10  # with the contract: they go in one frame
+
+
+def entry(template: task_pb2.Template) -> Entry:
+    """Loads a template that has a contract. Raises RefusalError if its module does not keep that, and what loading it raises."""
+    if template.name.endswith(CONNECT):
+        made = Entry(template, lambda: _compare(importlib.import_module(template.name.rpartition(".")[0]).__name__, template.contract))
+        made.max_calls = 1  # what the module has loaded and seen here, without the resources of its calls, goes with the process
+        return made
+    function = None if template.kind == METHOD else portable.find(template.name)
+    module = template.name.removesuffix("." + template.contract.partition("(")[0])
+    if module in sys.modules and module != "__main__":  # else it is an actor whose class came by value
+        _compare(module, template.contract)
+    return Entry(template, function)
+
+
+def _compare(module: str, contract: str) -> None:
+    schema = _schema(module)
+    if len(schema) + len(contract.encode()) <= _SCHEMA_MAX:
+        file = getattr(sys.modules[module], "__file__", None) or module
+        ask(served_module={"schema": schema, "contract": contract, "file": file}, refused=_refusal)
+
+
+@functools.cache
+def _schema(module: str) -> str:
+    return json.dumps(as_served(module), separators=(",", ":"))
+
+
+def _refusal(error: value_pb2.ErrorValue) -> Exception:
+    return portable.RefusalError(error.kind, error.execution, error.message, error.hint)

@@ -1,0 +1,41 @@
+"""A driver that connects has the generated packages that it has imported compared with their programs and modules."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import time
+import weakref
+from typing import TYPE_CHECKING
+
+from mobula._calls.verbs import get
+from mobula._session.process import process
+from mobula.exceptions import RayError, StaleStubsError
+
+if TYPE_CHECKING:
+    from mobula.stubs._function import Source
+
+_PATIENCE_S = 10
+
+sources: weakref.WeakValueDictionary[tuple[int, str], Source] = weakref.WeakValueDictionary()
+"""Those with a contract, by language and module."""
+
+
+def _connect() -> None:
+    """Raises StaleStubsError. What cannot be loaded now, or not in time, is compared when it is called."""
+    if os.environ.get("MOBULA_LAZY_STUBS") == "1":
+        return
+    end, outcomes = time.monotonic() + _PATIENCE_S, []
+    for source in list(sources.values()):
+        with contextlib.suppress(RayError):  # its program may be named later
+            outcomes.append(source.connect())
+    for outcome in outcomes:
+        try:
+            get(outcome, timeout=max(0, end - time.monotonic()))
+        except StaleStubsError:
+            raise
+        except RayError:
+            continue
+
+
+process.on_open.append(_connect)

@@ -1,0 +1,77 @@
+// What generated stubs believe of a module is compared with what it is, before any of its functions runs for them. Its types are gone when it runs: they are
+// known where `mobula-gen --beside` has left its schema.
+import { readFileSync } from "node:fs";
+import { createRequire } from "node:module";
+
+import { CONNECT } from "../connect.js";
+import { MobulaError } from "../errors.js";
+import type { Template } from "../gen/mobula/v1/task_pb.js";
+import { schemaFile } from "../modules.js";
+import type { Session } from "../session.js";
+import type { Finder } from "./find.js";
+
+const SCHEMA_BYTES = 1000 << 10; // with the contract: they go in one frame
+
+/** Compares the contracts of templates, each once. */
+export class Contracts {
+  readonly #session: Session;
+  readonly #finder: Finder;
+  readonly #resolve = createRequire(`${process.cwd()}/`).resolve;
+  readonly #compared = new WeakMap<Template, Promise<void>>();
+  readonly #schemas = new Map<string, string>(); // as they were when their modules were first called: a later build is not what runs here
+
+  constructor(session: Session, finder: Finder) {
+    this.#session = session;
+    this.#finder = finder;
+  }
+
+  /** Rejects if the module of a template does not keep its contract. */
+  kept(template: Template): Promise<void> {
+    let outcome = this.#compared.get(template);
+    if (!outcome) {
+      outcome = this.#compare(template);
+      this.#compared.set(template, outcome);
+    }
+    return outcome;
+  }
+
+  /** Returns the schema of the module of a function or a class; empty if it has none. */
+  schemaOf(name: string): string {
+    const module = moduleOf(name);
+    const schema = this.#schemas.get(module) ?? this.#read(module);
+    this.#schemas.set(module, schema);
+    return schema;
+  }
+
+  async #compare({ name, contract }: Template): Promise<void> {
+    const [file, schema] = [moduleOf(name), this.schemaOf(name)];
+    if (schema && Buffer.byteLength(schema + contract) <= SCHEMA_BYTES) {
+      await this.#session.query({ case: "servedModule", value: { schema, contract, file } });
+    } else if (name.endsWith(CONNECT)) {
+      await this.#compareNames(file, contract);
+    }
+  }
+
+  async #compareNames(module: string, contract: string): Promise<void> {
+    const gone: string[] = [];
+    for (const [line, name = ""] of contract.matchAll(/^([^.({\n]+)\(.*/gm)) {
+      if (!(await this.#finder.lookUp(module, name))) gone.push(`${name}: it is gone\n  stubs:  ${line}`);
+    }
+    if (gone.length === 0) return;
+    throw new MobulaError("STALE_STUBS", `the caller's stubs were generated for another version of ${module}:\n${gone.join("\n")}`, {
+      hint: "generate them again with mobula-gen, or go back to the version that they were made for",
+    });
+  }
+
+  #read(module: string): string {
+    try {
+      return readFileSync(schemaFile(this.#resolve(module)), "utf8");
+    } catch {
+      return ""; // it has none, or is missing itself, which the call will tell
+    }
+  }
+}
+
+function moduleOf(name: string): string {
+  return name.slice(0, name.lastIndexOf("#"));
+}

@@ -1,0 +1,51 @@
+package contract
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+)
+
+// Connect is the name of a function that every module has, and that does nothing. Drivers call it with the contract of the whole module when they connect.
+const Connect = "<connect>"
+
+// staleMax is how many functions an error tells of.
+const staleMax = 10
+
+// Stale returns the error of callers that believe a contract which the functions in a file do not keep; nil if all calls work. served returns the function of a
+// name, or nil.
+func Stale(believed, file string, served func(name string) *Func) *mobulav1.ErrorValue {
+	set, err := Parse(believed)
+	if err != nil {
+		return nil // a later version writes more than this one can read: the call itself will tell
+	}
+	var broken []string
+	for _, name := range slices.Sorted(maps.Keys(set.Funcs)) {
+		caller, function := set.Funcs[name], served(name)
+		if function == nil {
+			broken = append(broken, fmt.Sprintf("%s: it is gone\n  stubs:  %s", name, caller.line(name)))
+		} else if differences := Differences(caller, function); len(differences) > 0 {
+			broken = append(broken, fmt.Sprintf("%s: %s\n  stubs:  %s\n  served: %s", name, strings.Join(differences, "; "), caller.line(name), function.line(name)))
+		}
+	}
+	if len(broken) == 0 {
+		return nil
+	}
+	if more := len(broken) - staleMax; more > 0 {
+		broken = append(broken[:staleMax], fmt.Sprintf("and %d more", more))
+	}
+	return &mobulav1.ErrorValue{
+		Kind: mobulav1.ErrorKind_ERROR_KIND_STALE_STUBS, Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
+		Message: "the caller's stubs were generated for another version of " + file + ":\n" + strings.Join(broken, "\n"),
+		Hint:    "generate them again with mobula-gen, or go back to the version that they were made for",
+	}
+}
+
+// line returns the function's line of a contract.
+func (f *Func) line(name string) string {
+	first, _, _ := strings.Cut(f.String(), "\n")
+	return name + first
+}
