@@ -64,7 +64,7 @@ func collect(t *testing.T, dir string, env, command []string, count int) otlp.Sp
 	cmd := exec.CommandContext(ctx, command[0], slices.Concat(command[1:], []string{"trace"})...)
 	cmd.Dir = dir
 	cmd.Env = slices.Concat(env, []string{
-		"OTEL_EXPORTER_OTLP_ENDPOINT=" + collector.HTTPEndpoint(), "OTEL_EXPORTER_OTLP_PROTOCOL=http/protobuf", "OTEL_BSP_SCHEDULE_DELAY=10",
+		"OTEL_EXPORTER_OTLP_ENDPOINT=" + through(ctx, t, collector.HTTPEndpoint()), "OTEL_EXPORTER_OTLP_PROTOCOL=http/protobuf", "OTEL_BSP_SCHEDULE_DELAY=10",
 		"NODE_OPTIONS=--import " + filepath.Join(dir, "tracing.js"),
 	})
 	var output strings.Builder
