@@ -35,7 +35,8 @@ func Differences(caller, function *Func) []string {
 			c.add("parameter " + strings.TrimSuffix(p.Name, byName) + " was added, and has to be given")
 		}
 	}
-	if len(caller.Results) != len(function.Results) {
+	untold := len(caller.Results) == 0 && len(function.Results) == 1 && function.Results[0].Kind == Any // it may be nil, as before
+	if len(caller.Results) != len(function.Results) && !untold {
 		c.add("the number of results is another")
 		return c.out
 	}
@@ -96,9 +97,13 @@ func (c *comparison) fits(from, to *Type, at string, swapped bool) {
 		for _, f := range to.Fields {
 			c.fits(from.Elems[1], f.Type, at+"."+f.Name, swapped)
 		}
-	case from.Kind == Tuple && to.Kind == List, from.Kind == List && to.Kind == Tuple:
-		for i := range max(len(from.Elems), len(to.Elems)) {
-			c.fits(from.Elems[min(i, len(from.Elems)-1)], to.Elems[min(i, len(to.Elems)-1)], at+"[]", swapped)
+	case from.Kind == Tuple && to.Kind == List:
+		for _, e := range from.Elems {
+			c.fits(e, to.Elems[0], at+"[]", swapped)
+		}
+	case from.Kind == List && to.Kind == Tuple:
+		for _, e := range to.Elems {
+			c.fits(from.Elems[0], e, at+"[]", swapped)
 		}
 	case from.Kind == to.Kind && len(from.Elems) == len(to.Elems):
 		for i := range from.Elems {

@@ -158,3 +158,18 @@ func TestWhatBreaksCallersOfPython(t *testing.T) {
 		}
 	}
 }
+
+// FuzzAnyTwoContractsAreCompared holds what a node relies on: it ends without a panic.
+func FuzzAnyTwoContractsAreCompared(f *testing.F) {
+	f.Add(shop, strings.ReplaceAll(shop, "int", "<>"))
+	f.Add("f(a [int]) [int]", "f(a ()) ()")
+	f.Add("f(a <[int]|()>, ...b T?, c= T)\nT{next <T|{text: T}>}", "f(a T) any\nT{}")
+	f.Fuzz(func(t *testing.T, believed, served string) {
+		if set, err := Parse(served); err == nil {
+			e := Stale(believed, "m.py", func(name string) *Func { return set.Funcs[name] })
+			if e != nil && !strings.Contains(e.GetMessage(), "\n  stubs:  ") {
+				t.Errorf("it does not show the caller's side: %s", e.GetMessage())
+			}
+		}
+	})
+}

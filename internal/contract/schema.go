@@ -15,13 +15,8 @@ func Of(s *schemav1.Schema) string {
 	for _, d := range s.GetDefinitions() {
 		w.types[d.GetId()] = d
 	}
-	for _, f := range s.GetFunctions() {
+	for _, f := range callables(s) {
 		w.function(f)
-	}
-	for _, a := range s.GetActors() {
-		for _, f := range slices.Concat(a.GetConstructors(), a.GetMethods()) {
-			w.function(f)
-		}
 	}
 	for _, d := range s.GetDefinitions() {
 		if d.GetForm() == schemav1.Definition_FORM_STRUCTURE {
@@ -44,7 +39,37 @@ func Served(s *schemav1.Schema) (*Set, error) {
 	for _, f := range set.Funcs {
 		f.noZeros, f.keywords = s.GetLanguage() != schemav1.Language_LANGUAGE_GO, s.GetLanguage() == schemav1.Language_LANGUAGE_PYTHON
 	}
+	if s.GetLanguage() == schemav1.Language_LANGUAGE_PYTHON { // where what may be None cannot be left out for that
+		for _, f := range callables(s) {
+			if served := set.Funcs[Local(s, f.GetId())]; served != nil {
+				setOptional(served.Params, f.GetParameters())
+			}
+		}
+		for _, d := range s.GetDefinitions() {
+			if served := set.types[d.GetName()]; served != nil {
+				setOptional(served.Fields, d.GetFields())
+			}
+		}
+	}
 	return set, nil
+}
+
+// setOptional has fields or parameters be optional as their schema says, unless the contract lacks some.
+func setOptional[T interface{ GetOptional() bool }](fields []Field, described []T) {
+	if len(fields) == len(described) {
+		for i, d := range described {
+			fields[i].Optional = d.GetOptional()
+		}
+	}
+}
+
+// callables lists the functions, constructors and methods of a schema.
+func callables(s *schemav1.Schema) []*schemav1.Function {
+	all := slices.Clone(s.GetFunctions())
+	for _, a := range s.GetActors() {
+		all = append(append(all, a.GetConstructors()...), a.GetMethods()...)
+	}
+	return all
 }
 
 // writer writes contracts.

@@ -14,6 +14,7 @@ import numpy as np
 import pytest
 
 import mobula
+from mobula._schema.module import as_served
 from mobula._worker.declared import fit
 from mobula.gen import SchemaError, describe
 
@@ -107,3 +108,49 @@ def test_generated_packages_call_python_with_keywords(binary: str, tmp_path: Pat
         counter = model.Counter.remote(3)
         assert mobula.get(counter.add.remote(n=4)) == 7
         assert mobula.get(counter.mood.remote(j=judgement)) == "GOOD"
+
+
+UNTIDY = """
+import dataclasses, functools, typing
+import mobula
+from elsewhere import moved
+
+class Lazy:
+    def __getattribute__(self, name):
+        raise RuntimeError("not configured")
+settings = Lazy()
+
+class Row(typing.TypedDict):
+    frame: "Unknown"
+
+@dataclasses.dataclass
+class Tree:
+    left: "Tree | int"
+
+@mobula.remote
+def odd(bare: typing.List, row: Row, tree: Tree, untyped): ...
+
+@mobula.remote
+def prose(rows: "number of rows"): ...
+
+@mobula.remote
+class Wrapped:
+    @staticmethod
+    def static(x: int) -> int: ...
+    @functools.cache
+    def cached(self, x: int) -> int: ...
+"""
+
+
+def test_a_worker_describes_all_that_can_be_called_as_far_as_it_can(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "elsewhere.py").write_text("import mobula\n@mobula.remote\ndef moved(x: str) -> None: ...")
+    (tmp_path / "untidy.py").write_text(UNTIDY)
+    monkeypatch.syspath_prepend(str(tmp_path))
+    schema = as_served("untidy")
+    assert {f["id"]: [p["type"]["kind"] for p in f["parameters"]] for f in schema["functions"] + schema["actors"][0]["methods"]} == {
+        "moved": ["KIND_STRING"],
+        "odd": ["KIND_LIST", "KIND_ANY", "KIND_DECLARED", "KIND_ANY"],
+        "prose": ["KIND_ANY"],
+        "Wrapped.cached": ["KIND_INT"],
+        "Wrapped.static": ["KIND_INT"],
+    }

@@ -85,9 +85,20 @@ def test_arguments_are_sent_by_their_place() -> None:
     assert spread.arrange(("-", 1, "a", "b"), {}) == (("-", 1, "a", "b"), {})
     assert spread.arrange((), {"between": "-"}) == (("-",), {})
     assert named.arrange(("-",), {"limit": 2}) == (("-",), {"limit": 2})
+    assert named.arrange((), {"limit": 2, "between": "-"}) == (("-",), {"limit": 2})
     assert packed.plain is None, "a call with a list to pack is always arranged"
     with pytest.raises(TypeError, match="unexpected keyword argument 'betwen'"):
         spread.arrange((), {"betwen": "-"})
+
+
+def test_the_parts_of_arguments_are_checked_at_every_call() -> None:
+    def tally(rows: Arg[dict[str, list[float | None]]], either: Arg[dict[str, int] | Order]) -> None: ...
+
+    arguments = Arguments(tally, 1)
+    arguments.arrange(({"a": [1, 2.5, None]}, {"Name": "an order"}), {})
+    assert arguments.plain is None
+    with pytest.raises(TypeError, match=r"as 'rows\['b'\]\[1\]', and was given text"):
+        arguments.arrange(({"a": [], "b": [1, "2"]}, {}), {})
 
 
 def test_types_of_a_declaration_need_no_numpy_to_be_known() -> None:
@@ -99,7 +110,7 @@ def test_programs_are_found_by_package(tmp_path: Path, monkeypatch: pytest.Monke
     one, other = tmp_path / "one", tmp_path / "other"
     one.touch()
     other.touch()
-    shop = stubs.Source("go", "example.com/shop", "Buy(item Item)\nItem{Name text, Kind Kind}\nKind{Id int}\nSell()")
+    shop = stubs.Source("go", "example.com/shop", "Buy(item Item)\nItem{Name text, Kind Kind}\nKind{Id int}\nSell()\nName()")
 
     @shop.function("Buy")
     def buy(item: Arg[str]) -> None: ...

@@ -11,6 +11,7 @@ type Check = (value: unknown) => string | undefined;
 interface Field {
   readonly name: string;
   readonly check: Check;
+  readonly optional: boolean;
 }
 
 /** Throws for arguments, in the form in which they are sent, that the function cannot take. It returns them as they are submitted. */
@@ -49,7 +50,7 @@ export class Contract {
     for (const left = [name]; left.length > 0; ) {
       const next = left.pop() ?? "";
       const line = this.#lines.get(next);
-      if (!line || found.has(line)) continue;
+      if (!line || found.has(line) || (found.size > 0 && line[next.length] !== "{")) continue; // a field may be called as a function is
       found.add(line);
       left.push(...(line.slice(next.length).match(/[\p{L}_][\p{L}\p{N}_]*/gu) ?? []));
     }
@@ -64,7 +65,6 @@ export class Contract {
       new MobulaError("INVALID_ARGUMENT", `${name}: ${what}`, { execution: "not executed", hint: `it is declared as ${this.#lines.get(name)}` });
     const rest = parameters.findIndex(({ name }) => name.startsWith("..."));
     const places = rest < 0 ? parameters.length : rest;
-    const keywords = this.#keywords && rest < 0;
     return (args) => {
       if (rest < 0 && args.length > places) throw refuse(`${args.length} arguments are given, and it takes ${places}`);
       for (let i = 0; i < places || i < args.length; i++) {
@@ -72,7 +72,7 @@ export class Contract {
         const wrong = args[i] instanceof Ref ? undefined : check(args[i]);
         if (wrong) throw refuse(`argument ${name.replace("=", "")}${wrong}`);
       }
-      return keywords ? named(args, parameters) : args;
+      return this.#keywords && args.length <= places ? named(args, parameters) : args;
     };
   }
 
@@ -82,7 +82,7 @@ export class Contract {
     if (!fields) {
       fields = parts(this.#lines.get(name)?.slice(name.length) ?? "", ",").map((part) => {
         const space = part.indexOf(" ");
-        return { name: part.slice(0, space), check: this.#check(part.slice(space + 1)) };
+        return { name: part.slice(0, space), check: this.#check(part.slice(space + 1)), optional: part.endsWith("?") };
       });
       this.#structures.set(name, fields);
     }
@@ -123,9 +123,10 @@ export class Contract {
 
 /** Has those arguments go by name that must: Python takes them only so, or one before them is left out and keeps its default. */
 function named(args: readonly unknown[], parameters: readonly Field[]): readonly unknown[] {
-  const first = args.findIndex((arg, i) => arg === undefined || parameters[i]?.name.endsWith("="));
+  const leftOut = (i: number) => i >= args.length || (args[i] === undefined && parameters[i]?.optional);
+  const first = args.findIndex((_, i) => leftOut(i) || parameters[i]?.name.endsWith("="));
   if (first < 0) return args;
-  const given = (_: unknown, i: number) => i >= first && args[i] !== undefined;
+  const given = (_: unknown, i: number) => i >= first && !leftOut(i);
   return [...args.slice(0, first), ...args.filter(given), new Keywords(parameters.filter(given).map(({ name }) => name.replace("=", "")))];
 }
 

@@ -104,7 +104,7 @@ func TestStubsOfEachLanguageMeetModulesThatHaveChanged(t *testing.T) { //nolint:
 		p.drive(t, "", "9 13 hi!")
 	})
 	for name, c := range map[string]struct{ old, now, file, want string }{
-		"a field that must be given": {"    cents: int\n", "    cents: int\n    note: str\n", "prices.py", "total: parameter items[].note was added, and has to be given"},
+		"a field that must be given": {"    cents: int\n", "    cents: int\n    note: str | None\n", "prices.py", "total: parameter items[].note was added, and has to be given"},
 		"the result of a method":     {"amounts: int) -> int", "amounts: int) -> str", "prices.py", "stubs:  Till.add(...amounts int?) int\n  served: Till.add(...amounts int?) text"},
 		"a parameter in TypeScript":  {"text: string", "text: number", "words.js", "stubs:  shout(text text) text\n  served: shout(text float) text"},
 	} {

@@ -47,15 +47,20 @@ def describe(name: str) -> Json:
 
 
 def as_served(name: str) -> Json:
-    """Returns the schema of a module in which what cannot be described is any value: a function without annotations breaks no other one."""
-    return _Module(name).describe()
+    """Returns the schema of a module as its callers meet it.
+
+    What cannot be described is any value: a function without annotations breaks no other one. What the module has imported counts too, and so do
+    methods that are static or wrapped.
+    """
+    return _Module(name, served=True).describe()
 
 
 class _Module:
     """One module while it is described."""
 
-    def __init__(self, name: str) -> None:
+    def __init__(self, name: str, *, served: bool = False) -> None:
         self.name = name
+        self.served = served
         self.module = importlib.import_module(name)
         self.source = Source(self.module)
         self.types = Types(self.module)
@@ -64,11 +69,13 @@ class _Module:
     def describe(self) -> Json:
         functions, actors = [], []
         for name, thing in sorted(vars(self.module).items()):
-            if name.startswith("_") or getattr(thing, "__module__", None) != self.name:
+            if not issubclass(type(thing), (RemoteFunction, ActorClass)):  # isinstance would wake a lazy proxy
+                continue
+            if name.startswith("_") or (thing.__module__ != self.name and not self.served):
                 continue
             if isinstance(thing, RemoteFunction):
                 functions.append(self.function(thing._function, name, name, thing._options))
-            elif isinstance(thing, ActorClass):
+            else:
                 actors.append(self.actor(thing, name))
         if not functions and not actors:
             self.problem("", "", f"{self.name} has nothing to call", "no function or class in it is remote", "decorate some with @mobula.remote")
@@ -87,9 +94,11 @@ class _Module:
         constructor.pop("results", None)
         methods = []
         for key, value in sorted(_attributes(cls).items()):
-            if key.startswith("_") or not inspect.isfunction(value):
+            method = inspect.unwrap(value, stop=inspect.isfunction) if self.served else value
+            if key.startswith("_") or not inspect.isfunction(method):
                 continue
-            methods.append(self.function(value, key, f"{name}.{key}", getattr(value, METHOD_ATTRIBUTE, {}), method_of=cls))
+            owner = None if isinstance(value, staticmethod) else cls
+            methods.append(self.function(method, key, f"{name}.{key}", getattr(method, METHOD_ATTRIBUTE, {}), method_of=owner))
         out: Json = {"name": name, "id": name, **doc_of(cls), "constructors": [constructor]}
         if methods:
             out["methods"] = methods

@@ -82,6 +82,8 @@ class Types:
         origin, args = typing.get_origin(hint), typing.get_args(hint)
         if origin is typing.Annotated or origin in (typing.Required, typing.NotRequired):
             return self.convert(args[0], name)
+        if origin in (*_LISTS, *_MAPS, tuple) and not hasattr(hint, "__args__"):  # as typing.List
+            return _PLAIN[dict if origin in _MAPS else list]
         if origin is None:
             return self._of_class(hint, name)
         return self._of_generic(hint, origin, args, name)
@@ -141,7 +143,7 @@ class Types:
         elif kinds == {"KIND_INT", "KIND_FLOAT"}:
             element = _PLAIN[float]  # as checkers of Python have it
         else:
-            structures = [c for c in converted if c["kind"] == "KIND_DECLARED" and self.definitions[c["id"]]["form"] == "FORM_STRUCTURE"]
+            structures = [c for c in converted if c["kind"] == "KIND_DECLARED" and self.definitions[c["id"]].get("form") != "FORM_ENUM"]
             if len(structures) > 1:
                 raise Refusal("nothing in a value says which of several structures it is", "use one structure with optional fields")
             element = {"kind": "KIND_UNION", "elements": converted}
@@ -192,7 +194,7 @@ class Types:
             }
             return {**doc, "form": "FORM_STRUCTURE", "fields": self._fields(cls, [f.name for f in dataclasses.fields(cls)], optional)}
         if typing.is_typeddict(cls):
-            full = typing.get_type_hints(cls, include_extras=True)  # what __optional_keys__ does not see where annotations are texts
+            full = hints_of(cls, extras=True)  # what __optional_keys__ does not see where annotations are texts
             optional = {k for k, v in full.items() if typing.get_origin(v) is typing.NotRequired or (k in cls.__optional_keys__ and not _required(v))}
             return {**doc, "form": "FORM_STRUCTURE", "fields": self._fields(cls, list(full), optional)}
         raise Refusal(f"a {cls.__name__} has no form in other languages", "make it a dataclass, or use built-in types")
@@ -222,15 +224,15 @@ def _required(hint: Any) -> bool:
     return typing.get_origin(hint) is typing.Required
 
 
-def hints_of(thing: Any) -> dict[str, Any]:
+def hints_of(thing: Any, *, extras: bool = False) -> dict[str, Any]:
     """Returns the annotations of a function or a class. Raises Refusal for one that cannot be resolved."""
     try:
-        return typing.get_type_hints(thing)
+        return typing.get_type_hints(thing, include_extras=extras)
     except NameError as e:
         raise Refusal(
             f"its annotation mentions {e.name}, which is not there when the program runs", "import it outside of TYPE_CHECKING too"
         ) from None
-    except TypeError as e:
+    except Exception as e:  # they are the user's expressions
         raise Refusal(f"its annotations cannot be read: {e}", "write types") from None
 
 

@@ -35,14 +35,18 @@ def entry(template: task_pb2.Template) -> Entry:
 
 def _compare(module: str, contract: str) -> None:
     schema = _schema(module)
-    if len(schema) + len(contract.encode()) <= _SCHEMA_MAX:
+    if schema and len(schema) + len(contract.encode()) <= _SCHEMA_MAX:
         file = getattr(sys.modules[module], "__file__", None) or module
         ask(served_module={"schema": schema, "contract": contract, "file": file}, refused=_refusal)
 
 
 @functools.cache
 def _schema(module: str) -> str:
-    return json.dumps(as_served(module), separators=(",", ":"))
+    try:
+        return json.dumps(as_served(module), separators=(",", ":"))
+    except Exception as e:  # of the user's objects, which are looked into
+        print(f"mobula: {module} is not compared with the stubs of its callers, because it cannot be described: {e!r}", file=sys.stderr)
+        return ""
 
 
 def _refusal(error: value_pb2.ErrorValue) -> Exception:

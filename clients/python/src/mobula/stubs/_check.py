@@ -71,7 +71,8 @@ class _Declared:
         self._hints = _alternatives(hint)
         self._kinds = [_kind(typing.get_origin(one) or one) for one in self._hints]
         self._fitting: set[type] = set()  # classes without parts that have passed
-        self._elements, self._values = self._within(list, Sequence, tuple), self._within(dict, Mapping)
+        self._elements = self._within(list, Sequence, tuple)
+        self._values = None if any(map(dataclasses.is_dataclass, self._hints)) else self._within(dict, Mapping)
 
     def _within(self, *origins: object) -> _Declared | None:
         """Returns the type of all that lies in such a container, if only one can be meant."""

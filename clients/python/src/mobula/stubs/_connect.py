@@ -9,7 +9,7 @@ import weakref
 from typing import TYPE_CHECKING
 
 from mobula._calls.verbs import get
-from mobula._session.process import process
+from mobula._session.process import process, session
 from mobula.exceptions import RayError, StaleStubsError
 
 if TYPE_CHECKING:
@@ -35,7 +35,8 @@ def _connect() -> None:
         except StaleStubsError:
             raise
         except RayError:
-            continue
+            if session().closed:
+                raise
 
 
 process.on_open.append(_connect)

@@ -56,6 +56,7 @@ class Source:
         options = {"num_cpus": 0, "max_retries": 0}
         call = foreign_call(self.full_name(CONNECT), self.language, options, self.executable(), "\n".join(self._lines.values()))
         outcome: ObjectRef[None] = call.submit((), {})
+        call.session.failures.handled((outcome._id,))  # whoever calls the source is told why it cannot be loaded
         return outcome
 
     def function(
@@ -84,7 +85,7 @@ class Source:
         left = [name]
         while left:
             line = self._lines.get(name := left.pop())
-            if line is not None and name not in found:
+            if line is not None and name not in found and (not found or line[len(name)] == "{"):  # a field may be called as a function is
                 found[name] = line
                 left += re.findall(r"[^\W\d]\w*", line[len(name) :])
         return "\n".join(found.values())
@@ -176,13 +177,14 @@ def finisher(declared: Any, options: dict[str, Any]) -> tuple[dict[str, Any], Re
 class Arguments:
     """How the arguments of a call become those that are sent: by their place, and for Python by name where they are given so."""
 
-    __slots__ = ("by_name", "names", "pack", "parameters", "plain", "signature")
+    __slots__ = ("by_name", "names", "pack", "parameters", "plain", "required", "signature")
 
     def __init__(self, declared: Any, language: int, skip_first: bool = False) -> None:
         """Reads a declaration. Any number of last arguments are sent as one list where the language is Go, as it has them."""
         self.by_name = language == PYTHON
         self.signature = signature_of(declared, skip_first=skip_first)
         self.names = self.signature.names
+        self.required = declared.__code__.co_varnames[skip_first : declared.__code__.co_argcount - len(declared.__defaults__ or ())]
         self.pack = language == GO and bool(declared.__code__.co_flags & _VARARGS)
         self.parameters = Parameters(declared, skip_first)
         self.plain: list[type] | None = None  # the types of the last arguments that needed nothing but to be sent: a loop pays for one check
@@ -193,8 +195,9 @@ class Arguments:
         self.parameters.check(args, kwargs)
         if not kwargs and not self.pack and not any(map(has_parts, args)):
             self.plain = [*map(type, args)]
-        if self.by_name:
-            return args, kwargs
+        if self.by_name:  # but for those that must be given, whose names are no part of a contract
+            rest = dict(kwargs)
+            return (*args, *map(rest.pop, self.required[len(args) :])), rest
         places = len(self.names)
         given = list(args[:places])
         if kwargs:
