@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { execFile } from "node:child_process";
+import { execFile, spawnSync } from "node:child_process";
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -58,7 +58,7 @@ test("a node that runs is used by its directory", async () => {
   const node = promisify(execFile)(process.env.MOBULA_BINARY ?? "mobula", ["up", "--dir", directory, "--cpus", "1"]);
   node.catch(() => {});
   try {
-    await eventually("the node listens", () => existsSync(join(directory, "node.sock")) && existsSync(join(directory, "token")));
+    await eventually("the node answers", () => spawnSync(node.child.spawnfile, ["status", "--address", directory]).status === 0);
     process.chdir(TESTS);
     const cluster = await mobula.init({ address: directory, namespace: "tests" });
     assert.equal(cluster.namespace, "tests");

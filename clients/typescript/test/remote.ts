@@ -1,5 +1,6 @@
 // What the tests have workers in Node.js run.
 import * as mobula from "../src/index.js";
+import { heldBy } from "../src/refs.js";
 
 export const square = mobula.remote("square", (x: number) => x * x);
 
@@ -106,3 +107,27 @@ export const blocks = mobula.remote("blocks", function* (count: number, bytes: n
 });
 
 export const surroundings = mobula.remote("surroundings", () => [process.cwd(), process.env.COLOUR ?? ""]);
+
+/** Keeps a ref, which it shows to others. */
+export const Keeper = mobula.actor(
+  "Keeper",
+  class {
+    readonly #kept = square.remote(7);
+
+    show() {
+      return [this.#kept];
+    }
+
+    *showEach() {
+      yield [this.#kept];
+    }
+
+    holds() {
+      return heldBy(this.#kept).entry.holds;
+    }
+
+    read() {
+      return mobula.get(this.#kept);
+    }
+  },
+);

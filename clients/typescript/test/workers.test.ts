@@ -77,7 +77,7 @@ test("a task that is cancelled hears of it by its signal", async () => {
   for (const how of ["cancel", "signal", "timeoutMs"] as const) {
     const file = join(directory, how);
     const controller = new AbortController();
-    const options = how === "signal" ? { signal: controller.signal } : how === "timeoutMs" ? { timeoutMs: 1000 } : {};
+    const options = how === "signal" ? { signal: controller.signal } : how === "timeoutMs" ? { timeoutMs: 3000 } : {};
     const waits = remote.wait.options(options).remote(file);
     const written = () => {
       try {
@@ -108,11 +108,22 @@ test("what cannot be called says what to do", async () => {
   assert.ok(inside);
 });
 
+test("an actor keeps the refs that it has returned or yielded", async () => {
+  const keeper = remote.Keeper.remote();
+  assert.equal(await mobula.get(keeper.read.remote()), 49);
+  const holds = await mobula.get(keeper.holds.remote());
+  await mobula.get(keeper.show.remote());
+  for await (const item of keeper.showEach.stream()) assert.ok(item);
+  assert.deepEqual(await mobula.get([keeper.holds.remote(), keeper.read.remote()]), [holds, 49]);
+});
+
 test("workers end with their node", async () => {
-  const worker = await mobula.get(remote.RemoteAccount.remote("Ann").pid.remote());
+  const ann = remote.RemoteAccount.remote("Ann");
+  const worker = await mobula.get(ann.pid.remote());
   assert.ok(lives(worker));
   await mobula.shutdown();
   await eventually("the worker has ended", () => !lives(worker));
+  assert.ok(ann, "its handle was kept");
   const cluster = await testNode();
   const next = await mobula.get(remote.pid.remote());
   process.kill(cluster.nodePid, "SIGKILL");

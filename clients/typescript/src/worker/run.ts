@@ -33,6 +33,7 @@ export async function perform(worker: Worker, call: Call): Promise<void> {
     const encoded: Uint8Array[] = [];
     for (const [i, result] of results.entries()) {
       const { packed, uses: inside } = packFor(session, result, results.length === 1 ? "the result" : `result ${i}`);
+      for (const entry of inside) entry.holds++; // the function may have dropped its refs, or keep them
       uses.push(...inside);
       encoded.push(await runWithin(call, () => session.encode(packed)));
     }

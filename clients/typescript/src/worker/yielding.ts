@@ -42,10 +42,14 @@ export class Yielding {
       index++;
       await this.#until(call, () => this.#used < this.#credit || call.read >= index - 1);
       const { packed, uses } = packFor(this.#session, item, `item ${index}`);
-      const encoded = await this.#session.encode(packed);
-      this.#used += sizeOf(packed) + ITEM_BYTES;
-      this.#session.pass(FrameKind.YIELD, encodeYield(call.number, index, encoded), uses);
-      for (const entry of uses) this.#session.release(entry);
+      for (const entry of uses) entry.holds++; // the generator may have dropped its refs, or keep them
+      try {
+        const encoded = await this.#session.encode(packed);
+        this.#used += sizeOf(packed) + ITEM_BYTES;
+        this.#session.pass(FrameKind.YIELD, encodeYield(call.number, index, encoded), uses);
+      } finally {
+        for (const entry of uses) this.#session.release(entry);
+      }
       if (backpressure > 0) await this.#until(call, () => call.read >= index - backpressure + 1);
       if (performance.now() - rested > SHARE_MS) {
         await setImmediate();
