@@ -1,6 +1,8 @@
 """What was made at a node that is lost comes again: its tasks' own tasks and actors, streams that have ended, results of actors that have ended."""
 
+import os
 import random
+import signal
 
 import pytest
 
@@ -49,9 +51,14 @@ def lose(binary):
     cluster = Cluster(initialize_head=True, connect=True, head_node_args={"num_cpus": 1})
     nodes = [cluster.add_node(resources={"far": 1})]
 
-    def replace(graceful=False):
-        cluster.remove_node(nodes.pop(), allow_graceful=graceful)
-        nodes.append(cluster.add_node(resources={"far": 1}))
+    def replace(graceful=False, meanwhile=None):
+        try:
+            if meanwhile:
+                os.kill(nodes[0]._node.pid, signal.SIGKILL)
+                meanwhile()
+        finally:
+            cluster.remove_node(nodes.pop(), allow_graceful=graceful)
+            nodes.append(cluster.add_node(resources={"far": 1}))
 
     yield replace
     cluster.shutdown()
@@ -75,6 +82,7 @@ def test_a_chain_of_tasks_outlives_its_owner(lose, graceful):
 
 def test_thousands_of_refs_outlive_their_owner(lose):
     refs = get(far.remote(lambda: [far.remote(abs, -i) for i in range(3000)]))
+    get(far.remote(lambda: mobula.util.list_named_actors()))  # it waits for all records of its node; refs wait one second at most
     lose()
     assert get(refs) == list(range(3000))
 
@@ -122,6 +130,13 @@ def test_an_actor_outlives_its_owner_with_its_name(lose, graceful):
         lose(graceful)
         assert get([actor.times.remote(2), mobula.get_actor(name).times.remote(3)]) == ["aa", "aaa"]
     assert [a.state for a in state.list_actors(raise_on_missing_output=False) if a.name == name] == ["ALIVE"]
+
+
+def test_an_actor_is_found_by_its_name_while_it_is_taken_over(lose):
+    handles = [get(far.remote(lambda: Keeper.options(name="sought", **FAR, **LASTING).remote("a")))]
+    assert get(handles[0].times.remote(1)) == "a"
+    lose(meanwhile=lambda: handles.append(mobula.get_actor("sought")))
+    assert get([handle.times.remote(2) for handle in handles]) == ["aa", "aa"]
 
 
 @pytest.mark.parametrize("ahead", [-1, 1])
