@@ -121,6 +121,17 @@ func TestStubsOfEachLanguageMeetModulesThatHaveChanged(t *testing.T) { //nolint:
 		}
 		p.drive(t, "", "connect: ", "shout: it is gone")
 	})
+	t.Run("a folder in the place of a module that is not there stops nobody", func(t *testing.T) {
+		p.deploy(t)
+		writeFile(t, filepath.Join(p.dir, "prices", "prices.go"), "")
+		if err := os.Remove(filepath.Join(p.dir, "prices.py")); err != nil {
+			t.Fatal(err)
+		}
+		const program = "import mobula; from generated import prices, words; mobula.init(); print(mobula.get(words.shout.remote('hi')))"
+		if out := p.run(t, p.python, "-c", program); out != "hi!\n" {
+			t.Errorf("it says %q", out)
+		}
+	})
 	t.Run("the cluster keeps the schemas with the job", func(t *testing.T) {
 		p.deploy(t)
 		text := p.storedSchemas(t)

@@ -34,9 +34,9 @@ def entry(template: task_pb2.Template) -> Entry:
 
 
 def _compare(module: str, contract: str) -> None:
-    schema = _schema(module)
+    file = getattr(sys.modules[module], "__file__", None)
+    schema = file and _schema(module)  # without one the module is missing here, and a mere folder has its name: maybe that of its stubs
     if schema and len(schema) + len(contract.encode()) <= _SCHEMA_MAX:
-        file = getattr(sys.modules[module], "__file__", None) or module
         ask(served_module={"schema": schema, "contract": contract, "file": file}, refused=_refusal)
 
 
