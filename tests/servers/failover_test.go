@@ -86,7 +86,7 @@ func (n *node) knows(servers ...*node) {
 
 // stateOf returns how a node lists another.
 func (n *node) stateOf(other *node) string {
-	for _, row := range ask[struct{ Nodes []map[string]any }](n, "list", "nodes").Nodes {
+	for _, row := range poll[struct{ Nodes []map[string]any }](n, "list", "nodes").Nodes {
 		if row["node_id"] == other.id() {
 			return fmt.Sprint(row["state"])
 		}

@@ -27,13 +27,16 @@ func TestEveryServerIsReplacedWhileAProgramRuns(t *testing.T) {
 	old[1].ends("removed")
 
 	old[2].kill() // and the last one gets a new disk
-	eventually(t, "it is missed", func() bool { return strings.Contains(must(t, "controlplane", "servers", a.at()), "silent") })
+	eventually(t, "it is missed", func() bool {
+		out, err := run(t, "controlplane", "servers", a.at())
+		return err == nil && strings.Contains(out, "silent")
+	})
 	c := b.joiner("--control")
 	c.host = old[2].host
 	healthy(a, b, c.start())
 
 	must(t, "controlplane", "shards", "3", c.at())
-	eventually(t, "there are three shards", func() bool { return ask[serverList](p.near, "controlplane", "servers").Shards == 3 })
+	eventually(t, "there are three shards", func() bool { return poll[serverList](p.near, "controlplane", "servers").Shards == 3 })
 	stop()
 	p.finish()
 	refused(t, "names 0 servers", "controlplane", "remove", "nobody", a.at())
@@ -56,7 +59,7 @@ func TestDirectoriesThatDoNotFitAreRefused(t *testing.T) {
 	third.kill()
 	copyOf(third, twin.dir)
 	third.start()
-	refused(t, "runs already at", twin.args()...)
+	refused(t, "runs already", twin.args()...)
 
 	sole.command = joinIn(second.log(), "--control")
 	first.kill()
@@ -65,6 +68,7 @@ func TestDirectoriesThatDoNotFitAreRefused(t *testing.T) {
 	refused(t, "join with --control", joinIn(second.log(), "--dir", first.dir)...)
 	refused(t, "another cluster", joinIn(newNode(t, "up").start().log(), "--control", "--dir", first.dir)...)
 
+	eventually(t, "the others have elected a leader", func() bool { return poll[serverList](second, "controlplane", "servers").Majority })
 	must(t, "controlplane", "remove", first.id(), second.at())
 	refused(t, "removed", first.args()...)
 	healthy(second, third)

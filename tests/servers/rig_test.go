@@ -210,6 +210,15 @@ func ask[T any](n *node, args ...string) (answer T) {
 	return answer
 }
 
+// poll is ask for who asks again: without an answer, as during an election, it returns the zero.
+func poll[T any](n *node, args ...string) (answer T) {
+	n.t.Helper()
+	if out, err := run(n.t, append(args, n.at(), "--json")...); err != nil || json.Unmarshal([]byte(out), &answer) != nil {
+		n.t.Logf("mobula %v: %v\n%s", args, err, out)
+	}
+	return answer
+}
+
 func (n *node) id() string {
 	text, err := os.ReadFile(filepath.Join(n.dir, "node"))
 	var who struct{ Node string }

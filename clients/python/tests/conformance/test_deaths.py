@@ -277,10 +277,12 @@ def once(how):
 
 @pytest.mark.parametrize("how", ["exit", "stay"])
 def test_the_end_of_a_process_costs_no_other_task_its_only_attempt(how):
-    for _ in range(5):
-        ray.get([once.remote(i) for i in range(200)])  # they are short, which is when tasks are sent ahead
-        refs = [once.remote(how if i == 10 else i) for i in range(50)]
-        doomed = refs.pop(10)
+    one_at_a_time = once.options(num_cpus=ray.cluster_resources()["CPU"])
+    for _ in range(10):
+        ray.get([one_at_a_time.remote(i) for i in range(100)])  # they are short, which is when tasks are sent ahead
+        before, doomed, after = (one_at_a_time.remote(x) for x in (1, how, 2))
         if how == "stay":
             ray.cancel(doomed, force=True)
-        assert ray.get(refs, timeout=60) == [*range(10), *range(11, 50)]
+        assert ray.get([before, after], timeout=60) == [1, 2]
+        with pytest.raises((WorkerCrashedError, TaskCancelledError)):
+            ray.get(doomed, timeout=60)

@@ -146,11 +146,12 @@ def test_tasks_end_when_their_reader_leaves():
     eventually(is_idle)
 
 
-def test_ctrl_c_ends_a_write_and_leaves_no_files(tmp_path):
-    plan = data.from_items(range(2)).map(lambda row: threading.Event().wait() if row["item"] else row, concurrency=1)
+def test_ctrl_c_ends_a_write_and_leaves_no_files(tmp_path, tmp_path_factory):
+    begun = tmp_path_factory.mktemp("marks") / "begun"
+    plan = data.from_items(range(2)).map(lambda row: (begun.touch(), threading.Event().wait()) if row["item"] else row, concurrency=1)
 
     def interrupt():
-        eventually(lambda: re.search(r"Write\(json\) +2 ", plan.stats()), "the start of the second task")
+        eventually(lambda: begun.exists() and re.search(r"Write\(json\) +2 ", plan.stats()), "the start of the second task")
         signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
 
     threading.Thread(target=interrupt).start()

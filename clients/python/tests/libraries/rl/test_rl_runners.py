@@ -146,6 +146,8 @@ def test_failing_environments_are_made_anew_but_not_for_ever(build, tmp_path):
 def test_an_environment_that_hangs_is_said(build):
     with pytest.raises(TimeoutError, match="the environment hangs"):
         build(env_config={"at_step": lambda env: threading.Event().wait()}, sample_timeout_s=0.2).train()
+    with pytest.raises(ValueError, match="sample_timeout_s must be above 0"):
+        build(sample_timeout_s=0)
 
 
 def test_resources_that_are_missing_or_taken_are_said(build):
