@@ -111,7 +111,7 @@ PYTHON_PINS := clients/python/requirements-dev.txt clients/python/pyproject.toml
 .venv/built: $(PYTHON_PINS) | build
 	$(call python-env,.venv,$(PYTHON),dev)
 
-.venv-libraries/built: $(PYTHON_PINS) clients/python/requirements-libraries.txt | build
+.venv-libraries/built: $(PYTHON_PINS) $(wildcard clients/python/*-libraries.txt) | build
 	$(call python-env,.venv-libraries,$(PYTHON),libraries)
 
 .venv-%/built: $(PYTHON_PINS) | build
