@@ -355,8 +355,9 @@ var (
 		{"isolation", "isolated", func(*file, string) string { return "True" }},
 	}
 	retries       = option{"retry_errors", "retry_exceptions", (*file).retried}
-	taskOptions   = slices.Concat(common, []option{{"max_retries", "max_retries", plain}, retries})
-	methodOptions = []option{{"max_task_retries", "max_task_retries", plain}, retries}
+	backpressure  = option{"backpressure", "_generator_backpressure_num_objects", plain}
+	taskOptions   = slices.Concat(common, []option{{"max_retries", "max_retries", plain}, retries, backpressure})
+	methodOptions = []option{{"max_task_retries", "max_task_retries", plain}, retries, backpressure}
 	actorOptions  = slices.Concat(common, []option{
 		{"lifetime", "lifetime", func(_ *file, v string) string { return quote(v) }}, {"max_concurrency", "max_concurrency", plain},
 		{"max_pending_calls", "max_pending_calls", plain}, {"max_restarts", "max_restarts", plain}, {"max_task_retries", "max_task_retries", plain},

@@ -428,8 +428,9 @@ var (
 		{"cpu", "numCpus", plain}, {"gpu", "numGpus", plain}, {"memory", "memory", plain}, {"resources", "resources", pairs(plain)}, {"label", "labels", pairs(quote)},
 		{"isolation", "isolated", func(string) string { return "true" }},
 	}
-	taskOptions   = slices.Concat(common, []option{{"max_retries", "maxRetries", plain}, {"retry_errors", "retryExceptions", names}})
-	methodOptions = []option{{"max_task_retries", "maxTaskRetries", plain}, {"retry_errors", "retryExceptions", names}}
+	backpressure  = option{"backpressure", "backpressure", plain}
+	taskOptions   = slices.Concat(common, []option{{"max_retries", "maxRetries", plain}, {"retry_errors", "retryExceptions", names}, backpressure})
+	methodOptions = []option{{"max_task_retries", "maxTaskRetries", plain}, {"retry_errors", "retryExceptions", names}, backpressure}
 	actorOptions  = slices.Concat(common, []option{
 		{"lifetime", "lifetime", quote}, {"max_concurrency", "maxConcurrency", plain}, {"max_pending_calls", "maxPendingCalls", plain},
 		{"max_restarts", "maxRestarts", plain}, {"max_task_retries", "maxTaskRetries", plain},
