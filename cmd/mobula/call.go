@@ -21,7 +21,7 @@ import (
 func newCall() *cobra.Command {
 	var at, text, program string
 	cmd := &cobra.Command{
-		Use:   "call SOURCE FUNCTION",
+		Use:   "call {SOURCE.FUNCTION | SOURCE FUNCTION}",
 		Short: "Call a function, with arguments and result in JSON",
 		Long: `Calls a function as a task and prints its result as JSON. The arguments are an object by the names of the parameters. Bytes are text in base64, times
 as in RFC 3339, durations as "1.5s".
@@ -29,15 +29,19 @@ as in RFC 3339, durations as "1.5s".
 ` + sourceHelp + `
 Without a node at --address or MOBULA_ADDRESS, one is started for the call.
 
-  mobula call ./examples/hello Add --json '{"a": 3, "b": 4}'
+  mobula call ./examples/hello.Add --json '{"a": 3, "b": 4}'
   mobula call statistics.json mean --json '{"data": [1, 2, 6]}'`,
-		Args: cobra.ExactArgs(2),
+		Args: cobra.RangeArgs(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			schemas, err := loadSchemas(cmd.Context(), args[0])
+			source, name, err := sourceAndFunction(args)
+			if err != nil {
+				return &usageError{err: err, command: cmd.CommandPath()}
+			}
+			schemas, err := loadSchemas(cmd.Context(), source)
 			if err != nil {
 				return err
 			}
-			s, f, err := schema.Find(schemas, args[1])
+			s, f, err := schema.Find(schemas, name)
 			if err != nil {
 				return &usageError{err: err, command: cmd.CommandPath()}
 			}
@@ -48,7 +52,7 @@ Without a node at --address or MOBULA_ADDRESS, one is started for the call.
 			if len(f.GetResults()) > 1 || f.GetStream() {
 				return fmt.Errorf("%s has several results or a stream: call it from a program", f.GetName())
 			}
-			call, remove, err := functionOf(cmd.Context(), s, f, args[0], program)
+			call, remove, err := functionOf(cmd.Context(), s, f, source, program)
 			if err != nil {
 				return err
 			}
@@ -81,6 +85,19 @@ Without a node at --address or MOBULA_ADDRESS, one is started for the call.
 	return cmd
 }
 
+// sourceAndFunction reads both from two words, or from one in which a dot joins them.
+func sourceAndFunction(args []string) (source, name string, err error) {
+	if len(args) == 2 {
+		return args[0], args[1], nil
+	}
+	plain, _, _ := strings.Cut(args[0], "[") // type arguments have dots of their own
+	dot := strings.LastIndexByte(plain, '.')
+	if dot <= strings.LastIndexByte(plain, '/')+1 || dot == len(plain)-1 || plain[dot:] == ".json" {
+		return "", "", fmt.Errorf("%s names no function: write it as in ./shop.Total, or as a second argument", args[0])
+	}
+	return args[0][:dot], args[0][dot+1:], nil
+}
+
 // caller submits a call.
 type caller func(ctx context.Context, args []any) mobula.Ref[any]
 
@@ -98,7 +115,8 @@ func functionOf(ctx context.Context, s *schemav1.Schema, f *schemav1.Function, s
 		served := mobula.ProgramFunction[any](path, f.GetId())
 		return func(ctx context.Context, args []any) mobula.Ref[any] { return served.Remote(ctx, args...) }, remove, nil
 	default:
-		return nil, nil, fmt.Errorf("%s is a function of TypeScript, which this command cannot call yet: call it from a program", f.GetName())
+		node := mobula.TypeScriptFunction[any](s.GetModule(), f.GetId())
+		return func(ctx context.Context, args []any) mobula.Ref[any] { return node.Remote(ctx, args...) }, func() {}, nil
 	}
 }
 

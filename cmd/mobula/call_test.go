@@ -32,8 +32,10 @@ func TestFunctionsAreDescribedAndCalled(t *testing.T) {
 		err  string
 	}{
 		{[]string{"describe", hello}, 0, "  Add(a int, b int) int\n      Add returns the sum of a and b.\n", ""},
-		{[]string{"call", hello, "Add", "--json", `{"a": 3, "b": 4}`}, 0, "7\n", ""},
+		{[]string{"call", hello + ".Add", "--json", `{"a": 3, "b": 4}`}, 0, "7\n", ""},
 		{[]string{"call", hello, "hello.Square", "--json", `[5]`}, 0, "25\n", ""},
+		{[]string{"call", hello}, exitUsage, "", "names no function"},
+		{[]string{"describe"}, exitUsage, "", "name either a source, or a job"},
 		{[]string{"call", hello, "Squre"}, exitUsage, "", "there is no function Squre: did you mean Square?"},
 		{[]string{"call", hello, "Add", "--json", `{"a": 3}`}, exitUsage, "", "the argument b is missing: Add takes a, b"},
 		{[]string{"call", hello, "Add", "--json", `{"a": 3, "b": 4.5}`}, exitUsage, "", "b is 4.5, and int is wanted"},

@@ -67,7 +67,7 @@ func (t *target) schemas(cmd *cobra.Command, job string) (schemas []*schemav1.Sc
 		return err
 	})
 	if err == nil && len(schemas) == 0 {
-		err = fmt.Errorf("the cluster has no schema of a job %s: it keeps those of annotated Go, and of modules that are called through generated stubs", job)
+		err = fmt.Errorf("the cluster has no schema of a job %s: it keeps those of annotated Go, and of modules that are called through generated stubs (TypeScript: after mobula-gen --beside)", job)
 	}
 	return schemas, err
 }
