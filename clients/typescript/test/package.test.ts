@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { test } from "node:test";
+import { type TestContext, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 
@@ -21,21 +21,54 @@ async function main() {
 main();
 `;
 
-test("the packed packages work in an empty directory, for modules of both kinds", async () => {
-  const directory = mkdtempSync(join(tmpdir(), "mobula-package-"));
-  const env = { ...process.env, MOBULA_BINARY: "", MOBULA_ADDRESS: "", PATH: (process.env.PATH ?? "").replaceAll(join(ROOT, "..", "..", "bin"), "") };
-  try {
-    const { stdout: packages } = await run(process.execPath, [join(ROOT, "pack.js"), directory], { cwd: directory });
-    await run("npm", ["install", "--no-audit", "--no-fund", "--ignore-scripts", ...packages.trim().split("\n")], { cwd: directory, env });
-    writeFileSync(join(directory, "module.mjs"), `import * as mobula from "mobula";${PROGRAM}`);
-    writeFileSync(join(directory, "common.cjs"), `const mobula = require("mobula");${PROGRAM}`);
-    for (const program of ["module.mjs", "common.cjs"]) {
-      const { stdout, stderr } = await run(process.execPath, [program], { cwd: directory, env, timeout: 60_000 });
-      assert.equal(stdout, "49\n", stderr);
-    }
-  } finally {
-    rmSync(directory, { recursive: true, force: true });
+const CHECKOUT = join(ROOT, "..", "..");
+const FROM_CHECKOUT = "../mobula/clients/typescript";
+
+type Shell = (commands: string) => Promise<string>;
+
+/** Returns an empty directory beside the checkout, and a shell there that knows of no mobula program. */
+function newcomer(t: TestContext): { directory: string; sh: Shell } {
+  const home = mkdtempSync(join(tmpdir(), "mobula-package-"));
+  t.after(() => rmSync(home, { recursive: true, force: true }));
+  const directory = join(home, "app");
+  mkdirSync(directory);
+  symlinkSync(CHECKOUT, join(home, "mobula"));
+  const PATH = (process.env.PATH ?? "").replaceAll(join(CHECKOUT, "bin"), "");
+  const env = { ...process.env, MOBULA_BINARY: "", MOBULA_ADDRESS: "", PATH, npm_config_audit: "false", npm_config_update_notifier: "false" };
+  return { directory, sh: async (commands) => (await run("sh", ["-ec", commands], { cwd: directory, env, timeout: 120_000 })).stdout };
+}
+
+/** Does what the guide says, block by block, and compares what is printed. */
+async function followGuide(directory: string, sh: Shell, packages: string): Promise<void> {
+  const guide = readFileSync(join(CHECKOUT, "docs", "typescript.md"), "utf8").replace(FROM_CHECKOUT, packages);
+  for (const [, text = "", file = ""] of guide.matchAll(/```ts\n(\/\/ (\S+)[\s\S]*?)```/g)) writeFileSync(join(directory, file), text);
+  let compared = 0;
+  for (const [, language, text = "", output] of guide.matchAll(/```(sh|js|python)\n([\s\S]*?)```\n(?:```text\n([\s\S]*?)```)?/g)) {
+    if (language !== "sh") writeFileSync(join(directory, language === "js" ? "main.js" : "main.py"), text);
+    const printed = await sh(language === "sh" ? text : language === "js" ? "node main.js" : '"$MOBULA_PYTHON" main.py');
+    if (output === undefined && language === "sh") continue;
+    assert.equal(printed, output, text);
+    compared++;
   }
+  assert.equal(compared, guide.split("```text\n").length - 1);
+}
+
+test("the guide can be followed in an empty directory", async (t) => {
+  const { directory, sh } = newcomer(t);
+  await followGuide(directory, sh, FROM_CHECKOUT);
+});
+
+test("and with the packed packages, which serve modules of both kinds", async (t) => {
+  const { directory, sh } = newcomer(t);
+  await sh(`node ${FROM_CHECKOUT}/pack.js .`);
+  await followGuide(directory, sh, "mobula-*.tgz");
+  writeFileSync(join(directory, "module.mjs"), `import * as mobula from "mobula";${PROGRAM}`);
+  writeFileSync(join(directory, "common.cjs"), `const mobula = require("mobula");${PROGRAM}`);
+  assert.equal(await sh("node module.mjs; node common.cjs"), "49\n49\n");
+  await assert.rejects(
+    sh(`rm -r node_modules/mobula-*; PATH= "${process.execPath}" module.mjs`),
+    /nor in the package mobula-[\s\S]*install that package/,
+  );
 });
 
 test("a Node.js that is too old is refused with its version", () => {

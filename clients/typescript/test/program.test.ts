@@ -1,10 +1,9 @@
 import assert from "node:assert/strict";
 import { execFile, spawnSync } from "node:child_process";
-import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 
 import * as mobula from "../src/index.js";
@@ -88,24 +87,4 @@ test("what is missing is said", async () => {
   await assert.rejects(mobula.init({ address: "/nowhere" }), { code: "UNAVAILABLE", message: "no node runs at /nowhere" });
   const { stderr } = await program("await mobula.init();", { MOBULA_BINARY: "/nowhere/mobula" });
   assert.match(stderr, /MOBULA_BINARY=\/nowhere\/mobula is not a program/);
-});
-
-test("the programs in the guide do what the guide says", async () => {
-  const guide = readFileSync(fileURLToPath(new URL("../../../../docs/typescript.md", import.meta.url)), "utf8");
-  const shown = [...guide.matchAll(/```js\n([\s\S]*?)```\n+```text\n([\s\S]*?)```/g)];
-  assert.equal(shown.length, guide.split("```js\n").length - 1, "each program is followed by its output");
-  for (const [, text = "", output] of shown) {
-    const directory = mkdtempSync(join(tmpdir(), "mobula-guide-"));
-    try {
-      writeFileSync(join(directory, "program.mjs"), text.replace('"mobula"', JSON.stringify(index)));
-      const { stdout, stderr } = await run(process.execPath, ["program.mjs"], {
-        cwd: directory,
-        env: { ...process.env, MOBULA_ADDRESS: "" },
-        timeout: 60_000,
-      });
-      assert.equal(stdout, output, stderr);
-    } finally {
-      rmSync(directory, { recursive: true, force: true });
-    }
-  }
 });
