@@ -10,14 +10,13 @@ import (
 type comparison struct {
 	out  []string
 	seen map[[2]*Type]bool
-	// lost is what becomes of a field that the reader does not have: an argument's is lost, and a result's was added.
+	// lost is true within arguments, where a field that the reader does not have is lost. In a result it was only added.
 	lost bool
-	// noZeros is that of the function.
+	// noZeros is true if the function fails for what is missing in an argument.
 	noZeros bool
 }
 
-// Differences lists why calls by what caller believes no longer work, in words that name the place; none if they do. Here is what the caller believes, and there
-// what the function is.
+// Differences lists why calls by what caller believes no longer work, in words that name the place; none if they do.
 func Differences(caller, function *Func) []string {
 	c := comparison{seen: map[[2]*Type]bool{}, lost: true, noZeros: function.noZeros}
 	given := make([]bool, len(function.Params))
@@ -27,6 +26,9 @@ func Differences(caller, function *Func) []string {
 			c.add(name + " is gone")
 			continue
 		}
+		if function.Params[taker].Name != p.Name && slices.ContainsFunc(function.Params, func(q Field) bool { return q.Name == p.Name }) {
+			c.add(name + " has moved")
+		}
 		given[taker] = true
 		c.fits(p.Type, function.Params[taker].Type, name, false)
 	}
@@ -34,6 +36,9 @@ func Differences(caller, function *Func) []string {
 		if !given[i] && !p.Optional {
 			c.add("parameter " + strings.TrimSuffix(p.Name, byName) + " was added, and has to be given")
 		}
+	}
+	if caller.Stream != function.Stream {
+		c.add("only one side has a stream")
 	}
 	untold := len(caller.Results) == 0 && len(function.Results) == 1 && function.Results[0].Kind == Any // it may be nil, as before
 	if len(caller.Results) != len(function.Results) && !untold {

@@ -1,5 +1,5 @@
 // Package contract compares what callers of a function believe of it with what the function is. Both sides may have changed since they were generated or built. It
-// says whether calls still work, and what differs: a field, parameter or function that was added breaks nobody.
+// says whether calls still work, and what differs: a new function breaks nobody, nor does a new field or parameter that may be left out.
 //
 // A contract is text, a line for each function and each declared type:
 //
@@ -8,8 +8,8 @@
 //	Item{Name text}
 //
 // so that it can stand in generated code and travel with a call. Types are nil, bool, int, float, complex, text, bytes, time, duration, error, message and any; [T] is a
-// list or an array, {K: V} a map, (A, B) a tuple, A|B a union, *T a ref, @ an actor, and T? may be nil or missing. The parameter ...xs stands for any number of
-// arguments, and limit= is given by its name only.
+// list or an array, {K: V} a map, (A, B) a tuple, <A|B> a union, *T a ref, @ an actor, and T? may be nil or missing. The parameter ...xs stands for any number of
+// arguments, and limit= is given by its name only. The result ...T is a stream.
 package contract
 
 import (
@@ -17,7 +17,7 @@ import (
 	"strings"
 )
 
-// Marks in the names of parameters.
+// Marks of parameters and results.
 const anyNumber, byName = "...", "="
 
 // Kind is the kind of a type.
@@ -75,6 +75,8 @@ type Field struct {
 type Func struct {
 	Params  []Field
 	Results []*Type
+	// Stream is true if it yields values of its result's type.
+	Stream bool
 
 	noZeros  bool // what is missing in an argument is an error there, not a zero
 	keywords bool // arguments that may be left out come by their names
@@ -85,7 +87,11 @@ func (f *Func) String() string {
 	var b strings.Builder
 	writeFields(&b, "(", f.Params, ")", nil)
 	for _, r := range f.Results {
-		b.WriteString(" " + r.String())
+		b.WriteString(" ")
+		if f.Stream {
+			b.WriteString(anyNumber)
+		}
+		b.WriteString(r.String())
 	}
 	seen := map[*Type]bool{}
 	var declare func(t *Type)

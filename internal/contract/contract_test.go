@@ -131,9 +131,12 @@ func TestATypeThatLiesInItselfIsWritten(t *testing.T) {
 
 func TestWhatBreaksCallersOfPython(t *testing.T) {
 	t.Parallel()
-	const old = "f(tree Tree, depth int?, limit= int?)\ng(...xs int?)\nTree{left <Tree|int>, right <Tree|int>, label text?}"
+	const old = "f(tree Tree, depth int?, limit= int?)\ng(...xs int?) ...text\nh(a int, b int) float\nTree{left <Tree|int>, right <Tree|int>, label text?}"
 	for _, c := range []struct{ old, now, want string }{
 		{"", "", ""},
+		{"a int, b int", "b int, a int", "parameter a has moved; parameter b has moved"},
+		{") float", ") ...float", "only one side has a stream"},
+		{"...text", "text", "only one side has a stream"},
 		{"tree Tree", "root Tree", ""},
 		{"limit= int?", "first= bool?, limit= int?", ""},
 		{"limit= int?", "wide bool?, limit int?", ""},

@@ -84,6 +84,7 @@ func (p *parser) line() error {
 	params, err := p.fields(")")
 	f := &Func{Params: params}
 	for err == nil && p.take(" ") {
+		f.Stream = p.take(anyNumber)
 		var r *Type
 		if r, err = p.typ(); err == nil {
 			f.Results = append(f.Results, r)

@@ -104,7 +104,11 @@ func (w *writer) function(f *schemav1.Function) {
 	}
 	words := []string{Local(w.schema, f.GetId()) + "(" + strings.Join(params, ", ") + ")"}
 	for _, r := range f.GetResults() {
-		words = append(words, w.typ(r.GetType()))
+		t := w.typ(r.GetType())
+		if f.GetStream() {
+			t = anyNumber + t
+		}
+		words = append(words, t)
 	}
 	w.lines = append(w.lines, strings.Join(words, " "))
 }

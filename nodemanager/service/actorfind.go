@@ -60,7 +60,7 @@ func (n *Node) findNotHere(ctx context.Context, s *session, aid id.Actor, name *
 		r.Error = &mobulav1.ErrorValue{
 			Kind:    mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED,
 			Message: fmt.Sprintf("the actor %q in namespace %q is dead: %s", name.GetName(), name.GetNamespace(), actor.GetCause().GetMessage()),
-			Hint:    "make it again: the name is free for a new actor",
+			Hint:    "make it again: the name is free for a new actor", Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
 		}
 		return true, nil
 	}

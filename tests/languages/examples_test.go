@@ -132,6 +132,7 @@ func TestAServiceInGoAsksPythonAndTypeScript(t *testing.T) {
 			t.Errorf("%s is not what %s says: %v", name, strings.Join(command, " "), err)
 		}
 	}
+	run(t, dir, env, "node", "node_modules/mobula/dist/gen-schema/main.js", "--beside", "text.ts")
 	if err := build(filepath.Join(dir, "reviews"), "../../examples/reviews"); err != nil {
 		t.Fatal(err)
 	}

@@ -124,6 +124,8 @@ const closeTimeout = 10 * time.Second
 // MOBULA_ADDRESS, it starts a node: a child process that ends with this one. A program may have several sessions, as parallel tests do: each has its
 // own node, options and refs. The one that was opened first is also the process's default, for contexts that carry none. stop waits until the node
 // has ended, at most ten seconds, and is safe to call more than once; refs of the session resolve to an error of kind SessionClosed from then on.
+//
+// Stubs of Python and TypeScript that the program links are compared with their modules, for ten seconds at most: a misfit is an error of kind StaleStubs.
 func Init(ctx context.Context, options ...InitOption) (_ context.Context, stop func(), err error) {
 	if os.Getenv(takeover.EnvRole) != "" { // generated code would have taken over before main
 		core.Warn("this program lacks its generated takeover, zz_mobula_main_gen.go, so its main runs up to Init in every node and worker: run go generate; " +

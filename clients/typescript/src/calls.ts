@@ -83,6 +83,7 @@ export function actor<A extends readonly unknown[], C>(name: string, code: new (
 /**
  * Returns the function that a module of TypeScript or JavaScript exports, or registers with `remote`, under that name, without loading the module here. The
  * module is what one imports in the working directory, "./tools.js" or "package/tools", or the URL of a file: `import.meta.resolve("./tools.js")`.
+ * `contract`, here and in the functions below, is for generated modules: what they believe of the function.
  */
 export function typescriptFunction<F extends AnyFunction = (...args: unknown[]) => unknown>(
   module: string,

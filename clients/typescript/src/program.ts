@@ -38,7 +38,10 @@ export interface Cluster extends AsyncDisposable {
 
 let opening: Promise<Session> | undefined;
 
-/** Starts a node of its own, which ends with the program, or connects to one that runs. */
+/**
+ * Starts a node of its own, which ends with the program, or connects to one that runs. Generated modules that were imported are compared with their sources, for
+ * ten seconds at most: a misfit rejects with STALE_STUBS.
+ */
 export async function init(options: InitOptions = {}): Promise<Cluster> {
   checkVersion(process.version);
   const halt = halted();

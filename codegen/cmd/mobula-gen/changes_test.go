@@ -98,6 +98,9 @@ func TestStubsOfEachLanguageMeetModulesThatHaveChanged(t *testing.T) { //nolint:
 	t.Parallel()
 	p := newProject(t)
 	p.run(t, p.tsc)
+	if out := p.run(t, p.node, "call", "words.json", "shout", "--json", `{"text": "hi"}`); out != "\"hi!\"\n" {
+		t.Errorf("mobula call says %s", out)
+	}
 	t.Run("additions break nobody", func(t *testing.T) {
 		p.deploy(t, "    cents: int\n", "    cents: int\n    note: str = ''\n", "*, times", "tax: float = 0, *, times", "text: string", "text: string, _n?: number",
 			"import mobula\n", "import mobula\n@mobula.remote\ndef untyped(x, y: 'Unknown', **more): ...\n")

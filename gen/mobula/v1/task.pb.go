@@ -728,7 +728,7 @@ type Template struct {
 	// Program that serves the function or class, an absolute path, when the language is Go and the driver is not such a program itself.
 	Executable string `protobuf:"bytes,12,opt,name=executable,proto3" json:"executable,omitempty"`
 	// What the caller believes of the function, as internal/contract writes it: the function's line and those of the types that it mentions. The worker
-	// refuses calls that cannot work. Empty is unchecked.
+	// refuses calls that cannot work. Empty is unchecked. The function "<connect>" has the lines of its whole module.
 	Contract      string `protobuf:"bytes,13,opt,name=contract,proto3" json:"contract,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

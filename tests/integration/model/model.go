@@ -327,7 +327,7 @@ Box{x int, label text?}
 Counter(start int?)
 Counter.add(n int?) int
 Counter.mood(j Judgement) text
-Counter.steps(n int) int
+Counter.steps(n int) ...int
 Judgement{mood text, score float, words [text]?, next Judgement?}
 judge(text text, mode text?, limit= int?) Judgement
 norm(xs [float]) float
@@ -335,7 +335,7 @@ scale(xs any, by float?) any
 split(x float, at time) int time
 total(...numbers int?) int
 use(counter @, boxes {text: Box}, level int, extra any) <int|text>
-words(text text) text
+words(text text) ...text
 `)
 	m.Counter = stub.Actor(stub.ActorInfo{
 		Name:    "model.Counter",

@@ -255,13 +255,13 @@ var mobulaFuncs = func() (m struct {
 	module := stub.ForeignModule(stub.TypeScript, "./tools.js", `
 Counter(start float?)
 Counter.add(by float) float
-Counter.steps(n float) float
+Counter.steps(n float) ...float
 EverythingInline{x float}
 Size{width float, height float?, inner Size?}
 divide(a float, b float) float float
 everything(level int, table {text: [bool]}, record {text: int}, vector [float], pair (text, float), ref *text, anything any, mixed <text|float>?, inline EverythingInline, took duration)
 later(when time?) time?
-lines(text text) text
+lines(text text) ...text
 render(url text, format text?, size Size?) bytes
 total(...numbers float?) float
 `)

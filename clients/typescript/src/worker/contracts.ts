@@ -44,11 +44,12 @@ export class Contracts {
   }
 
   async #compare({ name, contract }: Template): Promise<void> {
-    const [file, schema] = [moduleOf(name), this.schemaOf(name)];
+    const [module, schema] = [moduleOf(name), this.schemaOf(name)];
     if (schema && Buffer.byteLength(schema + contract) <= SCHEMA_BYTES) {
+      const file = `${module} (by ${schemaFile(module)}, which mobula-gen --beside has to write after each change)`;
       await this.#session.query({ case: "servedModule", value: { schema, contract, file } });
     } else if (name.endsWith(CONNECT)) {
-      await this.#compareNames(file, contract);
+      await this.#compareNames(module, contract);
     }
   }
 

@@ -19,7 +19,7 @@ export function encodeFailure(thrown: unknown, name: string, { taskId, attempt }
     taskId,
     attempt,
     pid: process.pid,
-    stack: clip(thrown instanceof Error ? stackOf(thrown) : ""),
+    stack: clip(thrown instanceof Error && !refusal ? stackOf(thrown) : ""),
     hint: refusal ? thrown.hint : "",
     chain: refusal ? [] : links(thrown),
   });

@@ -79,7 +79,10 @@ export class Finder {
     } catch (error) {
       const code = (error as { code?: unknown }).code;
       if (code !== "ERR_MODULE_NOT_FOUND" && code !== "ERR_UNSUPPORTED_DIR_IMPORT") throw error;
-      throw missing(`${module} cannot be imported in ${this.#directory}: ${(error as Error).message}`);
+      throw missing(
+        `${module} cannot be imported in ${this.#directory}: ${(error as Error).message.replace(/ imported from \S*\[eval\d*\]/, "")}`,
+        "name the compiled file as the driver's working directory sees it, and install what it imports",
+      );
     } finally {
       asked.delete(tell);
       loading--;

@@ -16,7 +16,7 @@ func (f *Func) Contract() *contract.Func {
 	if f.signature == nil {
 		return nil
 	}
-	out := new(contract.Func)
+	out := &contract.Func{Stream: f.Stream}
 	seen := map[reflect.Type]*contract.Type{}
 	i := 0
 	for t := range f.signature.Ins() {

@@ -105,14 +105,15 @@ func (rt *Runtime) PutSchemas(ctx context.Context) {
 	}
 }
 
-// Connected answers a call of contract.Connect: it returns the error of callers whose contract a package of this program does not keep.
-func (rt *Runtime) Connected(ctx context.Context, path, believed string) error {
+// Compare answers a call of contract.Connect: it returns the error of callers whose contract a package of this program does not keep.
+func (rt *Runtime) Compare(ctx context.Context, path, believed string) error {
 	registry.mu.RLock()
 	schema := registry.schemas[path]
 	registry.mu.RUnlock()
 	return rt.putSchema(ctx, schema, believed)
 }
 
+// putSchema gives the node a schema, which it keeps and compares with a contract.
 func (rt *Runtime) putSchema(ctx context.Context, schema, believed string) error {
 	if schema == "" || len(schema)+len(believed) > schemaMax {
 		return nil

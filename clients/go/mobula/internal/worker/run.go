@@ -180,7 +180,7 @@ func (w *Worker) unregistered(t *mobulav1.Template) ([][]byte, error) {
 	if !connects {
 		return nil, core.Unknown(t.GetName())
 	}
-	if err := w.rt.Connected(context.Background(), path, t.GetContract()); err != nil {
+	if err := w.rt.Compare(context.Background(), path, t.GetContract()); err != nil {
 		return nil, err
 	}
 	out := core.NewResults(context.Background(), w.rt)

@@ -497,7 +497,7 @@ export type Template = Message<"mobula.v1.Template"> & {
 
   /**
    * What the caller believes of the function, as internal/contract writes it: the function's line and those of the types that it mentions. The worker
-   * refuses calls that cannot work. Empty is unchecked.
+   * refuses calls that cannot work. Empty is unchecked. The function "<connect>" has the lines of its whole module.
    *
    * @generated from field: string contract = 13;
    */
