@@ -478,3 +478,19 @@ func TestANameThatIsBeingReleasedIsWaitedFor(t *testing.T) {
 		}
 	}
 }
+
+func TestAHandleCannotHoldItsOwnAlias(t *testing.T) {
+	t.Parallel()
+	w := open(t)
+	d := w.driver()
+	class := d.template(anActor, options(func(o *mobulav1.Options) { o.Name, o.GetIfExists = "one", true }))
+	first, alias := d.submit(class), d.submit(class)
+	home := w.worker()
+	e := home.executes(first)
+	d.result(alias, 0)
+	home.send(&mobulav1.Done{Handle: e.GetHandle(), RunNs: 1, Results: [][]byte{value("made", alias.object(0))}})
+	d.failure(first, mobulav1.ErrorKind_ERROR_KIND_INTERNAL)
+	home.crash()
+	d.goodbye()
+	w.quiescent()
+}

@@ -87,6 +87,9 @@ func (n *Node) succeeded(t *task, w *worker, m *mobulav1.Done) error {
 	if len(m.Results) != int(t.tmpl.returns) {
 		return &wire.ProtocolError{Reason: fmt.Sprintf("%s has %d results, got %d", t.tmpl.name, t.tmpl.returns, len(m.Results))}
 	}
+	if t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR && hasRefs(m.Results[0]) { // it is the handle, and could hold an alias that holds it
+		return &wire.ProtocolError{Reason: "the result of a constructor has refs"}
+	}
 	n.preload(w.job)
 	i := 0
 	for o := range t.results {
@@ -106,6 +109,11 @@ func (n *Node) succeeded(t *task, w *worker, m *mobulav1.Done) error {
 	n.finish(t, &w.Executor, max(1, m.GetRunNs()))
 	n.carry()
 	return nil
+}
+
+func hasRefs(encoded []byte) bool {
+	var v mobulav1.Value
+	return v.UnmarshalVT(encoded) == nil && len(v.GetRefs()) > 0
 }
 
 // resolveEncoded resolves an object to a value that a worker has sent.
