@@ -219,7 +219,7 @@ func (n *Node) release(t *task, number uint64) {
 // giveUp keeps what a task reads that its worker may still run, until it has returned or its process has ended. So nothing else is written where
 // it looks, and what it keeps of it can be held.
 func (n *Node) giveUp(t *task, w *worker, number uint64) {
-	if len(t.refs) == 0 {
+	if number == 0 || len(t.refs) == 0 { // without a number the worker has not got it, or has given it back
 		return
 	}
 	r := reading{refs: t.refs}

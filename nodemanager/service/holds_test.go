@@ -304,3 +304,17 @@ func TestArgumentsThatAreTooMuchTogetherAreLeftOut(t *testing.T) {
 	wk.done(e, "done")
 	d.result(c, 0)
 }
+
+func TestTasksThatAWorkerGaveBackUnaskedHoldNothingAfterTheirJob(t *testing.T) {
+	t.Parallel()
+	w := open(t)
+	d := w.driver()
+	f, argument := d.template(aFunction, noCPU), d.put(value("kept"))
+	first, second := d.submit(f, refs(argument)), d.submit(f, refs(argument))
+	wk := w.worker()
+	wk.send(&mobulav1.Revoked{Returned: []uint64{wk.executes(first).GetHandle(), wk.executes(second).GetHandle()}})
+	wk.cutOff()
+	d.hungUp()
+	wk.crash()
+	w.quiescent()
+}
