@@ -79,6 +79,8 @@ func (n *Node) drain(ctx context.Context, reason string) (*mobulav1.DrainRespons
 		n.record(&mobulav1.Command{Kind: &mobulav1.Command_DrainNode{DrainNode: &mobulav1.DrainNode{Ref: n.nodeRef(), Reason: reason}}},
 			func(result *mobulav1.CommandResult, failed *mobulav1.ErrorValue) {
 				switch {
+				case n.draining != "": // the effect has overtaken this answer, and an idle node may be ending already
+					recorded <- nil
 				case failed != nil:
 					recorded <- status.Error(codes.Unavailable, failed.GetMessage())
 				case result.GetCode() != mobulav1.ResultCode_RESULT_CODE_OK:

@@ -1,0 +1,33 @@
+package service
+
+import "testing"
+
+func TestADrainSucceedsThoughTheNodeEndsBeforeItsRecordIsAnswered(t *testing.T) {
+	t.Parallel()
+	w := open(t)
+	if err := w.n.recorded(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	defer w.control.hold()()
+	outcome := make(chan error, 1)
+	go func() {
+		_, err := w.n.drain(t.Context(), "a test")
+		outcome <- err
+	}()
+	await(t, func() (why string) {
+		w.locked(func(n *Node) {
+			if r := &n.recorder; r.answered == r.sequence || len(r.queue) > 0 {
+				why = "it has not asked the control plane"
+			}
+		})
+		return why
+	})
+	w.locked(func(n *Node) { n.beginDrain("a test") }) // as the control plane's effect does
+	<-w.n.leaving.looked
+	if err := w.n.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if err := <-outcome; err != nil {
+		t.Errorf("the node has left, and the drain says: %v", err)
+	}
+}
