@@ -59,7 +59,7 @@ func TestDirectoriesThatDoNotFitAreRefused(t *testing.T) {
 	third.kill()
 	copyOf(third, twin.dir)
 	third.start()
-	refused(t, "runs already", twin.args()...)
+	refused(t, "runs already at", twin.args()...)
 
 	sole.command = joinIn(second.log(), "--control")
 	first.kill()
