@@ -1,11 +1,13 @@
-# The messages that the TypeScript client speaks: those of the session protocol and what they carry. The plugin is one of the client's pinned
+# The messages that the TypeScript client speaks: those of the session protocol and the state API. The plugin is one of the client's pinned
 # packages; `make generate` installs them before.
 version: v2
 clean: true
 inputs:
   - directory: proto
     paths:
+      - proto/mobula/v1/controlplane.proto
       - proto/mobula/v1/session.proto
+      - proto/mobula/v1/state.proto
       - proto/mobula/v1/task.proto
       - proto/mobula/v1/value.proto
 plugins:

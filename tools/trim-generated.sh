@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
-# Shortens the decoders that the plugin writes, all of which are linked into every user's program (see buf.gen.session.yaml):
+# Shortens the encoders and decoders that the plugin writes, all of which are linked into every user's program (see buf.gen.session.yaml):
 #  - UnmarshalVTUnsafe calls UnmarshalVT, but in the messages that are read in place;
 #  - requests and responses of the control plane, which gRPC decodes by reflection, do that here too;
-#  - the error that each field can have is made in one function.
+#  - errors are made, and unknown fields are kept, by functions that all decoders share;
+#  - varints are read, written and measured by functions that are not inlined, except in the messages that every task sends.
 set -euo pipefail
 
 for file in gen/mobula/v1/{controlplane,session,task,value}_vtproto.pb.go; do
@@ -11,6 +12,23 @@ for file in gen/mobula/v1/{controlplane,session,task,value}_vtproto.pb.go; do
     skip { skip = $0 != "}"; next }
     /^func \(m \*[A-Za-z_]+\) UnmarshalVTUnsafe/ && !/\*(Submit|RefArg|Value|Release)\)/ { body("m.UnmarshalVT(dAtA)"); next }
     FILENAME ~ /controlplane/ && /^func \(m \*[A-Za-z]+(Request|Response)\) UnmarshalVT/ { body("byReflection(dAtA, m)"); next }
+    /^func / { perTask = /\*(Submit|RefArg|Value|Block|Release|Execute|ResolvedArg|Done|Result|Get|Put)\)/ }
+    !perTask && /^\t+for shift := uint\(0\)/ {
+      tabs = $0; sub(/for.*/, "", tabs)
+      while ((getline) > 0 && $0 != tabs "}") if (sub(/b&0x7F\) << shift$/, "varint)")) store = $0
+      print tabs "if varint, next, err := readVarint(dAtA, iNdEx); err != nil {\n" tabs "\treturn err\n" tabs "} else {"
+      print store "\n" tabs "\tiNdEx = next\n" tabs "}"
+      next
+    }
+    /^\t\t\tiNdEx = preIndex$/ {
+      while ((getline) > 0 && $0 != "\t\t\tiNdEx += skippy") continue
+      print "\t\t\tnext, err := keepUnknown(&m.unknownFields, dAtA, preIndex)\n\t\t\tif err != nil {\n\t\t\t\treturn err\n\t\t\t}\n\t\t\tiNdEx = next"
+      next
+    }
+    sub(/: wiretype end group for non-group"/, "\"") { sub(/fmt\.Errorf\("proto: /, "strayEndGroup(\"") }
+    sub(/: illegal tag %d \(wire type %d\)"/, "\"") { sub(/fmt\.Errorf\("proto: /, "illegalTag(\"") }
+    !perTask { gsub(/protohelpers\.EncodeVarint\(/, "writeVarint("); gsub(/protohelpers\.SizeOfVarint\(/, "varintSize(") }
+    /^\tfmt "fmt"$/ { next }
     { sub(/fmt\.Errorf\("proto: wrong wireType = %d for field /, "wrongWireType(\""); print }
   ' "$file" >"$file.new"
   if grep -q 'unsafe\.' "$file.new"; then cat "$file.new"; else grep -v 'unsafe "unsafe"' "$file.new"; fi >"$file"
@@ -24,7 +42,9 @@ package mobulav1
 
 import (
 	"fmt"
+	"io"
 
+	"github.com/planetscale/vtprotobuf/protohelpers"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -36,4 +56,55 @@ func byReflection(data []byte, m proto.Message) error {
 func wrongWireType(field string, wireType int) error {
 	return fmt.Errorf("proto: wrong wireType = %d for field %s", wireType, field)
 }
+
+//go:noinline
+func strayEndGroup(message string) error {
+	return fmt.Errorf("proto: %s: wiretype end group for non-group", message)
+}
+
+//go:noinline
+func illegalTag(message string, field int32, tag uint64) error {
+	return fmt.Errorf("proto: %s: illegal tag %d (wire type %d)", message, field, tag)
+}
+
+// readVarint returns the varint at data[i:] and the index after it.
+//
+//go:noinline
+func readVarint(data []byte, i int) (value uint64, next int, err error) {
+	for shift := uint(0); shift < 64; shift += 7 {
+		if i >= len(data) {
+			return 0, 0, io.ErrUnexpectedEOF
+		}
+		b := data[i]
+		i++
+		value |= uint64(b&0x7F) << shift
+		if b < 0x80 {
+			return value, i, nil
+		}
+	}
+	return 0, 0, protohelpers.ErrIntOverflow
+}
+
+// keepUnknown appends the field at data[i:] to unknown, and returns the index after it.
+//
+//go:noinline
+func keepUnknown(unknown *[]byte, data []byte, i int) (next int, err error) {
+	size, err := protohelpers.Skip(data[i:])
+	switch {
+	case err != nil:
+		return 0, err
+	case size < 0 || i+size < 0:
+		return 0, protohelpers.ErrInvalidLength
+	case i+size > len(data):
+		return 0, io.ErrUnexpectedEOF
+	}
+	*unknown = append(*unknown, data[i:i+size]...)
+	return i + size, nil
+}
+
+//go:noinline
+func writeVarint(data []byte, end int, v uint64) int { return protohelpers.EncodeVarint(data, end, v) }
+
+//go:noinline
+func varintSize(v uint64) int { return protohelpers.SizeOfVarint(v) }
 GO

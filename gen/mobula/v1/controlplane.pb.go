@@ -660,7 +660,7 @@ func (x PutKey_Condition) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PutKey_Condition.Descriptor instead.
 func (PutKey_Condition) EnumDescriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{26, 0}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{27, 0}
 }
 
 // RecordKey names a record, or the records that begin with it.
@@ -908,7 +908,7 @@ func (*Record_Key) isRecord_Kind() {}
 
 func (*Record_Lineage) isRecord_Kind() {}
 
-// NodeRef names one life of a node: a node manager that starts again on its directory is the same node with a newer epoch.
+// NodeRef identifies one epoch of a node. A node that restarts in its directory keeps its id and gets a higher epoch.
 type NodeRef struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The node, 16 bytes.
@@ -970,7 +970,7 @@ type Cause struct {
 	Kind CauseKind `protobuf:"varint,1,opt,name=kind,proto3,enum=mobula.v1.CauseKind" json:"kind,omitempty"`
 	// One sentence for a person; at most 4 KiB.
 	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
-	// The life of the node that ended, when that is the cause.
+	// The epoch of the node that died, when that is the cause.
 	Node          *NodeRef `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1137,7 +1137,7 @@ func (x *NodeLabel) GetValue() string {
 	return ""
 }
 
-// NodeRecord is the newest life of a node.
+// NodeRecord describes the newest epoch of a node.
 type NodeRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The node and its epoch.
@@ -1156,7 +1156,7 @@ type NodeRecord struct {
 	Resources []*Quantity `protobuf:"bytes,7,rep,name=resources,proto3" json:"resources,omitempty"`
 	// Its labels, by name, each name once; at most 64 of 256 bytes.
 	Labels []*NodeLabel `protobuf:"bytes,8,rep,name=labels,proto3" json:"labels,omitempty"`
-	// When this life registered, Unix time in nanoseconds.
+	// When this epoch registered, Unix time in nanoseconds.
 	RegisteredUnixNs int64 `protobuf:"varint,9,opt,name=registered_unix_ns,json=registeredUnixNs,proto3" json:"registered_unix_ns,omitempty"`
 	// When it died; 0 while it lives.
 	EndedUnixNs int64 `protobuf:"varint,10,opt,name=ended_unix_ns,json=endedUnixNs,proto3" json:"ended_unix_ns,omitempty"`
@@ -1466,9 +1466,10 @@ type ActorRecord struct {
 	EndedRevision uint64 `protobuf:"varint,17,opt,name=ended_revision,json=endedRevision,proto3" json:"ended_revision,omitempty"`
 	// Why its last incarnation ended.
 	Cause *Cause `protobuf:"bytes,18,opt,name=cause,proto3" json:"cause,omitempty"`
-	// The node that had it made, and makes it again when the one that hosts it is lost; empty in records of a single node's time.
+	// The actor's owner node, which restarts the actor if the hosting node is lost. It is empty in records from versions without
+	// clusters.
 	Home *NodeRef `protobuf:"bytes,19,opt,name=home,proto3" json:"home,omitempty"`
-	// How many of the restarts were for the sake of nodes that were drained: they do not count against max_restarts.
+	// Uncounted restarts: the number of restarts that draining a node caused. They do not count against max_restarts.
 	Spared        uint32 `protobuf:"varint,20,opt,name=spared,proto3" json:"spared,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1882,7 +1883,7 @@ func (x *KeyRecord) GetVersion() uint64 {
 	return 0
 }
 
-// Will says how an object is made when its owner is lost. It has a value, a submission or a template.
+// Will is a lineage record: it says how to reconstruct an object if its owner node is lost. It has a value, a submission or a template.
 type Will struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The encoded Value of a short object.
@@ -1955,7 +1956,8 @@ func (x *Will) GetNeeds() []byte {
 	return nil
 }
 
-// DetachedActor says how a detached actor is made without the node of its maker. It is the value of a key in the namespace "mobula.dev/detached".
+// DetachedActor says how to restart a detached actor without its owner node. It is the value of a key in the namespace
+// "mobula.dev/detached".
 type DetachedActor struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The encoded Hello that describes its job.
@@ -1965,7 +1967,9 @@ type DetachedActor struct {
 	// Its encoded Submit.
 	Submit []byte `protobuf:"bytes,3,opt,name=submit,proto3" json:"submit,omitempty"`
 	// An encoded Put for each object that these refer to.
-	Puts          [][]byte `protobuf:"bytes,4,rep,name=puts,proto3" json:"puts,omitempty"`
+	Puts [][]byte `protobuf:"bytes,4,rep,name=puts,proto3" json:"puts,omitempty"`
+	// The objects that these refer to and that have no Put, 20 bytes each. They are handles of other actors, or they are lost with the owner.
+	Borrowed      []byte `protobuf:"bytes,5,opt,name=borrowed,proto3" json:"borrowed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2028,7 +2032,88 @@ func (x *DetachedActor) GetPuts() [][]byte {
 	return nil
 }
 
-// LineageRecord has a piece of the Will of a task, an actor or an object whose refs left their node.
+func (x *DetachedActor) GetBorrowed() []byte {
+	if x != nil {
+		return x.Borrowed
+	}
+	return nil
+}
+
+// DetachedGroup says how to take over a detached placement group from its owner node. It is the value of a key in the namespace
+// "mobula.dev/detached-groups".
+type DetachedGroup struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The request that created the group.
+	Request *CreatePlacementGroup `protobuf:"bytes,1,opt,name=request,proto3" json:"request,omitempty"`
+	// The namespace of the job that created it.
+	Namespace string `protobuf:"bytes,2,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	// Its owner.
+	Owner *NodeRef `protobuf:"bytes,3,opt,name=owner,proto3" json:"owner,omitempty"`
+	// The node of each bundle, 16 bytes each. It is empty until all bundles have been reserved.
+	BundleNodes   [][]byte `protobuf:"bytes,4,rep,name=bundle_nodes,json=bundleNodes,proto3" json:"bundle_nodes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DetachedGroup) Reset() {
+	*x = DetachedGroup{}
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DetachedGroup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DetachedGroup) ProtoMessage() {}
+
+func (x *DetachedGroup) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DetachedGroup.ProtoReflect.Descriptor instead.
+func (*DetachedGroup) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *DetachedGroup) GetRequest() *CreatePlacementGroup {
+	if x != nil {
+		return x.Request
+	}
+	return nil
+}
+
+func (x *DetachedGroup) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *DetachedGroup) GetOwner() *NodeRef {
+	if x != nil {
+		return x.Owner
+	}
+	return nil
+}
+
+func (x *DetachedGroup) GetBundleNodes() [][]byte {
+	if x != nil {
+		return x.BundleNodes
+	}
+	return nil
+}
+
+// LineageRecord stores one piece of the lineage (an encoded Will) of a task, an actor or an object whose refs have left their owner node.
 type LineageRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Its key, 16 bytes.
@@ -2043,7 +2128,7 @@ type LineageRecord struct {
 
 func (x *LineageRecord) Reset() {
 	*x = LineageRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[14]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2055,7 +2140,7 @@ func (x *LineageRecord) String() string {
 func (*LineageRecord) ProtoMessage() {}
 
 func (x *LineageRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[14]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2068,7 +2153,7 @@ func (x *LineageRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LineageRecord.ProtoReflect.Descriptor instead.
 func (*LineageRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{14}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *LineageRecord) GetTaskId() []byte {
@@ -2129,7 +2214,7 @@ type Command struct {
 
 func (x *Command) Reset() {
 	*x = Command{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[15]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2141,7 +2226,7 @@ func (x *Command) String() string {
 func (*Command) ProtoMessage() {}
 
 func (x *Command) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[15]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2154,7 +2239,7 @@ func (x *Command) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Command.ProtoReflect.Descriptor instead.
 func (*Command) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{15}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Command) GetSequence() uint64 {
@@ -2511,8 +2596,7 @@ func (*Command_Mirror) isCommand_Kind() {}
 
 func (*Command_InheritActor) isCommand_Kind() {}
 
-// RegisterNode starts a life of a node. An older life of the same node that was not dead dies with it: its jobs fail, its actors
-// are dead.
+// RegisterNode starts an epoch of a node. If an older epoch of the node is still alive, it dies: its jobs fail and its actors are dead.
 type RegisterNode struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The node. Epoch 0 asks for the next one; an epoch that is older than the newest is refused as STALE; the newest one again
@@ -2536,7 +2620,7 @@ type RegisterNode struct {
 
 func (x *RegisterNode) Reset() {
 	*x = RegisterNode{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[16]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2548,7 +2632,7 @@ func (x *RegisterNode) String() string {
 func (*RegisterNode) ProtoMessage() {}
 
 func (x *RegisterNode) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[16]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2561,7 +2645,7 @@ func (x *RegisterNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterNode.ProtoReflect.Descriptor instead.
 func (*RegisterNode) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{16}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RegisterNode) GetRef() *NodeRef {
@@ -2626,7 +2710,7 @@ type DrainNode struct {
 
 func (x *DrainNode) Reset() {
 	*x = DrainNode{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[17]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2638,7 +2722,7 @@ func (x *DrainNode) String() string {
 func (*DrainNode) ProtoMessage() {}
 
 func (x *DrainNode) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[17]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2651,7 +2735,7 @@ func (x *DrainNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNode.ProtoReflect.Descriptor instead.
 func (*DrainNode) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{17}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *DrainNode) GetRef() *NodeRef {
@@ -2668,7 +2752,7 @@ func (x *DrainNode) GetReason() string {
 	return ""
 }
 
-// MarkNodeDead ends a life of a node: its jobs fail, its actors are dead. A dead node stays dead.
+// MarkNodeDead ends an epoch of a node: its jobs fail, its actors are dead. A dead node stays dead.
 type MarkNodeDead struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The node.
@@ -2681,7 +2765,7 @@ type MarkNodeDead struct {
 
 func (x *MarkNodeDead) Reset() {
 	*x = MarkNodeDead{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[18]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2693,7 +2777,7 @@ func (x *MarkNodeDead) String() string {
 func (*MarkNodeDead) ProtoMessage() {}
 
 func (x *MarkNodeDead) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[18]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2706,7 +2790,7 @@ func (x *MarkNodeDead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkNodeDead.ProtoReflect.Descriptor instead.
 func (*MarkNodeDead) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{18}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *MarkNodeDead) GetRef() *NodeRef {
@@ -2744,7 +2828,7 @@ type StartJob struct {
 
 func (x *StartJob) Reset() {
 	*x = StartJob{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[19]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2756,7 +2840,7 @@ func (x *StartJob) String() string {
 func (*StartJob) ProtoMessage() {}
 
 func (x *StartJob) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[19]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2769,7 +2853,7 @@ func (x *StartJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartJob.ProtoReflect.Descriptor instead.
 func (*StartJob) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{19}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *StartJob) GetJobId() []byte {
@@ -2829,7 +2913,7 @@ type FinishJob struct {
 
 func (x *FinishJob) Reset() {
 	*x = FinishJob{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[20]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2841,7 +2925,7 @@ func (x *FinishJob) String() string {
 func (*FinishJob) ProtoMessage() {}
 
 func (x *FinishJob) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[20]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2854,7 +2938,7 @@ func (x *FinishJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishJob.ProtoReflect.Descriptor instead.
 func (*FinishJob) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{20}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *FinishJob) GetJobId() []byte {
@@ -2908,7 +2992,7 @@ type CreateActor struct {
 
 func (x *CreateActor) Reset() {
 	*x = CreateActor{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[21]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2920,7 +3004,7 @@ func (x *CreateActor) String() string {
 func (*CreateActor) ProtoMessage() {}
 
 func (x *CreateActor) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[21]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2933,7 +3017,7 @@ func (x *CreateActor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateActor.ProtoReflect.Descriptor instead.
 func (*CreateActor) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{21}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *CreateActor) GetActorId() []byte {
@@ -3025,7 +3109,7 @@ type MarkActorAlive struct {
 
 func (x *MarkActorAlive) Reset() {
 	*x = MarkActorAlive{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[22]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3037,7 +3121,7 @@ func (x *MarkActorAlive) String() string {
 func (*MarkActorAlive) ProtoMessage() {}
 
 func (x *MarkActorAlive) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[22]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3050,7 +3134,7 @@ func (x *MarkActorAlive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkActorAlive.ProtoReflect.Descriptor instead.
 func (*MarkActorAlive) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{22}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *MarkActorAlive) GetActorId() []byte {
@@ -3106,7 +3190,7 @@ type MarkActorDead struct {
 
 func (x *MarkActorDead) Reset() {
 	*x = MarkActorDead{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[23]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3118,7 +3202,7 @@ func (x *MarkActorDead) String() string {
 func (*MarkActorDead) ProtoMessage() {}
 
 func (x *MarkActorDead) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[23]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3131,7 +3215,7 @@ func (x *MarkActorDead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkActorDead.ProtoReflect.Descriptor instead.
 func (*MarkActorDead) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{23}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *MarkActorDead) GetActorId() []byte {
@@ -3177,7 +3261,7 @@ type EndActor struct {
 
 func (x *EndActor) Reset() {
 	*x = EndActor{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[24]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3189,7 +3273,7 @@ func (x *EndActor) String() string {
 func (*EndActor) ProtoMessage() {}
 
 func (x *EndActor) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[24]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3202,7 +3286,7 @@ func (x *EndActor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndActor.ProtoReflect.Descriptor instead.
 func (*EndActor) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{24}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *EndActor) GetActorId() []byte {
@@ -3238,7 +3322,7 @@ type PutFunctions struct {
 
 func (x *PutFunctions) Reset() {
 	*x = PutFunctions{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[25]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3250,7 +3334,7 @@ func (x *PutFunctions) String() string {
 func (*PutFunctions) ProtoMessage() {}
 
 func (x *PutFunctions) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[25]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3263,7 +3347,7 @@ func (x *PutFunctions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutFunctions.ProtoReflect.Descriptor instead.
 func (*PutFunctions) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{25}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *PutFunctions) GetFunctions() []*FunctionRecord {
@@ -3292,7 +3376,7 @@ type PutKey struct {
 
 func (x *PutKey) Reset() {
 	*x = PutKey{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[26]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3304,7 +3388,7 @@ func (x *PutKey) String() string {
 func (*PutKey) ProtoMessage() {}
 
 func (x *PutKey) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[26]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3317,7 +3401,7 @@ func (x *PutKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutKey.ProtoReflect.Descriptor instead.
 func (*PutKey) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{26}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *PutKey) GetNamespace() string {
@@ -3370,7 +3454,7 @@ type DeleteKey struct {
 
 func (x *DeleteKey) Reset() {
 	*x = DeleteKey{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[27]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3382,7 +3466,7 @@ func (x *DeleteKey) String() string {
 func (*DeleteKey) ProtoMessage() {}
 
 func (x *DeleteKey) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[27]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3395,7 +3479,7 @@ func (x *DeleteKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteKey.ProtoReflect.Descriptor instead.
 func (*DeleteKey) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{27}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *DeleteKey) GetNamespace() string {
@@ -3419,25 +3503,27 @@ func (x *DeleteKey) GetVersion() uint64 {
 	return 0
 }
 
-// InheritActor begins the next incarnation of an actor that has lived at the node of its maker, which is lost. The result has the incarnation. A refusal
-// names the actor if no node can have it.
+// InheritActor is an ownership transfer. It starts the next incarnation of an actor that ran on its owner node, after that node was lost.
+// The result has the incarnation. A refusal names the actor if no node can take it over.
 type InheritActor struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The actor, 16 bytes. It must have a restart left, and its name must still lead to it.
 	ActorId []byte `protobuf:"bytes,1,opt,name=actor_id,json=actorId,proto3" json:"actor_id,omitempty"`
 	// The lost node, 16 bytes.
 	From []byte `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`
-	// The heir; it must be alive.
+	// The new owner; it must be alive.
 	Node *NodeRef `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`
-	// For a detached actor, which must have been buried with its node: the job in which the heir makes it, 16 bytes.
-	JobId         []byte `protobuf:"bytes,4,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
+	// For a detached actor, which must have been marked dead with its node: the job in which the new owner restarts it, 16 bytes.
+	JobId []byte `protobuf:"bytes,4,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
+	// If it is set and the lost node has shut down in order, the restart does not count against max_restarts.
+	SpareShutdown bool `protobuf:"varint,5,opt,name=spare_shutdown,json=spareShutdown,proto3" json:"spare_shutdown,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *InheritActor) Reset() {
 	*x = InheritActor{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[28]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3449,7 +3535,7 @@ func (x *InheritActor) String() string {
 func (*InheritActor) ProtoMessage() {}
 
 func (x *InheritActor) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[28]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3462,7 +3548,7 @@ func (x *InheritActor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InheritActor.ProtoReflect.Descriptor instead.
 func (*InheritActor) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{28}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *InheritActor) GetActorId() []byte {
@@ -3493,6 +3579,13 @@ func (x *InheritActor) GetJobId() []byte {
 	return nil
 }
 
+func (x *InheritActor) GetSpareShutdown() bool {
+	if x != nil {
+		return x.SpareShutdown
+	}
+	return false
+}
+
 // PutLineage records lineage. A record that exists is left as it is: a task's lineage never changes.
 type PutLineage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3504,7 +3597,7 @@ type PutLineage struct {
 
 func (x *PutLineage) Reset() {
 	*x = PutLineage{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[29]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3516,7 +3609,7 @@ func (x *PutLineage) String() string {
 func (*PutLineage) ProtoMessage() {}
 
 func (x *PutLineage) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[29]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3529,7 +3622,7 @@ func (x *PutLineage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutLineage.ProtoReflect.Descriptor instead.
 func (*PutLineage) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{29}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *PutLineage) GetRecords() []*LineageRecord {
@@ -3550,7 +3643,7 @@ type DeleteLineage struct {
 
 func (x *DeleteLineage) Reset() {
 	*x = DeleteLineage{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[30]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3562,7 +3655,7 @@ func (x *DeleteLineage) String() string {
 func (*DeleteLineage) ProtoMessage() {}
 
 func (x *DeleteLineage) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[30]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3575,7 +3668,7 @@ func (x *DeleteLineage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteLineage.ProtoReflect.Descriptor instead.
 func (*DeleteLineage) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{30}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *DeleteLineage) GetTaskIds() []byte {
@@ -3598,7 +3691,7 @@ type AckEffects struct {
 
 func (x *AckEffects) Reset() {
 	*x = AckEffects{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[31]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3610,7 +3703,7 @@ func (x *AckEffects) String() string {
 func (*AckEffects) ProtoMessage() {}
 
 func (x *AckEffects) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[31]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3623,7 +3716,7 @@ func (x *AckEffects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AckEffects.ProtoReflect.Descriptor instead.
 func (*AckEffects) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{31}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *AckEffects) GetNode() *NodeRef {
@@ -3672,7 +3765,7 @@ type StateLimits struct {
 
 func (x *StateLimits) Reset() {
 	*x = StateLimits{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[32]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3684,7 +3777,7 @@ func (x *StateLimits) String() string {
 func (*StateLimits) ProtoMessage() {}
 
 func (x *StateLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[32]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3697,7 +3790,7 @@ func (x *StateLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateLimits.ProtoReflect.Descriptor instead.
 func (*StateLimits) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{32}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *StateLimits) GetDeadNodes() uint32 {
@@ -3788,7 +3881,7 @@ type SetLimits struct {
 
 func (x *SetLimits) Reset() {
 	*x = SetLimits{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[33]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3800,7 +3893,7 @@ func (x *SetLimits) String() string {
 func (*SetLimits) ProtoMessage() {}
 
 func (x *SetLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[33]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3813,7 +3906,7 @@ func (x *SetLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLimits.ProtoReflect.Descriptor instead.
 func (*SetLimits) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{33}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *SetLimits) GetLimits() *StateLimits {
@@ -3840,7 +3933,7 @@ type ServerRecord struct {
 
 func (x *ServerRecord) Reset() {
 	*x = ServerRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[34]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3852,7 +3945,7 @@ func (x *ServerRecord) String() string {
 func (*ServerRecord) ProtoMessage() {}
 
 func (x *ServerRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[34]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3865,7 +3958,7 @@ func (x *ServerRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerRecord.ProtoReflect.Descriptor instead.
 func (*ServerRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{34}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ServerRecord) GetId() string {
@@ -3913,7 +4006,7 @@ type Layout struct {
 
 func (x *Layout) Reset() {
 	*x = Layout{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[35]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3925,7 +4018,7 @@ func (x *Layout) String() string {
 func (*Layout) ProtoMessage() {}
 
 func (x *Layout) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[35]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3938,7 +4031,7 @@ func (x *Layout) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Layout.ProtoReflect.Descriptor instead.
 func (*Layout) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{35}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Layout) GetVersion() uint64 {
@@ -3982,7 +4075,7 @@ type ShardRecord struct {
 
 func (x *ShardRecord) Reset() {
 	*x = ShardRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[36]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3994,7 +4087,7 @@ func (x *ShardRecord) String() string {
 func (*ShardRecord) ProtoMessage() {}
 
 func (x *ShardRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[36]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4007,7 +4100,7 @@ func (x *ShardRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardRecord.ProtoReflect.Descriptor instead.
 func (*ShardRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{36}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ShardRecord) GetFounders() []string {
@@ -4035,7 +4128,7 @@ type SetLayout struct {
 
 func (x *SetLayout) Reset() {
 	*x = SetLayout{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[37]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4047,7 +4140,7 @@ func (x *SetLayout) String() string {
 func (*SetLayout) ProtoMessage() {}
 
 func (x *SetLayout) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[37]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4060,7 +4153,7 @@ func (x *SetLayout) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLayout.ProtoReflect.Descriptor instead.
 func (*SetLayout) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{37}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *SetLayout) GetLayout() *Layout {
@@ -4083,7 +4176,7 @@ type Split struct {
 
 func (x *Split) Reset() {
 	*x = Split{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[38]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4095,7 +4188,7 @@ func (x *Split) String() string {
 func (*Split) ProtoMessage() {}
 
 func (x *Split) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[38]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4108,7 +4201,7 @@ func (x *Split) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Split.ProtoReflect.Descriptor instead.
 func (*Split) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{38}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Split) GetChild() uint32 {
@@ -4140,7 +4233,7 @@ type Adopt struct {
 
 func (x *Adopt) Reset() {
 	*x = Adopt{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[39]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4152,7 +4245,7 @@ func (x *Adopt) String() string {
 func (*Adopt) ProtoMessage() {}
 
 func (x *Adopt) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[39]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4165,7 +4258,7 @@ func (x *Adopt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Adopt.ProtoReflect.Descriptor instead.
 func (*Adopt) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{39}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Adopt) GetAttempt() uint64 {
@@ -4206,7 +4299,7 @@ type Mirror struct {
 
 func (x *Mirror) Reset() {
 	*x = Mirror{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[40]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4218,7 +4311,7 @@ func (x *Mirror) String() string {
 func (*Mirror) ProtoMessage() {}
 
 func (x *Mirror) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[40]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4231,7 +4324,7 @@ func (x *Mirror) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mirror.ProtoReflect.Descriptor instead.
 func (*Mirror) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{40}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Mirror) GetRevision() uint64 {
@@ -4280,14 +4373,16 @@ type CommandResult struct {
 	// PutKey: the version written; on CONFLICT and ALREADY_EXISTS the version that is there.
 	Version uint64 `protobuf:"varint,7,opt,name=version,proto3" json:"version,omitempty"`
 	// Commands about actors: the present incarnation.
-	Incarnation   uint32 `protobuf:"varint,8,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Incarnation uint32 `protobuf:"varint,8,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// InheritActor with spare_shutdown: the number of the actor's uncounted restarts.
+	Spared        uint32 `protobuf:"varint,9,opt,name=spared,proto3" json:"spared,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CommandResult) Reset() {
 	*x = CommandResult{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[41]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4299,7 +4394,7 @@ func (x *CommandResult) String() string {
 func (*CommandResult) ProtoMessage() {}
 
 func (x *CommandResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[41]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4312,7 +4407,7 @@ func (x *CommandResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandResult.ProtoReflect.Descriptor instead.
 func (*CommandResult) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{41}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *CommandResult) GetCode() ResultCode {
@@ -4371,10 +4466,17 @@ func (x *CommandResult) GetIncarnation() uint32 {
 	return 0
 }
 
+func (x *CommandResult) GetSpared() uint32 {
+	if x != nil {
+		return x.Spared
+	}
+	return 0
+}
+
 // Batch is commands of one client, applied in order.
 type Batch struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The client, 16 random bytes, new for each life of the client.
+	// The client, 16 random bytes, new at each start of the client.
 	ClientId []byte `protobuf:"bytes,1,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"`
 	// The client will not repeat any command up to this sequence number, so their results may be forgotten.
 	Acked uint64 `protobuf:"varint,2,opt,name=acked,proto3" json:"acked,omitempty"`
@@ -4386,7 +4488,7 @@ type Batch struct {
 
 func (x *Batch) Reset() {
 	*x = Batch{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[42]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4398,7 +4500,7 @@ func (x *Batch) String() string {
 func (*Batch) ProtoMessage() {}
 
 func (x *Batch) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[42]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4411,7 +4513,7 @@ func (x *Batch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Batch.ProtoReflect.Descriptor instead.
 func (*Batch) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{42}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Batch) GetClientId() []byte {
@@ -4446,7 +4548,7 @@ type BatchResult struct {
 
 func (x *BatchResult) Reset() {
 	*x = BatchResult{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[43]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4458,7 +4560,7 @@ func (x *BatchResult) String() string {
 func (*BatchResult) ProtoMessage() {}
 
 func (x *BatchResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[43]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4471,7 +4573,7 @@ func (x *BatchResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchResult.ProtoReflect.Descriptor instead.
 func (*BatchResult) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{43}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *BatchResult) GetResults() []*CommandResult {
@@ -4496,7 +4598,7 @@ type LogEntry struct {
 
 func (x *LogEntry) Reset() {
 	*x = LogEntry{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[44]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4508,7 +4610,7 @@ func (x *LogEntry) String() string {
 func (*LogEntry) ProtoMessage() {}
 
 func (x *LogEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[44]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4521,7 +4623,7 @@ func (x *LogEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogEntry.ProtoReflect.Descriptor instead.
 func (*LogEntry) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{44}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *LogEntry) GetVersion() uint32 {
@@ -4566,7 +4668,7 @@ type Effect struct {
 
 func (x *Effect) Reset() {
 	*x = Effect{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[45]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4578,7 +4680,7 @@ func (x *Effect) String() string {
 func (*Effect) ProtoMessage() {}
 
 func (x *Effect) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[45]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4591,7 +4693,7 @@ func (x *Effect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Effect.ProtoReflect.Descriptor instead.
 func (*Effect) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{45}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Effect) GetId() uint64 {
@@ -4678,7 +4780,7 @@ type DrainEffect struct {
 
 func (x *DrainEffect) Reset() {
 	*x = DrainEffect{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[46]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4690,7 +4792,7 @@ func (x *DrainEffect) String() string {
 func (*DrainEffect) ProtoMessage() {}
 
 func (x *DrainEffect) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[46]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4703,7 +4805,7 @@ func (x *DrainEffect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainEffect.ProtoReflect.Descriptor instead.
 func (*DrainEffect) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{46}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *DrainEffect) GetReason() string {
@@ -4728,7 +4830,7 @@ type EndActorEffect struct {
 
 func (x *EndActorEffect) Reset() {
 	*x = EndActorEffect{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[47]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4740,7 +4842,7 @@ func (x *EndActorEffect) String() string {
 func (*EndActorEffect) ProtoMessage() {}
 
 func (x *EndActorEffect) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[47]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4753,7 +4855,7 @@ func (x *EndActorEffect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndActorEffect.ProtoReflect.Descriptor instead.
 func (*EndActorEffect) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{47}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *EndActorEffect) GetActorId() []byte {
@@ -4788,7 +4890,7 @@ type EndJobEffect struct {
 
 func (x *EndJobEffect) Reset() {
 	*x = EndJobEffect{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[48]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4800,7 +4902,7 @@ func (x *EndJobEffect) String() string {
 func (*EndJobEffect) ProtoMessage() {}
 
 func (x *EndJobEffect) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[48]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4813,7 +4915,7 @@ func (x *EndJobEffect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndJobEffect.ProtoReflect.Descriptor instead.
 func (*EndJobEffect) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{48}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *EndJobEffect) GetJobId() []byte {
@@ -4840,7 +4942,7 @@ type ClientRecord struct {
 
 func (x *ClientRecord) Reset() {
 	*x = ClientRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[49]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4852,7 +4954,7 @@ func (x *ClientRecord) String() string {
 func (*ClientRecord) ProtoMessage() {}
 
 func (x *ClientRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[49]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4865,7 +4967,7 @@ func (x *ClientRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientRecord.ProtoReflect.Descriptor instead.
 func (*ClientRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{49}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ClientRecord) GetClientId() []byte {
@@ -4911,7 +5013,7 @@ type ResultRecord struct {
 
 func (x *ResultRecord) Reset() {
 	*x = ResultRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[50]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4923,7 +5025,7 @@ func (x *ResultRecord) String() string {
 func (*ResultRecord) ProtoMessage() {}
 
 func (x *ResultRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[50]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4936,7 +5038,7 @@ func (x *ResultRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultRecord.ProtoReflect.Descriptor instead.
 func (*ResultRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{50}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ResultRecord) GetClientId() []byte {
@@ -4991,7 +5093,7 @@ type StateHeader struct {
 
 func (x *StateHeader) Reset() {
 	*x = StateHeader{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[51]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5003,7 +5105,7 @@ func (x *StateHeader) String() string {
 func (*StateHeader) ProtoMessage() {}
 
 func (x *StateHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[51]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5016,7 +5118,7 @@ func (x *StateHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateHeader.ProtoReflect.Descriptor instead.
 func (*StateHeader) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{51}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *StateHeader) GetShard() uint32 {
@@ -5117,7 +5219,7 @@ type SnapshotRecord struct {
 
 func (x *SnapshotRecord) Reset() {
 	*x = SnapshotRecord{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[52]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5129,7 +5231,7 @@ func (x *SnapshotRecord) String() string {
 func (*SnapshotRecord) ProtoMessage() {}
 
 func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[52]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5142,7 +5244,7 @@ func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRecord.ProtoReflect.Descriptor instead.
 func (*SnapshotRecord) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{52}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *SnapshotRecord) GetKind() isSnapshotRecord_Kind {
@@ -5281,7 +5383,7 @@ type SnapshotTrailer struct {
 
 func (x *SnapshotTrailer) Reset() {
 	*x = SnapshotTrailer{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[53]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5293,7 +5395,7 @@ func (x *SnapshotTrailer) String() string {
 func (*SnapshotTrailer) ProtoMessage() {}
 
 func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[53]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5306,7 +5408,7 @@ func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTrailer.ProtoReflect.Descriptor instead.
 func (*SnapshotTrailer) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{53}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *SnapshotTrailer) GetFrames() uint64 {
@@ -5334,7 +5436,7 @@ type ApplyCommandsRequest struct {
 
 func (x *ApplyCommandsRequest) Reset() {
 	*x = ApplyCommandsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[54]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5346,7 +5448,7 @@ func (x *ApplyCommandsRequest) String() string {
 func (*ApplyCommandsRequest) ProtoMessage() {}
 
 func (x *ApplyCommandsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[54]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5359,7 +5461,7 @@ func (x *ApplyCommandsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyCommandsRequest.ProtoReflect.Descriptor instead.
 func (*ApplyCommandsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{54}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ApplyCommandsRequest) GetBatch() *Batch {
@@ -5380,7 +5482,7 @@ type ApplyCommandsResponse struct {
 
 func (x *ApplyCommandsResponse) Reset() {
 	*x = ApplyCommandsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[55]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5392,7 +5494,7 @@ func (x *ApplyCommandsResponse) String() string {
 func (*ApplyCommandsResponse) ProtoMessage() {}
 
 func (x *ApplyCommandsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[55]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5405,7 +5507,7 @@ func (x *ApplyCommandsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyCommandsResponse.ProtoReflect.Descriptor instead.
 func (*ApplyCommandsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{55}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ApplyCommandsResponse) GetResult() *BatchResult {
@@ -5428,7 +5530,7 @@ type GetRecordsRequest struct {
 
 func (x *GetRecordsRequest) Reset() {
 	*x = GetRecordsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[56]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5440,7 +5542,7 @@ func (x *GetRecordsRequest) String() string {
 func (*GetRecordsRequest) ProtoMessage() {}
 
 func (x *GetRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[56]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5453,7 +5555,7 @@ func (x *GetRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRecordsRequest.ProtoReflect.Descriptor instead.
 func (*GetRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{56}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *GetRecordsRequest) GetConsistency() Consistency {
@@ -5483,7 +5585,7 @@ type GetRecordsResponse struct {
 
 func (x *GetRecordsResponse) Reset() {
 	*x = GetRecordsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[57]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5495,7 +5597,7 @@ func (x *GetRecordsResponse) String() string {
 func (*GetRecordsResponse) ProtoMessage() {}
 
 func (x *GetRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[57]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5508,7 +5610,7 @@ func (x *GetRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRecordsResponse.ProtoReflect.Descriptor instead.
 func (*GetRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{57}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *GetRecordsResponse) GetRecords() []*Record {
@@ -5549,7 +5651,7 @@ type ListRecordsRequest struct {
 
 func (x *ListRecordsRequest) Reset() {
 	*x = ListRecordsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[58]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5561,7 +5663,7 @@ func (x *ListRecordsRequest) String() string {
 func (*ListRecordsRequest) ProtoMessage() {}
 
 func (x *ListRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[58]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5574,7 +5676,7 @@ func (x *ListRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRecordsRequest.ProtoReflect.Descriptor instead.
 func (*ListRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{58}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ListRecordsRequest) GetConsistency() Consistency {
@@ -5641,7 +5743,7 @@ type ListRecordsResponse struct {
 
 func (x *ListRecordsResponse) Reset() {
 	*x = ListRecordsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[59]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5653,7 +5755,7 @@ func (x *ListRecordsResponse) String() string {
 func (*ListRecordsResponse) ProtoMessage() {}
 
 func (x *ListRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[59]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5666,7 +5768,7 @@ func (x *ListRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRecordsResponse.ProtoReflect.Descriptor instead.
 func (*ListRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{59}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ListRecordsResponse) GetRecords() []*Record {
@@ -5709,7 +5811,7 @@ type WatchRecordsRequest struct {
 
 func (x *WatchRecordsRequest) Reset() {
 	*x = WatchRecordsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[60]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5721,7 +5823,7 @@ func (x *WatchRecordsRequest) String() string {
 func (*WatchRecordsRequest) ProtoMessage() {}
 
 func (x *WatchRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[60]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5734,7 +5836,7 @@ func (x *WatchRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRecordsRequest.ProtoReflect.Descriptor instead.
 func (*WatchRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{60}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *WatchRecordsRequest) GetPrefix() *RecordKey {
@@ -5783,7 +5885,7 @@ type WatchRecordsResponse struct {
 
 func (x *WatchRecordsResponse) Reset() {
 	*x = WatchRecordsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[61]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5795,7 +5897,7 @@ func (x *WatchRecordsResponse) String() string {
 func (*WatchRecordsResponse) ProtoMessage() {}
 
 func (x *WatchRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[61]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5808,7 +5910,7 @@ func (x *WatchRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRecordsResponse.ProtoReflect.Descriptor instead.
 func (*WatchRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{61}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *WatchRecordsResponse) GetEvents() []*RecordEvent {
@@ -5856,7 +5958,7 @@ type RecordEvent struct {
 
 func (x *RecordEvent) Reset() {
 	*x = RecordEvent{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[62]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5868,7 +5970,7 @@ func (x *RecordEvent) String() string {
 func (*RecordEvent) ProtoMessage() {}
 
 func (x *RecordEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[62]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5881,7 +5983,7 @@ func (x *RecordEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordEvent.ProtoReflect.Descriptor instead.
 func (*RecordEvent) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{62}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *RecordEvent) GetType() EventType {
@@ -5915,7 +6017,7 @@ func (x *RecordEvent) GetRevision() uint64 {
 // WatchEffectsRequest opens the stream of a node's effects.
 type WatchEffectsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The node. The stream fails with FAILED_PRECONDITION when that life of the node is not, or no longer, alive.
+	// The node. The stream fails with FAILED_PRECONDITION when that epoch of the node is not, or no longer, alive.
 	Node          *NodeRef `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5923,7 +6025,7 @@ type WatchEffectsRequest struct {
 
 func (x *WatchEffectsRequest) Reset() {
 	*x = WatchEffectsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[63]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5935,7 +6037,7 @@ func (x *WatchEffectsRequest) String() string {
 func (*WatchEffectsRequest) ProtoMessage() {}
 
 func (x *WatchEffectsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[63]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5948,7 +6050,7 @@ func (x *WatchEffectsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEffectsRequest.ProtoReflect.Descriptor instead.
 func (*WatchEffectsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{63}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *WatchEffectsRequest) GetNode() *NodeRef {
@@ -5969,7 +6071,7 @@ type WatchEffectsResponse struct {
 
 func (x *WatchEffectsResponse) Reset() {
 	*x = WatchEffectsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[64]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5981,7 +6083,7 @@ func (x *WatchEffectsResponse) String() string {
 func (*WatchEffectsResponse) ProtoMessage() {}
 
 func (x *WatchEffectsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[64]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5994,7 +6096,7 @@ func (x *WatchEffectsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEffectsResponse.ProtoReflect.Descriptor instead.
 func (*WatchEffectsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{64}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *WatchEffectsResponse) GetEffects() []*Effect {
@@ -6017,7 +6119,7 @@ type GetShardRequest struct {
 
 func (x *GetShardRequest) Reset() {
 	*x = GetShardRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[65]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6029,7 +6131,7 @@ func (x *GetShardRequest) String() string {
 func (*GetShardRequest) ProtoMessage() {}
 
 func (x *GetShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[65]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6042,7 +6144,7 @@ func (x *GetShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetShardRequest.ProtoReflect.Descriptor instead.
 func (*GetShardRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{65}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *GetShardRequest) GetWithHash() bool {
@@ -6086,7 +6188,7 @@ type GetShardResponse struct {
 
 func (x *GetShardResponse) Reset() {
 	*x = GetShardResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[66]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6098,7 +6200,7 @@ func (x *GetShardResponse) String() string {
 func (*GetShardResponse) ProtoMessage() {}
 
 func (x *GetShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[66]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6111,7 +6213,7 @@ func (x *GetShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetShardResponse.ProtoReflect.Descriptor instead.
 func (*GetShardResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{66}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *GetShardResponse) GetShard() uint32 {
@@ -6177,10 +6279,10 @@ func (x *GetShardResponse) GetRecords() []uint64 {
 	return nil
 }
 
-// BeatRequest is one beat.
+// BeatRequest is one heartbeat.
 type BeatRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The node that lives.
+	// The node that sends it.
 	Ref *NodeRef `protobuf:"bytes,1,opt,name=ref,proto3" json:"ref,omitempty"`
 	// What it has free, by name as in NodeRecord.resources; at most 64. Below zero where more was taken than it has.
 	Free []*Quantity `protobuf:"bytes,2,rep,name=free,proto3" json:"free,omitempty"`
@@ -6192,7 +6294,7 @@ type BeatRequest struct {
 
 func (x *BeatRequest) Reset() {
 	*x = BeatRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[67]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6204,7 +6306,7 @@ func (x *BeatRequest) String() string {
 func (*BeatRequest) ProtoMessage() {}
 
 func (x *BeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[67]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6217,7 +6319,7 @@ func (x *BeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeatRequest.ProtoReflect.Descriptor instead.
 func (*BeatRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{67}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *BeatRequest) GetRef() *NodeRef {
@@ -6244,9 +6346,9 @@ func (x *BeatRequest) GetQueued() uint32 {
 // BeatResponse answers it.
 type BeatResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// How long after this beat the node is taken for dead, in nanoseconds; 0 is never.
+	// How long after this heartbeat the node is declared dead, in nanoseconds; 0 is never.
 	LeaseNs int64 `protobuf:"varint,1,opt,name=lease_ns,json=leaseNs,proto3" json:"lease_ns,omitempty"`
-	// Addresses of the servers that vote: any of them takes the next beat.
+	// Addresses of the voting servers. Any of them accepts the next heartbeat.
 	Servers       []string `protobuf:"bytes,2,rep,name=servers,proto3" json:"servers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6254,7 +6356,7 @@ type BeatResponse struct {
 
 func (x *BeatResponse) Reset() {
 	*x = BeatResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[68]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6266,7 +6368,7 @@ func (x *BeatResponse) String() string {
 func (*BeatResponse) ProtoMessage() {}
 
 func (x *BeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[68]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6279,7 +6381,7 @@ func (x *BeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeatResponse.ProtoReflect.Descriptor instead.
 func (*BeatResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{68}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *BeatResponse) GetLeaseNs() int64 {
@@ -6311,7 +6413,7 @@ type FindRoomRequest struct {
 	NodeId []byte `protobuf:"bytes,5,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	// Most answers; 0 is 1, and the most is 100.
 	Nodes uint32 `protobuf:"varint,6,opt,name=nodes,proto3" json:"nodes,omitempty"`
-	// How many such tasks wait; 0 is 1. So much room is kept for who asks until the nodes beat again.
+	// How many such tasks wait; 0 is 1. Capacity for that many is set aside for the caller until the nodes' next heartbeats.
 	Tasks         uint32 `protobuf:"varint,7,opt,name=tasks,proto3" json:"tasks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6319,7 +6421,7 @@ type FindRoomRequest struct {
 
 func (x *FindRoomRequest) Reset() {
 	*x = FindRoomRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[69]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6331,7 +6433,7 @@ func (x *FindRoomRequest) String() string {
 func (*FindRoomRequest) ProtoMessage() {}
 
 func (x *FindRoomRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[69]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6344,7 +6446,7 @@ func (x *FindRoomRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRoomRequest.ProtoReflect.Descriptor instead.
 func (*FindRoomRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{69}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *FindRoomRequest) GetFrom() *NodeRef {
@@ -6396,7 +6498,7 @@ func (x *FindRoomRequest) GetTasks() uint32 {
 	return 0
 }
 
-// FindRoomResponse has the nodes, those with the most room first; empty when there is none that could run the work.
+// FindRoomResponse lists the selected nodes, those with the most free capacity first. It is empty if no node could run the work.
 type FindRoomResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The nodes.
@@ -6407,7 +6509,7 @@ type FindRoomResponse struct {
 
 func (x *FindRoomResponse) Reset() {
 	*x = FindRoomResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[70]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6419,7 +6521,7 @@ func (x *FindRoomResponse) String() string {
 func (*FindRoomResponse) ProtoMessage() {}
 
 func (x *FindRoomResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[70]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6432,7 +6534,7 @@ func (x *FindRoomResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRoomResponse.ProtoReflect.Descriptor instead.
 func (*FindRoomResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{70}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *FindRoomResponse) GetRooms() []*Room {
@@ -6442,7 +6544,7 @@ func (x *FindRoomResponse) GetRooms() []*Room {
 	return nil
 }
 
-// Room is a node that can run work.
+// Room is a selected node and its free capacity for the work.
 type Room struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The node.
@@ -6459,7 +6561,7 @@ type Room struct {
 
 func (x *Room) Reset() {
 	*x = Room{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[71]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6471,7 +6573,7 @@ func (x *Room) String() string {
 func (*Room) ProtoMessage() {}
 
 func (x *Room) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[71]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6484,7 +6586,7 @@ func (x *Room) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Room.ProtoReflect.Descriptor instead.
 func (*Room) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{71}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Room) GetRef() *NodeRef {
@@ -6535,7 +6637,7 @@ type PlaceBundlesRequest struct {
 
 func (x *PlaceBundlesRequest) Reset() {
 	*x = PlaceBundlesRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[72]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6547,7 +6649,7 @@ func (x *PlaceBundlesRequest) String() string {
 func (*PlaceBundlesRequest) ProtoMessage() {}
 
 func (x *PlaceBundlesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[72]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6560,7 +6662,7 @@ func (x *PlaceBundlesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlaceBundlesRequest.ProtoReflect.Descriptor instead.
 func (*PlaceBundlesRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{72}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *PlaceBundlesRequest) GetFrom() *NodeRef {
@@ -6609,7 +6711,7 @@ type BundleDemand struct {
 
 func (x *BundleDemand) Reset() {
 	*x = BundleDemand{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[73]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6621,7 +6723,7 @@ func (x *BundleDemand) String() string {
 func (*BundleDemand) ProtoMessage() {}
 
 func (x *BundleDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[73]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6634,7 +6736,7 @@ func (x *BundleDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BundleDemand.ProtoReflect.Descriptor instead.
 func (*BundleDemand) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{73}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *BundleDemand) GetDemand() []*Quantity {
@@ -6647,7 +6749,8 @@ func (x *BundleDemand) GetDemand() []*Quantity {
 // PlaceBundlesResponse has a place for every bundle, or for none.
 type PlaceBundlesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One for each bundle, in their order, with 1 as its tasks; empty when there is no place now. The room is kept until the nodes beat again.
+	// One for each bundle, in their order, with tasks set to 1; empty if the bundles do not fit now. The capacity is set aside until
+	// the nodes' next heartbeats.
 	Rooms []*Room `protobuf:"bytes,1,rep,name=rooms,proto3" json:"rooms,omitempty"`
 	// No set of the nodes that take work could have the bundles, however idle. Only what is certain is said: a node that joins may change it.
 	Never bool `protobuf:"varint,2,opt,name=never,proto3" json:"never,omitempty"`
@@ -6659,7 +6762,7 @@ type PlaceBundlesResponse struct {
 
 func (x *PlaceBundlesResponse) Reset() {
 	*x = PlaceBundlesResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[74]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6671,7 +6774,7 @@ func (x *PlaceBundlesResponse) String() string {
 func (*PlaceBundlesResponse) ProtoMessage() {}
 
 func (x *PlaceBundlesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[74]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6684,7 +6787,7 @@ func (x *PlaceBundlesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlaceBundlesResponse.ProtoReflect.Descriptor instead.
 func (*PlaceBundlesResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{74}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *PlaceBundlesResponse) GetRooms() []*Room {
@@ -6717,7 +6820,7 @@ type GetLoadsRequest struct {
 
 func (x *GetLoadsRequest) Reset() {
 	*x = GetLoadsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[75]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6729,7 +6832,7 @@ func (x *GetLoadsRequest) String() string {
 func (*GetLoadsRequest) ProtoMessage() {}
 
 func (x *GetLoadsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[75]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6742,10 +6845,10 @@ func (x *GetLoadsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoadsRequest.ProtoReflect.Descriptor instead.
 func (*GetLoadsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{75}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{76}
 }
 
-// GetLoadsResponse has a row for each node that beats.
+// GetLoadsResponse has a row for each node that sends heartbeats.
 type GetLoadsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The nodes, in no order.
@@ -6756,7 +6859,7 @@ type GetLoadsResponse struct {
 
 func (x *GetLoadsResponse) Reset() {
 	*x = GetLoadsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[76]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6768,7 +6871,7 @@ func (x *GetLoadsResponse) String() string {
 func (*GetLoadsResponse) ProtoMessage() {}
 
 func (x *GetLoadsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[76]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6781,7 +6884,7 @@ func (x *GetLoadsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoadsResponse.ProtoReflect.Descriptor instead.
 func (*GetLoadsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{76}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *GetLoadsResponse) GetLoads() []*NodeLoad {
@@ -6791,7 +6894,7 @@ func (x *GetLoadsResponse) GetLoads() []*NodeLoad {
 	return nil
 }
 
-// NodeLoad is what a node has said with its last beat.
+// NodeLoad is the content of a node's last heartbeat.
 type NodeLoad struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The node.
@@ -6800,7 +6903,7 @@ type NodeLoad struct {
 	Free []*Quantity `protobuf:"bytes,2,rep,name=free,proto3" json:"free,omitempty"`
 	// Tasks that wait there for resources or a worker.
 	Queued uint32 `protobuf:"varint,3,opt,name=queued,proto3" json:"queued,omitempty"`
-	// How long ago the beat came, in nanoseconds.
+	// How long ago the heartbeat arrived, in nanoseconds.
 	AgeNs         int64 `protobuf:"varint,4,opt,name=age_ns,json=ageNs,proto3" json:"age_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6808,7 +6911,7 @@ type NodeLoad struct {
 
 func (x *NodeLoad) Reset() {
 	*x = NodeLoad{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[77]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6820,7 +6923,7 @@ func (x *NodeLoad) String() string {
 func (*NodeLoad) ProtoMessage() {}
 
 func (x *NodeLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[77]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6833,7 +6936,7 @@ func (x *NodeLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeLoad.ProtoReflect.Descriptor instead.
 func (*NodeLoad) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{77}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *NodeLoad) GetRef() *NodeRef {
@@ -6873,7 +6976,7 @@ type JoinRequest struct {
 	Secret []byte `protobuf:"bytes,2,opt,name=secret,proto3" json:"secret,omitempty"`
 	// Certificate signing request in DER; its key is that of the node, and all else in it is ignored. At most 4 KiB.
 	SigningRequest []byte `protobuf:"bytes,3,opt,name=signing_request,json=signingRequest,proto3" json:"signing_request,omitempty"`
-	// The life of the node that joins. ALREADY_EXISTS: another process is that node.
+	// The id and epoch of the joining node. ALREADY_EXISTS: another process is that node.
 	Ref *NodeRef `protobuf:"bytes,4,opt,name=ref,proto3" json:"ref,omitempty"`
 	// Build of its binary, for people.
 	Build         string `protobuf:"bytes,5,opt,name=build,proto3" json:"build,omitempty"`
@@ -6883,7 +6986,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[78]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6895,7 +6998,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[78]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6908,7 +7011,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{78}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *JoinRequest) GetProtocol() uint32 {
@@ -6961,7 +7064,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[79]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6973,7 +7076,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[79]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6986,7 +7089,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{79}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *JoinResponse) GetCertificate() []byte {
@@ -7021,7 +7124,7 @@ type RenewRequest struct {
 
 func (x *RenewRequest) Reset() {
 	*x = RenewRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[80]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7033,7 +7136,7 @@ func (x *RenewRequest) String() string {
 func (*RenewRequest) ProtoMessage() {}
 
 func (x *RenewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[80]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7046,7 +7149,7 @@ func (x *RenewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewRequest.ProtoReflect.Descriptor instead.
 func (*RenewRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{80}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *RenewRequest) GetSigningRequest() []byte {
@@ -7067,7 +7170,7 @@ type RenewResponse struct {
 
 func (x *RenewResponse) Reset() {
 	*x = RenewResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[81]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7079,7 +7182,7 @@ func (x *RenewResponse) String() string {
 func (*RenewResponse) ProtoMessage() {}
 
 func (x *RenewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[81]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7092,7 +7195,7 @@ func (x *RenewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewResponse.ProtoReflect.Descriptor instead.
 func (*RenewResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{81}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *RenewResponse) GetCertificate() []byte {
@@ -7207,12 +7310,18 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\x05value\x18\x01 \x01(\fR\x05value\x12\x16\n" +
 	"\x06submit\x18\x02 \x01(\fR\x06submit\x12\x1a\n" +
 	"\btemplate\x18\x03 \x01(\fR\btemplate\x12\x14\n" +
-	"\x05needs\x18\x04 \x01(\fR\x05needs\"m\n" +
+	"\x05needs\x18\x04 \x01(\fR\x05needs\"\x89\x01\n" +
 	"\rDetachedActor\x12\x14\n" +
 	"\x05hello\x18\x01 \x01(\fR\x05hello\x12\x1a\n" +
 	"\btemplate\x18\x02 \x01(\fR\btemplate\x12\x16\n" +
 	"\x06submit\x18\x03 \x01(\fR\x06submit\x12\x12\n" +
-	"\x04puts\x18\x04 \x03(\fR\x04puts\"S\n" +
+	"\x04puts\x18\x04 \x03(\fR\x04puts\x12\x1a\n" +
+	"\bborrowed\x18\x05 \x01(\fR\bborrowed\"\xb5\x01\n" +
+	"\rDetachedGroup\x129\n" +
+	"\arequest\x18\x01 \x01(\v2\x1f.mobula.v1.CreatePlacementGroupR\arequest\x12\x1c\n" +
+	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12(\n" +
+	"\x05owner\x18\x03 \x01(\v2\x12.mobula.v1.NodeRefR\x05owner\x12!\n" +
+	"\fbundle_nodes\x18\x04 \x03(\fR\vbundleNodes\"S\n" +
 	"\rLineageRecord\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\fR\x06taskId\x12\x15\n" +
 	"\x06job_id\x18\x02 \x01(\fR\x05jobId\x12\x12\n" +
@@ -7318,12 +7427,13 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\tDeleteKey\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x18\n" +
-	"\aversion\x18\x03 \x01(\x04R\aversion\"|\n" +
+	"\aversion\x18\x03 \x01(\x04R\aversion\"\xa3\x01\n" +
 	"\fInheritActor\x12\x19\n" +
 	"\bactor_id\x18\x01 \x01(\fR\aactorId\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\fR\x04from\x12&\n" +
 	"\x04node\x18\x03 \x01(\v2\x12.mobula.v1.NodeRefR\x04node\x12\x15\n" +
-	"\x06job_id\x18\x04 \x01(\fR\x05jobId\"@\n" +
+	"\x06job_id\x18\x04 \x01(\fR\x05jobId\x12%\n" +
+	"\x0espare_shutdown\x18\x05 \x01(\bR\rspareShutdown\"@\n" +
 	"\n" +
 	"PutLineage\x122\n" +
 	"\arecords\x18\x01 \x03(\v2\x18.mobula.v1.LineageRecordR\arecords\"*\n" +
@@ -7378,7 +7488,7 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12+\n" +
 	"\arecords\x18\x02 \x03(\v2\x11.mobula.v1.RecordR\arecords\x12\x18\n" +
 	"\apartial\x18\x03 \x01(\bR\apartial\x12.\n" +
-	"\x06limits\x18\x04 \x01(\v2\x16.mobula.v1.StateLimitsR\x06limits\"\xf7\x01\n" +
+	"\x06limits\x18\x04 \x01(\v2\x16.mobula.v1.StateLimitsR\x06limits\"\x8f\x02\n" +
 	"\rCommandResult\x12)\n" +
 	"\x04code\x18\x01 \x01(\x0e2\x15.mobula.v1.ResultCodeR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x1a\n" +
@@ -7387,7 +7497,8 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\bactor_id\x18\x05 \x01(\fR\aactorId\x12\x18\n" +
 	"\aexisted\x18\x06 \x01(\bR\aexisted\x12\x18\n" +
 	"\aversion\x18\a \x01(\x04R\aversion\x12 \n" +
-	"\vincarnation\x18\b \x01(\rR\vincarnation\"j\n" +
+	"\vincarnation\x18\b \x01(\rR\vincarnation\x12\x16\n" +
+	"\x06spared\x18\t \x01(\rR\x06spared\"j\n" +
 	"\x05Batch\x12\x1b\n" +
 	"\tclient_id\x18\x01 \x01(\fR\bclientId\x12\x14\n" +
 	"\x05acked\x18\x02 \x01(\x04R\x05acked\x12.\n" +
@@ -7661,7 +7772,7 @@ func file_mobula_v1_controlplane_proto_rawDescGZIP() []byte {
 }
 
 var file_mobula_v1_controlplane_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_mobula_v1_controlplane_proto_msgTypes = make([]protoimpl.MessageInfo, 82)
+var file_mobula_v1_controlplane_proto_msgTypes = make([]protoimpl.MessageInfo, 83)
 var file_mobula_v1_controlplane_proto_goTypes = []any{
 	(Table)(0),                    // 0: mobula.v1.Table
 	(CauseKind)(0),                // 1: mobula.v1.CauseKind
@@ -7687,76 +7798,78 @@ var file_mobula_v1_controlplane_proto_goTypes = []any{
 	(*KeyRecord)(nil),             // 21: mobula.v1.KeyRecord
 	(*Will)(nil),                  // 22: mobula.v1.Will
 	(*DetachedActor)(nil),         // 23: mobula.v1.DetachedActor
-	(*LineageRecord)(nil),         // 24: mobula.v1.LineageRecord
-	(*Command)(nil),               // 25: mobula.v1.Command
-	(*RegisterNode)(nil),          // 26: mobula.v1.RegisterNode
-	(*DrainNode)(nil),             // 27: mobula.v1.DrainNode
-	(*MarkNodeDead)(nil),          // 28: mobula.v1.MarkNodeDead
-	(*StartJob)(nil),              // 29: mobula.v1.StartJob
-	(*FinishJob)(nil),             // 30: mobula.v1.FinishJob
-	(*CreateActor)(nil),           // 31: mobula.v1.CreateActor
-	(*MarkActorAlive)(nil),        // 32: mobula.v1.MarkActorAlive
-	(*MarkActorDead)(nil),         // 33: mobula.v1.MarkActorDead
-	(*EndActor)(nil),              // 34: mobula.v1.EndActor
-	(*PutFunctions)(nil),          // 35: mobula.v1.PutFunctions
-	(*PutKey)(nil),                // 36: mobula.v1.PutKey
-	(*DeleteKey)(nil),             // 37: mobula.v1.DeleteKey
-	(*InheritActor)(nil),          // 38: mobula.v1.InheritActor
-	(*PutLineage)(nil),            // 39: mobula.v1.PutLineage
-	(*DeleteLineage)(nil),         // 40: mobula.v1.DeleteLineage
-	(*AckEffects)(nil),            // 41: mobula.v1.AckEffects
-	(*StateLimits)(nil),           // 42: mobula.v1.StateLimits
-	(*SetLimits)(nil),             // 43: mobula.v1.SetLimits
-	(*ServerRecord)(nil),          // 44: mobula.v1.ServerRecord
-	(*Layout)(nil),                // 45: mobula.v1.Layout
-	(*ShardRecord)(nil),           // 46: mobula.v1.ShardRecord
-	(*SetLayout)(nil),             // 47: mobula.v1.SetLayout
-	(*Split)(nil),                 // 48: mobula.v1.Split
-	(*Adopt)(nil),                 // 49: mobula.v1.Adopt
-	(*Mirror)(nil),                // 50: mobula.v1.Mirror
-	(*CommandResult)(nil),         // 51: mobula.v1.CommandResult
-	(*Batch)(nil),                 // 52: mobula.v1.Batch
-	(*BatchResult)(nil),           // 53: mobula.v1.BatchResult
-	(*LogEntry)(nil),              // 54: mobula.v1.LogEntry
-	(*Effect)(nil),                // 55: mobula.v1.Effect
-	(*DrainEffect)(nil),           // 56: mobula.v1.DrainEffect
-	(*EndActorEffect)(nil),        // 57: mobula.v1.EndActorEffect
-	(*EndJobEffect)(nil),          // 58: mobula.v1.EndJobEffect
-	(*ClientRecord)(nil),          // 59: mobula.v1.ClientRecord
-	(*ResultRecord)(nil),          // 60: mobula.v1.ResultRecord
-	(*StateHeader)(nil),           // 61: mobula.v1.StateHeader
-	(*SnapshotRecord)(nil),        // 62: mobula.v1.SnapshotRecord
-	(*SnapshotTrailer)(nil),       // 63: mobula.v1.SnapshotTrailer
-	(*ApplyCommandsRequest)(nil),  // 64: mobula.v1.ApplyCommandsRequest
-	(*ApplyCommandsResponse)(nil), // 65: mobula.v1.ApplyCommandsResponse
-	(*GetRecordsRequest)(nil),     // 66: mobula.v1.GetRecordsRequest
-	(*GetRecordsResponse)(nil),    // 67: mobula.v1.GetRecordsResponse
-	(*ListRecordsRequest)(nil),    // 68: mobula.v1.ListRecordsRequest
-	(*ListRecordsResponse)(nil),   // 69: mobula.v1.ListRecordsResponse
-	(*WatchRecordsRequest)(nil),   // 70: mobula.v1.WatchRecordsRequest
-	(*WatchRecordsResponse)(nil),  // 71: mobula.v1.WatchRecordsResponse
-	(*RecordEvent)(nil),           // 72: mobula.v1.RecordEvent
-	(*WatchEffectsRequest)(nil),   // 73: mobula.v1.WatchEffectsRequest
-	(*WatchEffectsResponse)(nil),  // 74: mobula.v1.WatchEffectsResponse
-	(*GetShardRequest)(nil),       // 75: mobula.v1.GetShardRequest
-	(*GetShardResponse)(nil),      // 76: mobula.v1.GetShardResponse
-	(*BeatRequest)(nil),           // 77: mobula.v1.BeatRequest
-	(*BeatResponse)(nil),          // 78: mobula.v1.BeatResponse
-	(*FindRoomRequest)(nil),       // 79: mobula.v1.FindRoomRequest
-	(*FindRoomResponse)(nil),      // 80: mobula.v1.FindRoomResponse
-	(*Room)(nil),                  // 81: mobula.v1.Room
-	(*PlaceBundlesRequest)(nil),   // 82: mobula.v1.PlaceBundlesRequest
-	(*BundleDemand)(nil),          // 83: mobula.v1.BundleDemand
-	(*PlaceBundlesResponse)(nil),  // 84: mobula.v1.PlaceBundlesResponse
-	(*GetLoadsRequest)(nil),       // 85: mobula.v1.GetLoadsRequest
-	(*GetLoadsResponse)(nil),      // 86: mobula.v1.GetLoadsResponse
-	(*NodeLoad)(nil),              // 87: mobula.v1.NodeLoad
-	(*JoinRequest)(nil),           // 88: mobula.v1.JoinRequest
-	(*JoinResponse)(nil),          // 89: mobula.v1.JoinResponse
-	(*RenewRequest)(nil),          // 90: mobula.v1.RenewRequest
-	(*RenewResponse)(nil),         // 91: mobula.v1.RenewResponse
-	(Language)(0),                 // 92: mobula.v1.Language
-	(PlacementGroupStrategy)(0),   // 93: mobula.v1.PlacementGroupStrategy
+	(*DetachedGroup)(nil),         // 24: mobula.v1.DetachedGroup
+	(*LineageRecord)(nil),         // 25: mobula.v1.LineageRecord
+	(*Command)(nil),               // 26: mobula.v1.Command
+	(*RegisterNode)(nil),          // 27: mobula.v1.RegisterNode
+	(*DrainNode)(nil),             // 28: mobula.v1.DrainNode
+	(*MarkNodeDead)(nil),          // 29: mobula.v1.MarkNodeDead
+	(*StartJob)(nil),              // 30: mobula.v1.StartJob
+	(*FinishJob)(nil),             // 31: mobula.v1.FinishJob
+	(*CreateActor)(nil),           // 32: mobula.v1.CreateActor
+	(*MarkActorAlive)(nil),        // 33: mobula.v1.MarkActorAlive
+	(*MarkActorDead)(nil),         // 34: mobula.v1.MarkActorDead
+	(*EndActor)(nil),              // 35: mobula.v1.EndActor
+	(*PutFunctions)(nil),          // 36: mobula.v1.PutFunctions
+	(*PutKey)(nil),                // 37: mobula.v1.PutKey
+	(*DeleteKey)(nil),             // 38: mobula.v1.DeleteKey
+	(*InheritActor)(nil),          // 39: mobula.v1.InheritActor
+	(*PutLineage)(nil),            // 40: mobula.v1.PutLineage
+	(*DeleteLineage)(nil),         // 41: mobula.v1.DeleteLineage
+	(*AckEffects)(nil),            // 42: mobula.v1.AckEffects
+	(*StateLimits)(nil),           // 43: mobula.v1.StateLimits
+	(*SetLimits)(nil),             // 44: mobula.v1.SetLimits
+	(*ServerRecord)(nil),          // 45: mobula.v1.ServerRecord
+	(*Layout)(nil),                // 46: mobula.v1.Layout
+	(*ShardRecord)(nil),           // 47: mobula.v1.ShardRecord
+	(*SetLayout)(nil),             // 48: mobula.v1.SetLayout
+	(*Split)(nil),                 // 49: mobula.v1.Split
+	(*Adopt)(nil),                 // 50: mobula.v1.Adopt
+	(*Mirror)(nil),                // 51: mobula.v1.Mirror
+	(*CommandResult)(nil),         // 52: mobula.v1.CommandResult
+	(*Batch)(nil),                 // 53: mobula.v1.Batch
+	(*BatchResult)(nil),           // 54: mobula.v1.BatchResult
+	(*LogEntry)(nil),              // 55: mobula.v1.LogEntry
+	(*Effect)(nil),                // 56: mobula.v1.Effect
+	(*DrainEffect)(nil),           // 57: mobula.v1.DrainEffect
+	(*EndActorEffect)(nil),        // 58: mobula.v1.EndActorEffect
+	(*EndJobEffect)(nil),          // 59: mobula.v1.EndJobEffect
+	(*ClientRecord)(nil),          // 60: mobula.v1.ClientRecord
+	(*ResultRecord)(nil),          // 61: mobula.v1.ResultRecord
+	(*StateHeader)(nil),           // 62: mobula.v1.StateHeader
+	(*SnapshotRecord)(nil),        // 63: mobula.v1.SnapshotRecord
+	(*SnapshotTrailer)(nil),       // 64: mobula.v1.SnapshotTrailer
+	(*ApplyCommandsRequest)(nil),  // 65: mobula.v1.ApplyCommandsRequest
+	(*ApplyCommandsResponse)(nil), // 66: mobula.v1.ApplyCommandsResponse
+	(*GetRecordsRequest)(nil),     // 67: mobula.v1.GetRecordsRequest
+	(*GetRecordsResponse)(nil),    // 68: mobula.v1.GetRecordsResponse
+	(*ListRecordsRequest)(nil),    // 69: mobula.v1.ListRecordsRequest
+	(*ListRecordsResponse)(nil),   // 70: mobula.v1.ListRecordsResponse
+	(*WatchRecordsRequest)(nil),   // 71: mobula.v1.WatchRecordsRequest
+	(*WatchRecordsResponse)(nil),  // 72: mobula.v1.WatchRecordsResponse
+	(*RecordEvent)(nil),           // 73: mobula.v1.RecordEvent
+	(*WatchEffectsRequest)(nil),   // 74: mobula.v1.WatchEffectsRequest
+	(*WatchEffectsResponse)(nil),  // 75: mobula.v1.WatchEffectsResponse
+	(*GetShardRequest)(nil),       // 76: mobula.v1.GetShardRequest
+	(*GetShardResponse)(nil),      // 77: mobula.v1.GetShardResponse
+	(*BeatRequest)(nil),           // 78: mobula.v1.BeatRequest
+	(*BeatResponse)(nil),          // 79: mobula.v1.BeatResponse
+	(*FindRoomRequest)(nil),       // 80: mobula.v1.FindRoomRequest
+	(*FindRoomResponse)(nil),      // 81: mobula.v1.FindRoomResponse
+	(*Room)(nil),                  // 82: mobula.v1.Room
+	(*PlaceBundlesRequest)(nil),   // 83: mobula.v1.PlaceBundlesRequest
+	(*BundleDemand)(nil),          // 84: mobula.v1.BundleDemand
+	(*PlaceBundlesResponse)(nil),  // 85: mobula.v1.PlaceBundlesResponse
+	(*GetLoadsRequest)(nil),       // 86: mobula.v1.GetLoadsRequest
+	(*GetLoadsResponse)(nil),      // 87: mobula.v1.GetLoadsResponse
+	(*NodeLoad)(nil),              // 88: mobula.v1.NodeLoad
+	(*JoinRequest)(nil),           // 89: mobula.v1.JoinRequest
+	(*JoinResponse)(nil),          // 90: mobula.v1.JoinResponse
+	(*RenewRequest)(nil),          // 91: mobula.v1.RenewRequest
+	(*RenewResponse)(nil),         // 92: mobula.v1.RenewResponse
+	(Language)(0),                 // 93: mobula.v1.Language
+	(*CreatePlacementGroup)(nil),  // 94: mobula.v1.CreatePlacementGroup
+	(PlacementGroupStrategy)(0),   // 95: mobula.v1.PlacementGroupStrategy
 }
 var file_mobula_v1_controlplane_proto_depIdxs = []int32{
 	0,   // 0: mobula.v1.RecordKey.table:type_name -> mobula.v1.Table
@@ -7766,7 +7879,7 @@ var file_mobula_v1_controlplane_proto_depIdxs = []int32{
 	19,  // 4: mobula.v1.Record.name:type_name -> mobula.v1.NameRecord
 	20,  // 5: mobula.v1.Record.function:type_name -> mobula.v1.FunctionRecord
 	21,  // 6: mobula.v1.Record.key:type_name -> mobula.v1.KeyRecord
-	24,  // 7: mobula.v1.Record.lineage:type_name -> mobula.v1.LineageRecord
+	25,  // 7: mobula.v1.Record.lineage:type_name -> mobula.v1.LineageRecord
 	1,   // 8: mobula.v1.Cause.kind:type_name -> mobula.v1.CauseKind
 	12,  // 9: mobula.v1.Cause.node:type_name -> mobula.v1.NodeRef
 	12,  // 10: mobula.v1.NodeRecord.ref:type_name -> mobula.v1.NodeRef
@@ -7775,7 +7888,7 @@ var file_mobula_v1_controlplane_proto_depIdxs = []int32{
 	15,  // 13: mobula.v1.NodeRecord.labels:type_name -> mobula.v1.NodeLabel
 	13,  // 14: mobula.v1.NodeRecord.cause:type_name -> mobula.v1.Cause
 	3,   // 15: mobula.v1.JobRecord.status:type_name -> mobula.v1.JobStatus
-	92,  // 16: mobula.v1.JobRecord.language:type_name -> mobula.v1.Language
+	93,  // 16: mobula.v1.JobRecord.language:type_name -> mobula.v1.Language
 	12,  // 17: mobula.v1.JobRecord.node:type_name -> mobula.v1.NodeRef
 	13,  // 18: mobula.v1.JobRecord.cause:type_name -> mobula.v1.Cause
 	4,   // 19: mobula.v1.ActorRecord.status:type_name -> mobula.v1.ActorStatus
@@ -7783,133 +7896,135 @@ var file_mobula_v1_controlplane_proto_depIdxs = []int32{
 	13,  // 21: mobula.v1.ActorRecord.cause:type_name -> mobula.v1.Cause
 	12,  // 22: mobula.v1.ActorRecord.home:type_name -> mobula.v1.NodeRef
 	18,  // 23: mobula.v1.NameRecord.actor:type_name -> mobula.v1.ActorRecord
-	92,  // 24: mobula.v1.FunctionRecord.language:type_name -> mobula.v1.Language
-	26,  // 25: mobula.v1.Command.register_node:type_name -> mobula.v1.RegisterNode
-	27,  // 26: mobula.v1.Command.drain_node:type_name -> mobula.v1.DrainNode
-	28,  // 27: mobula.v1.Command.mark_node_dead:type_name -> mobula.v1.MarkNodeDead
-	29,  // 28: mobula.v1.Command.start_job:type_name -> mobula.v1.StartJob
-	30,  // 29: mobula.v1.Command.finish_job:type_name -> mobula.v1.FinishJob
-	31,  // 30: mobula.v1.Command.create_actor:type_name -> mobula.v1.CreateActor
-	32,  // 31: mobula.v1.Command.mark_actor_alive:type_name -> mobula.v1.MarkActorAlive
-	33,  // 32: mobula.v1.Command.mark_actor_dead:type_name -> mobula.v1.MarkActorDead
-	34,  // 33: mobula.v1.Command.end_actor:type_name -> mobula.v1.EndActor
-	35,  // 34: mobula.v1.Command.put_functions:type_name -> mobula.v1.PutFunctions
-	36,  // 35: mobula.v1.Command.put_key:type_name -> mobula.v1.PutKey
-	37,  // 36: mobula.v1.Command.delete_key:type_name -> mobula.v1.DeleteKey
-	39,  // 37: mobula.v1.Command.put_lineage:type_name -> mobula.v1.PutLineage
-	40,  // 38: mobula.v1.Command.delete_lineage:type_name -> mobula.v1.DeleteLineage
-	41,  // 39: mobula.v1.Command.ack_effects:type_name -> mobula.v1.AckEffects
-	43,  // 40: mobula.v1.Command.set_limits:type_name -> mobula.v1.SetLimits
-	47,  // 41: mobula.v1.Command.set_layout:type_name -> mobula.v1.SetLayout
-	48,  // 42: mobula.v1.Command.split:type_name -> mobula.v1.Split
-	49,  // 43: mobula.v1.Command.adopt:type_name -> mobula.v1.Adopt
-	50,  // 44: mobula.v1.Command.mirror:type_name -> mobula.v1.Mirror
-	38,  // 45: mobula.v1.Command.inherit_actor:type_name -> mobula.v1.InheritActor
-	12,  // 46: mobula.v1.RegisterNode.ref:type_name -> mobula.v1.NodeRef
-	14,  // 47: mobula.v1.RegisterNode.resources:type_name -> mobula.v1.Quantity
-	15,  // 48: mobula.v1.RegisterNode.labels:type_name -> mobula.v1.NodeLabel
-	12,  // 49: mobula.v1.DrainNode.ref:type_name -> mobula.v1.NodeRef
-	12,  // 50: mobula.v1.MarkNodeDead.ref:type_name -> mobula.v1.NodeRef
-	13,  // 51: mobula.v1.MarkNodeDead.cause:type_name -> mobula.v1.Cause
-	92,  // 52: mobula.v1.StartJob.language:type_name -> mobula.v1.Language
-	12,  // 53: mobula.v1.StartJob.node:type_name -> mobula.v1.NodeRef
-	3,   // 54: mobula.v1.FinishJob.status:type_name -> mobula.v1.JobStatus
-	13,  // 55: mobula.v1.FinishJob.cause:type_name -> mobula.v1.Cause
-	12,  // 56: mobula.v1.CreateActor.node:type_name -> mobula.v1.NodeRef
-	12,  // 57: mobula.v1.MarkActorAlive.node:type_name -> mobula.v1.NodeRef
-	13,  // 58: mobula.v1.MarkActorDead.cause:type_name -> mobula.v1.Cause
-	20,  // 59: mobula.v1.PutFunctions.functions:type_name -> mobula.v1.FunctionRecord
-	9,   // 60: mobula.v1.PutKey.condition:type_name -> mobula.v1.PutKey.Condition
-	12,  // 61: mobula.v1.InheritActor.node:type_name -> mobula.v1.NodeRef
-	24,  // 62: mobula.v1.PutLineage.records:type_name -> mobula.v1.LineageRecord
-	12,  // 63: mobula.v1.AckEffects.node:type_name -> mobula.v1.NodeRef
-	42,  // 64: mobula.v1.SetLimits.limits:type_name -> mobula.v1.StateLimits
-	5,   // 65: mobula.v1.ServerRecord.status:type_name -> mobula.v1.ServerStatus
-	44,  // 66: mobula.v1.Layout.servers:type_name -> mobula.v1.ServerRecord
-	46,  // 67: mobula.v1.Layout.shards:type_name -> mobula.v1.ShardRecord
-	45,  // 68: mobula.v1.SetLayout.layout:type_name -> mobula.v1.Layout
-	62,  // 69: mobula.v1.Adopt.records:type_name -> mobula.v1.SnapshotRecord
-	11,  // 70: mobula.v1.Mirror.records:type_name -> mobula.v1.Record
-	42,  // 71: mobula.v1.Mirror.limits:type_name -> mobula.v1.StateLimits
-	6,   // 72: mobula.v1.CommandResult.code:type_name -> mobula.v1.ResultCode
-	25,  // 73: mobula.v1.Batch.commands:type_name -> mobula.v1.Command
-	51,  // 74: mobula.v1.BatchResult.results:type_name -> mobula.v1.CommandResult
-	52,  // 75: mobula.v1.LogEntry.batches:type_name -> mobula.v1.Batch
-	12,  // 76: mobula.v1.Effect.node:type_name -> mobula.v1.NodeRef
-	56,  // 77: mobula.v1.Effect.drain:type_name -> mobula.v1.DrainEffect
-	57,  // 78: mobula.v1.Effect.end_actor:type_name -> mobula.v1.EndActorEffect
-	58,  // 79: mobula.v1.Effect.end_job:type_name -> mobula.v1.EndJobEffect
-	51,  // 80: mobula.v1.ResultRecord.result:type_name -> mobula.v1.CommandResult
-	42,  // 81: mobula.v1.StateHeader.limits:type_name -> mobula.v1.StateLimits
-	45,  // 82: mobula.v1.StateHeader.layout:type_name -> mobula.v1.Layout
-	61,  // 83: mobula.v1.SnapshotRecord.header:type_name -> mobula.v1.StateHeader
-	11,  // 84: mobula.v1.SnapshotRecord.record:type_name -> mobula.v1.Record
-	59,  // 85: mobula.v1.SnapshotRecord.client:type_name -> mobula.v1.ClientRecord
-	60,  // 86: mobula.v1.SnapshotRecord.result:type_name -> mobula.v1.ResultRecord
-	55,  // 87: mobula.v1.SnapshotRecord.effect:type_name -> mobula.v1.Effect
-	63,  // 88: mobula.v1.SnapshotRecord.trailer:type_name -> mobula.v1.SnapshotTrailer
-	72,  // 89: mobula.v1.SnapshotRecord.journal:type_name -> mobula.v1.RecordEvent
-	52,  // 90: mobula.v1.ApplyCommandsRequest.batch:type_name -> mobula.v1.Batch
-	53,  // 91: mobula.v1.ApplyCommandsResponse.result:type_name -> mobula.v1.BatchResult
-	7,   // 92: mobula.v1.GetRecordsRequest.consistency:type_name -> mobula.v1.Consistency
-	10,  // 93: mobula.v1.GetRecordsRequest.keys:type_name -> mobula.v1.RecordKey
-	11,  // 94: mobula.v1.GetRecordsResponse.records:type_name -> mobula.v1.Record
-	7,   // 95: mobula.v1.ListRecordsRequest.consistency:type_name -> mobula.v1.Consistency
-	10,  // 96: mobula.v1.ListRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
-	11,  // 97: mobula.v1.ListRecordsResponse.records:type_name -> mobula.v1.Record
-	10,  // 98: mobula.v1.WatchRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
-	72,  // 99: mobula.v1.WatchRecordsResponse.events:type_name -> mobula.v1.RecordEvent
-	8,   // 100: mobula.v1.RecordEvent.type:type_name -> mobula.v1.EventType
-	10,  // 101: mobula.v1.RecordEvent.key:type_name -> mobula.v1.RecordKey
-	11,  // 102: mobula.v1.RecordEvent.record:type_name -> mobula.v1.Record
-	12,  // 103: mobula.v1.WatchEffectsRequest.node:type_name -> mobula.v1.NodeRef
-	55,  // 104: mobula.v1.WatchEffectsResponse.effects:type_name -> mobula.v1.Effect
-	42,  // 105: mobula.v1.GetShardResponse.limits:type_name -> mobula.v1.StateLimits
-	12,  // 106: mobula.v1.BeatRequest.ref:type_name -> mobula.v1.NodeRef
-	14,  // 107: mobula.v1.BeatRequest.free:type_name -> mobula.v1.Quantity
-	12,  // 108: mobula.v1.FindRoomRequest.from:type_name -> mobula.v1.NodeRef
-	14,  // 109: mobula.v1.FindRoomRequest.demand:type_name -> mobula.v1.Quantity
-	15,  // 110: mobula.v1.FindRoomRequest.labels:type_name -> mobula.v1.NodeLabel
-	81,  // 111: mobula.v1.FindRoomResponse.rooms:type_name -> mobula.v1.Room
-	12,  // 112: mobula.v1.Room.ref:type_name -> mobula.v1.NodeRef
-	12,  // 113: mobula.v1.PlaceBundlesRequest.from:type_name -> mobula.v1.NodeRef
-	83,  // 114: mobula.v1.PlaceBundlesRequest.bundles:type_name -> mobula.v1.BundleDemand
-	93,  // 115: mobula.v1.PlaceBundlesRequest.strategy:type_name -> mobula.v1.PlacementGroupStrategy
-	14,  // 116: mobula.v1.BundleDemand.demand:type_name -> mobula.v1.Quantity
-	81,  // 117: mobula.v1.PlaceBundlesResponse.rooms:type_name -> mobula.v1.Room
-	87,  // 118: mobula.v1.GetLoadsResponse.loads:type_name -> mobula.v1.NodeLoad
-	12,  // 119: mobula.v1.NodeLoad.ref:type_name -> mobula.v1.NodeRef
-	14,  // 120: mobula.v1.NodeLoad.free:type_name -> mobula.v1.Quantity
-	12,  // 121: mobula.v1.JoinRequest.ref:type_name -> mobula.v1.NodeRef
-	64,  // 122: mobula.v1.ControlPlaneService.ApplyCommands:input_type -> mobula.v1.ApplyCommandsRequest
-	66,  // 123: mobula.v1.ControlPlaneService.GetRecords:input_type -> mobula.v1.GetRecordsRequest
-	68,  // 124: mobula.v1.ControlPlaneService.ListRecords:input_type -> mobula.v1.ListRecordsRequest
-	70,  // 125: mobula.v1.ControlPlaneService.WatchRecords:input_type -> mobula.v1.WatchRecordsRequest
-	73,  // 126: mobula.v1.ControlPlaneService.WatchEffects:input_type -> mobula.v1.WatchEffectsRequest
-	75,  // 127: mobula.v1.ControlPlaneService.GetShard:input_type -> mobula.v1.GetShardRequest
-	77,  // 128: mobula.v1.ControlPlaneService.Beat:input_type -> mobula.v1.BeatRequest
-	79,  // 129: mobula.v1.ControlPlaneService.FindRoom:input_type -> mobula.v1.FindRoomRequest
-	82,  // 130: mobula.v1.ControlPlaneService.PlaceBundles:input_type -> mobula.v1.PlaceBundlesRequest
-	85,  // 131: mobula.v1.ControlPlaneService.GetLoads:input_type -> mobula.v1.GetLoadsRequest
-	88,  // 132: mobula.v1.ClusterService.Join:input_type -> mobula.v1.JoinRequest
-	90,  // 133: mobula.v1.ClusterService.Renew:input_type -> mobula.v1.RenewRequest
-	65,  // 134: mobula.v1.ControlPlaneService.ApplyCommands:output_type -> mobula.v1.ApplyCommandsResponse
-	67,  // 135: mobula.v1.ControlPlaneService.GetRecords:output_type -> mobula.v1.GetRecordsResponse
-	69,  // 136: mobula.v1.ControlPlaneService.ListRecords:output_type -> mobula.v1.ListRecordsResponse
-	71,  // 137: mobula.v1.ControlPlaneService.WatchRecords:output_type -> mobula.v1.WatchRecordsResponse
-	74,  // 138: mobula.v1.ControlPlaneService.WatchEffects:output_type -> mobula.v1.WatchEffectsResponse
-	76,  // 139: mobula.v1.ControlPlaneService.GetShard:output_type -> mobula.v1.GetShardResponse
-	78,  // 140: mobula.v1.ControlPlaneService.Beat:output_type -> mobula.v1.BeatResponse
-	80,  // 141: mobula.v1.ControlPlaneService.FindRoom:output_type -> mobula.v1.FindRoomResponse
-	84,  // 142: mobula.v1.ControlPlaneService.PlaceBundles:output_type -> mobula.v1.PlaceBundlesResponse
-	86,  // 143: mobula.v1.ControlPlaneService.GetLoads:output_type -> mobula.v1.GetLoadsResponse
-	89,  // 144: mobula.v1.ClusterService.Join:output_type -> mobula.v1.JoinResponse
-	91,  // 145: mobula.v1.ClusterService.Renew:output_type -> mobula.v1.RenewResponse
-	134, // [134:146] is the sub-list for method output_type
-	122, // [122:134] is the sub-list for method input_type
-	122, // [122:122] is the sub-list for extension type_name
-	122, // [122:122] is the sub-list for extension extendee
-	0,   // [0:122] is the sub-list for field type_name
+	93,  // 24: mobula.v1.FunctionRecord.language:type_name -> mobula.v1.Language
+	94,  // 25: mobula.v1.DetachedGroup.request:type_name -> mobula.v1.CreatePlacementGroup
+	12,  // 26: mobula.v1.DetachedGroup.owner:type_name -> mobula.v1.NodeRef
+	27,  // 27: mobula.v1.Command.register_node:type_name -> mobula.v1.RegisterNode
+	28,  // 28: mobula.v1.Command.drain_node:type_name -> mobula.v1.DrainNode
+	29,  // 29: mobula.v1.Command.mark_node_dead:type_name -> mobula.v1.MarkNodeDead
+	30,  // 30: mobula.v1.Command.start_job:type_name -> mobula.v1.StartJob
+	31,  // 31: mobula.v1.Command.finish_job:type_name -> mobula.v1.FinishJob
+	32,  // 32: mobula.v1.Command.create_actor:type_name -> mobula.v1.CreateActor
+	33,  // 33: mobula.v1.Command.mark_actor_alive:type_name -> mobula.v1.MarkActorAlive
+	34,  // 34: mobula.v1.Command.mark_actor_dead:type_name -> mobula.v1.MarkActorDead
+	35,  // 35: mobula.v1.Command.end_actor:type_name -> mobula.v1.EndActor
+	36,  // 36: mobula.v1.Command.put_functions:type_name -> mobula.v1.PutFunctions
+	37,  // 37: mobula.v1.Command.put_key:type_name -> mobula.v1.PutKey
+	38,  // 38: mobula.v1.Command.delete_key:type_name -> mobula.v1.DeleteKey
+	40,  // 39: mobula.v1.Command.put_lineage:type_name -> mobula.v1.PutLineage
+	41,  // 40: mobula.v1.Command.delete_lineage:type_name -> mobula.v1.DeleteLineage
+	42,  // 41: mobula.v1.Command.ack_effects:type_name -> mobula.v1.AckEffects
+	44,  // 42: mobula.v1.Command.set_limits:type_name -> mobula.v1.SetLimits
+	48,  // 43: mobula.v1.Command.set_layout:type_name -> mobula.v1.SetLayout
+	49,  // 44: mobula.v1.Command.split:type_name -> mobula.v1.Split
+	50,  // 45: mobula.v1.Command.adopt:type_name -> mobula.v1.Adopt
+	51,  // 46: mobula.v1.Command.mirror:type_name -> mobula.v1.Mirror
+	39,  // 47: mobula.v1.Command.inherit_actor:type_name -> mobula.v1.InheritActor
+	12,  // 48: mobula.v1.RegisterNode.ref:type_name -> mobula.v1.NodeRef
+	14,  // 49: mobula.v1.RegisterNode.resources:type_name -> mobula.v1.Quantity
+	15,  // 50: mobula.v1.RegisterNode.labels:type_name -> mobula.v1.NodeLabel
+	12,  // 51: mobula.v1.DrainNode.ref:type_name -> mobula.v1.NodeRef
+	12,  // 52: mobula.v1.MarkNodeDead.ref:type_name -> mobula.v1.NodeRef
+	13,  // 53: mobula.v1.MarkNodeDead.cause:type_name -> mobula.v1.Cause
+	93,  // 54: mobula.v1.StartJob.language:type_name -> mobula.v1.Language
+	12,  // 55: mobula.v1.StartJob.node:type_name -> mobula.v1.NodeRef
+	3,   // 56: mobula.v1.FinishJob.status:type_name -> mobula.v1.JobStatus
+	13,  // 57: mobula.v1.FinishJob.cause:type_name -> mobula.v1.Cause
+	12,  // 58: mobula.v1.CreateActor.node:type_name -> mobula.v1.NodeRef
+	12,  // 59: mobula.v1.MarkActorAlive.node:type_name -> mobula.v1.NodeRef
+	13,  // 60: mobula.v1.MarkActorDead.cause:type_name -> mobula.v1.Cause
+	20,  // 61: mobula.v1.PutFunctions.functions:type_name -> mobula.v1.FunctionRecord
+	9,   // 62: mobula.v1.PutKey.condition:type_name -> mobula.v1.PutKey.Condition
+	12,  // 63: mobula.v1.InheritActor.node:type_name -> mobula.v1.NodeRef
+	25,  // 64: mobula.v1.PutLineage.records:type_name -> mobula.v1.LineageRecord
+	12,  // 65: mobula.v1.AckEffects.node:type_name -> mobula.v1.NodeRef
+	43,  // 66: mobula.v1.SetLimits.limits:type_name -> mobula.v1.StateLimits
+	5,   // 67: mobula.v1.ServerRecord.status:type_name -> mobula.v1.ServerStatus
+	45,  // 68: mobula.v1.Layout.servers:type_name -> mobula.v1.ServerRecord
+	47,  // 69: mobula.v1.Layout.shards:type_name -> mobula.v1.ShardRecord
+	46,  // 70: mobula.v1.SetLayout.layout:type_name -> mobula.v1.Layout
+	63,  // 71: mobula.v1.Adopt.records:type_name -> mobula.v1.SnapshotRecord
+	11,  // 72: mobula.v1.Mirror.records:type_name -> mobula.v1.Record
+	43,  // 73: mobula.v1.Mirror.limits:type_name -> mobula.v1.StateLimits
+	6,   // 74: mobula.v1.CommandResult.code:type_name -> mobula.v1.ResultCode
+	26,  // 75: mobula.v1.Batch.commands:type_name -> mobula.v1.Command
+	52,  // 76: mobula.v1.BatchResult.results:type_name -> mobula.v1.CommandResult
+	53,  // 77: mobula.v1.LogEntry.batches:type_name -> mobula.v1.Batch
+	12,  // 78: mobula.v1.Effect.node:type_name -> mobula.v1.NodeRef
+	57,  // 79: mobula.v1.Effect.drain:type_name -> mobula.v1.DrainEffect
+	58,  // 80: mobula.v1.Effect.end_actor:type_name -> mobula.v1.EndActorEffect
+	59,  // 81: mobula.v1.Effect.end_job:type_name -> mobula.v1.EndJobEffect
+	52,  // 82: mobula.v1.ResultRecord.result:type_name -> mobula.v1.CommandResult
+	43,  // 83: mobula.v1.StateHeader.limits:type_name -> mobula.v1.StateLimits
+	46,  // 84: mobula.v1.StateHeader.layout:type_name -> mobula.v1.Layout
+	62,  // 85: mobula.v1.SnapshotRecord.header:type_name -> mobula.v1.StateHeader
+	11,  // 86: mobula.v1.SnapshotRecord.record:type_name -> mobula.v1.Record
+	60,  // 87: mobula.v1.SnapshotRecord.client:type_name -> mobula.v1.ClientRecord
+	61,  // 88: mobula.v1.SnapshotRecord.result:type_name -> mobula.v1.ResultRecord
+	56,  // 89: mobula.v1.SnapshotRecord.effect:type_name -> mobula.v1.Effect
+	64,  // 90: mobula.v1.SnapshotRecord.trailer:type_name -> mobula.v1.SnapshotTrailer
+	73,  // 91: mobula.v1.SnapshotRecord.journal:type_name -> mobula.v1.RecordEvent
+	53,  // 92: mobula.v1.ApplyCommandsRequest.batch:type_name -> mobula.v1.Batch
+	54,  // 93: mobula.v1.ApplyCommandsResponse.result:type_name -> mobula.v1.BatchResult
+	7,   // 94: mobula.v1.GetRecordsRequest.consistency:type_name -> mobula.v1.Consistency
+	10,  // 95: mobula.v1.GetRecordsRequest.keys:type_name -> mobula.v1.RecordKey
+	11,  // 96: mobula.v1.GetRecordsResponse.records:type_name -> mobula.v1.Record
+	7,   // 97: mobula.v1.ListRecordsRequest.consistency:type_name -> mobula.v1.Consistency
+	10,  // 98: mobula.v1.ListRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
+	11,  // 99: mobula.v1.ListRecordsResponse.records:type_name -> mobula.v1.Record
+	10,  // 100: mobula.v1.WatchRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
+	73,  // 101: mobula.v1.WatchRecordsResponse.events:type_name -> mobula.v1.RecordEvent
+	8,   // 102: mobula.v1.RecordEvent.type:type_name -> mobula.v1.EventType
+	10,  // 103: mobula.v1.RecordEvent.key:type_name -> mobula.v1.RecordKey
+	11,  // 104: mobula.v1.RecordEvent.record:type_name -> mobula.v1.Record
+	12,  // 105: mobula.v1.WatchEffectsRequest.node:type_name -> mobula.v1.NodeRef
+	56,  // 106: mobula.v1.WatchEffectsResponse.effects:type_name -> mobula.v1.Effect
+	43,  // 107: mobula.v1.GetShardResponse.limits:type_name -> mobula.v1.StateLimits
+	12,  // 108: mobula.v1.BeatRequest.ref:type_name -> mobula.v1.NodeRef
+	14,  // 109: mobula.v1.BeatRequest.free:type_name -> mobula.v1.Quantity
+	12,  // 110: mobula.v1.FindRoomRequest.from:type_name -> mobula.v1.NodeRef
+	14,  // 111: mobula.v1.FindRoomRequest.demand:type_name -> mobula.v1.Quantity
+	15,  // 112: mobula.v1.FindRoomRequest.labels:type_name -> mobula.v1.NodeLabel
+	82,  // 113: mobula.v1.FindRoomResponse.rooms:type_name -> mobula.v1.Room
+	12,  // 114: mobula.v1.Room.ref:type_name -> mobula.v1.NodeRef
+	12,  // 115: mobula.v1.PlaceBundlesRequest.from:type_name -> mobula.v1.NodeRef
+	84,  // 116: mobula.v1.PlaceBundlesRequest.bundles:type_name -> mobula.v1.BundleDemand
+	95,  // 117: mobula.v1.PlaceBundlesRequest.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	14,  // 118: mobula.v1.BundleDemand.demand:type_name -> mobula.v1.Quantity
+	82,  // 119: mobula.v1.PlaceBundlesResponse.rooms:type_name -> mobula.v1.Room
+	88,  // 120: mobula.v1.GetLoadsResponse.loads:type_name -> mobula.v1.NodeLoad
+	12,  // 121: mobula.v1.NodeLoad.ref:type_name -> mobula.v1.NodeRef
+	14,  // 122: mobula.v1.NodeLoad.free:type_name -> mobula.v1.Quantity
+	12,  // 123: mobula.v1.JoinRequest.ref:type_name -> mobula.v1.NodeRef
+	65,  // 124: mobula.v1.ControlPlaneService.ApplyCommands:input_type -> mobula.v1.ApplyCommandsRequest
+	67,  // 125: mobula.v1.ControlPlaneService.GetRecords:input_type -> mobula.v1.GetRecordsRequest
+	69,  // 126: mobula.v1.ControlPlaneService.ListRecords:input_type -> mobula.v1.ListRecordsRequest
+	71,  // 127: mobula.v1.ControlPlaneService.WatchRecords:input_type -> mobula.v1.WatchRecordsRequest
+	74,  // 128: mobula.v1.ControlPlaneService.WatchEffects:input_type -> mobula.v1.WatchEffectsRequest
+	76,  // 129: mobula.v1.ControlPlaneService.GetShard:input_type -> mobula.v1.GetShardRequest
+	78,  // 130: mobula.v1.ControlPlaneService.Beat:input_type -> mobula.v1.BeatRequest
+	80,  // 131: mobula.v1.ControlPlaneService.FindRoom:input_type -> mobula.v1.FindRoomRequest
+	83,  // 132: mobula.v1.ControlPlaneService.PlaceBundles:input_type -> mobula.v1.PlaceBundlesRequest
+	86,  // 133: mobula.v1.ControlPlaneService.GetLoads:input_type -> mobula.v1.GetLoadsRequest
+	89,  // 134: mobula.v1.ClusterService.Join:input_type -> mobula.v1.JoinRequest
+	91,  // 135: mobula.v1.ClusterService.Renew:input_type -> mobula.v1.RenewRequest
+	66,  // 136: mobula.v1.ControlPlaneService.ApplyCommands:output_type -> mobula.v1.ApplyCommandsResponse
+	68,  // 137: mobula.v1.ControlPlaneService.GetRecords:output_type -> mobula.v1.GetRecordsResponse
+	70,  // 138: mobula.v1.ControlPlaneService.ListRecords:output_type -> mobula.v1.ListRecordsResponse
+	72,  // 139: mobula.v1.ControlPlaneService.WatchRecords:output_type -> mobula.v1.WatchRecordsResponse
+	75,  // 140: mobula.v1.ControlPlaneService.WatchEffects:output_type -> mobula.v1.WatchEffectsResponse
+	77,  // 141: mobula.v1.ControlPlaneService.GetShard:output_type -> mobula.v1.GetShardResponse
+	79,  // 142: mobula.v1.ControlPlaneService.Beat:output_type -> mobula.v1.BeatResponse
+	81,  // 143: mobula.v1.ControlPlaneService.FindRoom:output_type -> mobula.v1.FindRoomResponse
+	85,  // 144: mobula.v1.ControlPlaneService.PlaceBundles:output_type -> mobula.v1.PlaceBundlesResponse
+	87,  // 145: mobula.v1.ControlPlaneService.GetLoads:output_type -> mobula.v1.GetLoadsResponse
+	90,  // 146: mobula.v1.ClusterService.Join:output_type -> mobula.v1.JoinResponse
+	92,  // 147: mobula.v1.ClusterService.Renew:output_type -> mobula.v1.RenewResponse
+	136, // [136:148] is the sub-list for method output_type
+	124, // [124:136] is the sub-list for method input_type
+	124, // [124:124] is the sub-list for extension type_name
+	124, // [124:124] is the sub-list for extension extendee
+	0,   // [0:124] is the sub-list for field type_name
 }
 
 func init() { file_mobula_v1_controlplane_proto_init() }
@@ -7928,7 +8043,7 @@ func file_mobula_v1_controlplane_proto_init() {
 		(*Record_Key)(nil),
 		(*Record_Lineage)(nil),
 	}
-	file_mobula_v1_controlplane_proto_msgTypes[15].OneofWrappers = []any{
+	file_mobula_v1_controlplane_proto_msgTypes[16].OneofWrappers = []any{
 		(*Command_RegisterNode)(nil),
 		(*Command_DrainNode)(nil),
 		(*Command_MarkNodeDead)(nil),
@@ -7951,12 +8066,12 @@ func file_mobula_v1_controlplane_proto_init() {
 		(*Command_Mirror)(nil),
 		(*Command_InheritActor)(nil),
 	}
-	file_mobula_v1_controlplane_proto_msgTypes[45].OneofWrappers = []any{
+	file_mobula_v1_controlplane_proto_msgTypes[46].OneofWrappers = []any{
 		(*Effect_Drain)(nil),
 		(*Effect_EndActor)(nil),
 		(*Effect_EndJob)(nil),
 	}
-	file_mobula_v1_controlplane_proto_msgTypes[52].OneofWrappers = []any{
+	file_mobula_v1_controlplane_proto_msgTypes[53].OneofWrappers = []any{
 		(*SnapshotRecord_Header)(nil),
 		(*SnapshotRecord_Record)(nil),
 		(*SnapshotRecord_Client)(nil),
@@ -7965,14 +8080,14 @@ func file_mobula_v1_controlplane_proto_init() {
 		(*SnapshotRecord_Trailer)(nil),
 		(*SnapshotRecord_Journal)(nil),
 	}
-	file_mobula_v1_controlplane_proto_msgTypes[60].OneofWrappers = []any{}
+	file_mobula_v1_controlplane_proto_msgTypes[61].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mobula_v1_controlplane_proto_rawDesc), len(file_mobula_v1_controlplane_proto_rawDesc)),
 			NumEnums:      10,
-			NumMessages:   82,
+			NumMessages:   83,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -58,14 +58,14 @@ type ControlPlaneServiceClient interface {
 	WatchEffects(ctx context.Context, in *WatchEffectsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchEffectsResponse], error)
 	// GetShard describes this server's replica of a shard.
 	GetShard(ctx context.Context, in *GetShardRequest, opts ...grpc.CallOption) (*GetShardResponse, error)
-	// Beat says that a node lives and what it has free. It is never written down. NOT_FOUND: the node is not registered yet; FAILED_PRECONDITION:
-	// that life of it is over, and it must end.
+	// Beat is a node's heartbeat, and reports its free resources. It is never written to the log. NOT_FOUND means that the node is not
+	// registered yet. FAILED_PRECONDITION means that this epoch of the node is dead, and the node must stop.
 	Beat(ctx context.Context, in *BeatRequest, opts ...grpc.CallOption) (*BeatResponse, error)
-	// FindRoom names nodes for work that one node cannot run, or not soon.
+	// FindRoom is node selection: it returns nodes with capacity for work that the calling node cannot run soon.
 	FindRoom(ctx context.Context, in *FindRoomRequest, opts ...grpc.CallOption) (*FindRoomResponse, error)
 	// PlaceBundles says to which nodes the bundles of a placement group should go. It reserves nothing: the nodes do.
 	PlaceBundles(ctx context.Context, in *PlaceBundlesRequest, opts ...grpc.CallOption) (*PlaceBundlesResponse, error)
-	// GetLoads tells what the nodes have said with their last beats.
+	// GetLoads returns the load that each node reported in its last heartbeat.
 	GetLoads(ctx context.Context, in *GetLoadsRequest, opts ...grpc.CallOption) (*GetLoadsResponse, error)
 }
 
@@ -218,14 +218,14 @@ type ControlPlaneServiceServer interface {
 	WatchEffects(*WatchEffectsRequest, grpc.ServerStreamingServer[WatchEffectsResponse]) error
 	// GetShard describes this server's replica of a shard.
 	GetShard(context.Context, *GetShardRequest) (*GetShardResponse, error)
-	// Beat says that a node lives and what it has free. It is never written down. NOT_FOUND: the node is not registered yet; FAILED_PRECONDITION:
-	// that life of it is over, and it must end.
+	// Beat is a node's heartbeat, and reports its free resources. It is never written to the log. NOT_FOUND means that the node is not
+	// registered yet. FAILED_PRECONDITION means that this epoch of the node is dead, and the node must stop.
 	Beat(context.Context, *BeatRequest) (*BeatResponse, error)
-	// FindRoom names nodes for work that one node cannot run, or not soon.
+	// FindRoom is node selection: it returns nodes with capacity for work that the calling node cannot run soon.
 	FindRoom(context.Context, *FindRoomRequest) (*FindRoomResponse, error)
 	// PlaceBundles says to which nodes the bundles of a placement group should go. It reserves nothing: the nodes do.
 	PlaceBundles(context.Context, *PlaceBundlesRequest) (*PlaceBundlesResponse, error)
-	// GetLoads tells what the nodes have said with their last beats.
+	// GetLoads returns the load that each node reported in its last heartbeat.
 	GetLoads(context.Context, *GetLoadsRequest) (*GetLoadsResponse, error)
 	mustEmbedUnimplementedControlPlaneServiceServer()
 }

@@ -5,7 +5,6 @@
 package mobulav1
 
 import (
-	fmt "fmt"
 	protohelpers "github.com/planetscale/vtprotobuf/protohelpers"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	io "io"
@@ -51,26 +50,26 @@ func (m *RecordKey) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.Name) > 0 {
 		i -= len(m.Name)
 		copy(dAtA[i:], m.Name)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Name)))
+		i = writeVarint(dAtA, i, uint64(len(m.Name)))
 		i--
 		dAtA[i] = 0x22
 	}
 	if len(m.Namespace) > 0 {
 		i -= len(m.Namespace)
 		copy(dAtA[i:], m.Namespace)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Namespace)))
+		i = writeVarint(dAtA, i, uint64(len(m.Namespace)))
 		i--
 		dAtA[i] = 0x1a
 	}
 	if len(m.Id) > 0 {
 		i -= len(m.Id)
 		copy(dAtA[i:], m.Id)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Id)))
+		i = writeVarint(dAtA, i, uint64(len(m.Id)))
 		i--
 		dAtA[i] = 0x12
 	}
 	if m.Table != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Table))
+		i = writeVarint(dAtA, i, uint64(m.Table))
 		i--
 		dAtA[i] = 0x8
 	}
@@ -132,11 +131,11 @@ func (m *Record_Node) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0xa
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -155,11 +154,11 @@ func (m *Record_Job) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x12
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x12
 	}
@@ -178,11 +177,11 @@ func (m *Record_Actor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x1a
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x1a
 	}
@@ -201,11 +200,11 @@ func (m *Record_Name) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x22
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x22
 	}
@@ -224,11 +223,11 @@ func (m *Record_Function) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x2a
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x2a
 	}
@@ -247,11 +246,11 @@ func (m *Record_Key) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x32
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x32
 	}
@@ -270,11 +269,11 @@ func (m *Record_Lineage) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x3a
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x3a
 	}
@@ -311,14 +310,14 @@ func (m *NodeRef) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if m.Epoch != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Epoch))
+		i = writeVarint(dAtA, i, uint64(m.Epoch))
 		i--
 		dAtA[i] = 0x10
 	}
 	if len(m.NodeId) > 0 {
 		i -= len(m.NodeId)
 		copy(dAtA[i:], m.NodeId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.NodeId)))
+		i = writeVarint(dAtA, i, uint64(len(m.NodeId)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -361,19 +360,19 @@ func (m *Cause) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x1a
 	}
 	if len(m.Message) > 0 {
 		i -= len(m.Message)
 		copy(dAtA[i:], m.Message)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Message)))
+		i = writeVarint(dAtA, i, uint64(len(m.Message)))
 		i--
 		dAtA[i] = 0x12
 	}
 	if m.Kind != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Kind))
+		i = writeVarint(dAtA, i, uint64(m.Kind))
 		i--
 		dAtA[i] = 0x8
 	}
@@ -411,14 +410,14 @@ func (m *Quantity) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if m.Units != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Units))
+		i = writeVarint(dAtA, i, uint64(m.Units))
 		i--
 		dAtA[i] = 0x10
 	}
 	if len(m.Name) > 0 {
 		i -= len(m.Name)
 		copy(dAtA[i:], m.Name)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Name)))
+		i = writeVarint(dAtA, i, uint64(len(m.Name)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -458,14 +457,14 @@ func (m *NodeLabel) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.Value) > 0 {
 		i -= len(m.Value)
 		copy(dAtA[i:], m.Value)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Value)))
+		i = writeVarint(dAtA, i, uint64(len(m.Value)))
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.Name) > 0 {
 		i -= len(m.Name)
 		copy(dAtA[i:], m.Name)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Name)))
+		i = writeVarint(dAtA, i, uint64(len(m.Name)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -505,7 +504,7 @@ func (m *NodeRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.DrainReason) > 0 {
 		i -= len(m.DrainReason)
 		copy(dAtA[i:], m.DrainReason)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.DrainReason)))
+		i = writeVarint(dAtA, i, uint64(len(m.DrainReason)))
 		i--
 		dAtA[i] = 0x6a
 	}
@@ -515,22 +514,22 @@ func (m *NodeRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x62
 	}
 	if m.EndedRevision != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.EndedRevision))
+		i = writeVarint(dAtA, i, uint64(m.EndedRevision))
 		i--
 		dAtA[i] = 0x58
 	}
 	if m.EndedUnixNs != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.EndedUnixNs))
+		i = writeVarint(dAtA, i, uint64(m.EndedUnixNs))
 		i--
 		dAtA[i] = 0x50
 	}
 	if m.RegisteredUnixNs != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.RegisteredUnixNs))
+		i = writeVarint(dAtA, i, uint64(m.RegisteredUnixNs))
 		i--
 		dAtA[i] = 0x48
 	}
@@ -541,7 +540,7 @@ func (m *NodeRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 				return 0, err
 			}
 			i -= size
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			i = writeVarint(dAtA, i, uint64(size))
 			i--
 			dAtA[i] = 0x42
 		}
@@ -553,39 +552,39 @@ func (m *NodeRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 				return 0, err
 			}
 			i -= size
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			i = writeVarint(dAtA, i, uint64(size))
 			i--
 			dAtA[i] = 0x3a
 		}
 	}
 	if m.Pid != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Pid))
+		i = writeVarint(dAtA, i, uint64(m.Pid))
 		i--
 		dAtA[i] = 0x30
 	}
 	if len(m.Build) > 0 {
 		i -= len(m.Build)
 		copy(dAtA[i:], m.Build)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Build)))
+		i = writeVarint(dAtA, i, uint64(len(m.Build)))
 		i--
 		dAtA[i] = 0x2a
 	}
 	if len(m.Hostname) > 0 {
 		i -= len(m.Hostname)
 		copy(dAtA[i:], m.Hostname)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Hostname)))
+		i = writeVarint(dAtA, i, uint64(len(m.Hostname)))
 		i--
 		dAtA[i] = 0x22
 	}
 	if len(m.Address) > 0 {
 		i -= len(m.Address)
 		copy(dAtA[i:], m.Address)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Address)))
+		i = writeVarint(dAtA, i, uint64(len(m.Address)))
 		i--
 		dAtA[i] = 0x1a
 	}
 	if m.Status != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Status))
+		i = writeVarint(dAtA, i, uint64(m.Status))
 		i--
 		dAtA[i] = 0x10
 	}
@@ -595,7 +594,7 @@ func (m *NodeRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -638,22 +637,22 @@ func (m *JobRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x5a
 	}
 	if m.EndedRevision != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.EndedRevision))
+		i = writeVarint(dAtA, i, uint64(m.EndedRevision))
 		i--
 		dAtA[i] = 0x50
 	}
 	if m.EndedUnixNs != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.EndedUnixNs))
+		i = writeVarint(dAtA, i, uint64(m.EndedUnixNs))
 		i--
 		dAtA[i] = 0x48
 	}
 	if m.StartedUnixNs != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.StartedUnixNs))
+		i = writeVarint(dAtA, i, uint64(m.StartedUnixNs))
 		i--
 		dAtA[i] = 0x40
 	}
@@ -663,43 +662,43 @@ func (m *JobRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x3a
 	}
 	if m.Pid != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Pid))
+		i = writeVarint(dAtA, i, uint64(m.Pid))
 		i--
 		dAtA[i] = 0x30
 	}
 	if m.Language != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Language))
+		i = writeVarint(dAtA, i, uint64(m.Language))
 		i--
 		dAtA[i] = 0x28
 	}
 	if len(m.Program) > 0 {
 		i -= len(m.Program)
 		copy(dAtA[i:], m.Program)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Program)))
+		i = writeVarint(dAtA, i, uint64(len(m.Program)))
 		i--
 		dAtA[i] = 0x22
 	}
 	if len(m.Namespace) > 0 {
 		i -= len(m.Namespace)
 		copy(dAtA[i:], m.Namespace)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Namespace)))
+		i = writeVarint(dAtA, i, uint64(len(m.Namespace)))
 		i--
 		dAtA[i] = 0x1a
 	}
 	if m.Status != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Status))
+		i = writeVarint(dAtA, i, uint64(m.Status))
 		i--
 		dAtA[i] = 0x10
 	}
 	if len(m.JobId) > 0 {
 		i -= len(m.JobId)
 		copy(dAtA[i:], m.JobId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.JobId)))
+		i = writeVarint(dAtA, i, uint64(len(m.JobId)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -737,7 +736,7 @@ func (m *ActorRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if m.Spared != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Spared))
+		i = writeVarint(dAtA, i, uint64(m.Spared))
 		i--
 		dAtA[i] = 0x1
 		i--
@@ -749,7 +748,7 @@ func (m *ActorRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x1
 		i--
@@ -761,47 +760,47 @@ func (m *ActorRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x1
 		i--
 		dAtA[i] = 0x92
 	}
 	if m.EndedRevision != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.EndedRevision))
+		i = writeVarint(dAtA, i, uint64(m.EndedRevision))
 		i--
 		dAtA[i] = 0x1
 		i--
 		dAtA[i] = 0x88
 	}
 	if m.EndedUnixNs != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.EndedUnixNs))
+		i = writeVarint(dAtA, i, uint64(m.EndedUnixNs))
 		i--
 		dAtA[i] = 0x1
 		i--
 		dAtA[i] = 0x80
 	}
 	if m.CreatedUnixNs != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.CreatedUnixNs))
+		i = writeVarint(dAtA, i, uint64(m.CreatedUnixNs))
 		i--
 		dAtA[i] = 0x78
 	}
 	if len(m.Spec) > 0 {
 		i -= len(m.Spec)
 		copy(dAtA[i:], m.Spec)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Spec)))
+		i = writeVarint(dAtA, i, uint64(len(m.Spec)))
 		i--
 		dAtA[i] = 0x72
 	}
 	if m.Pid != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Pid))
+		i = writeVarint(dAtA, i, uint64(m.Pid))
 		i--
 		dAtA[i] = 0x68
 	}
 	if len(m.WorkerId) > 0 {
 		i -= len(m.WorkerId)
 		copy(dAtA[i:], m.WorkerId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.WorkerId)))
+		i = writeVarint(dAtA, i, uint64(len(m.WorkerId)))
 		i--
 		dAtA[i] = 0x62
 	}
@@ -811,22 +810,22 @@ func (m *ActorRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x5a
 	}
 	if m.Incarnation != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Incarnation))
+		i = writeVarint(dAtA, i, uint64(m.Incarnation))
 		i--
 		dAtA[i] = 0x50
 	}
 	if m.Restarts != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Restarts))
+		i = writeVarint(dAtA, i, uint64(m.Restarts))
 		i--
 		dAtA[i] = 0x48
 	}
 	if m.MaxRestarts != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.MaxRestarts))
+		i = writeVarint(dAtA, i, uint64(m.MaxRestarts))
 		i--
 		dAtA[i] = 0x40
 	}
@@ -843,40 +842,40 @@ func (m *ActorRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.Namespace) > 0 {
 		i -= len(m.Namespace)
 		copy(dAtA[i:], m.Namespace)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Namespace)))
+		i = writeVarint(dAtA, i, uint64(len(m.Namespace)))
 		i--
 		dAtA[i] = 0x32
 	}
 	if len(m.Name) > 0 {
 		i -= len(m.Name)
 		copy(dAtA[i:], m.Name)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Name)))
+		i = writeVarint(dAtA, i, uint64(len(m.Name)))
 		i--
 		dAtA[i] = 0x2a
 	}
 	if len(m.Class) > 0 {
 		i -= len(m.Class)
 		copy(dAtA[i:], m.Class)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Class)))
+		i = writeVarint(dAtA, i, uint64(len(m.Class)))
 		i--
 		dAtA[i] = 0x22
 	}
 	if m.Status != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Status))
+		i = writeVarint(dAtA, i, uint64(m.Status))
 		i--
 		dAtA[i] = 0x18
 	}
 	if len(m.JobId) > 0 {
 		i -= len(m.JobId)
 		copy(dAtA[i:], m.JobId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.JobId)))
+		i = writeVarint(dAtA, i, uint64(len(m.JobId)))
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.ActorId) > 0 {
 		i -= len(m.ActorId)
 		copy(dAtA[i:], m.ActorId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.ActorId)))
+		i = writeVarint(dAtA, i, uint64(len(m.ActorId)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -919,28 +918,28 @@ func (m *NameRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x22
 	}
 	if len(m.ActorId) > 0 {
 		i -= len(m.ActorId)
 		copy(dAtA[i:], m.ActorId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.ActorId)))
+		i = writeVarint(dAtA, i, uint64(len(m.ActorId)))
 		i--
 		dAtA[i] = 0x1a
 	}
 	if len(m.Name) > 0 {
 		i -= len(m.Name)
 		copy(dAtA[i:], m.Name)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Name)))
+		i = writeVarint(dAtA, i, uint64(len(m.Name)))
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.Namespace) > 0 {
 		i -= len(m.Namespace)
 		copy(dAtA[i:], m.Namespace)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Namespace)))
+		i = writeVarint(dAtA, i, uint64(len(m.Namespace)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -980,38 +979,38 @@ func (m *FunctionRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.Schema) > 0 {
 		i -= len(m.Schema)
 		copy(dAtA[i:], m.Schema)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Schema)))
+		i = writeVarint(dAtA, i, uint64(len(m.Schema)))
 		i--
 		dAtA[i] = 0x32
 	}
 	if len(m.Signature) > 0 {
 		i -= len(m.Signature)
 		copy(dAtA[i:], m.Signature)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Signature)))
+		i = writeVarint(dAtA, i, uint64(len(m.Signature)))
 		i--
 		dAtA[i] = 0x2a
 	}
 	if m.Language != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Language))
+		i = writeVarint(dAtA, i, uint64(m.Language))
 		i--
 		dAtA[i] = 0x20
 	}
 	if m.Fingerprint != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Fingerprint))
+		i = writeVarint(dAtA, i, uint64(m.Fingerprint))
 		i--
 		dAtA[i] = 0x18
 	}
 	if len(m.Name) > 0 {
 		i -= len(m.Name)
 		copy(dAtA[i:], m.Name)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Name)))
+		i = writeVarint(dAtA, i, uint64(len(m.Name)))
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.JobId) > 0 {
 		i -= len(m.JobId)
 		copy(dAtA[i:], m.JobId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.JobId)))
+		i = writeVarint(dAtA, i, uint64(len(m.JobId)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -1049,28 +1048,28 @@ func (m *KeyRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if m.Version != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Version))
+		i = writeVarint(dAtA, i, uint64(m.Version))
 		i--
 		dAtA[i] = 0x20
 	}
 	if len(m.Value) > 0 {
 		i -= len(m.Value)
 		copy(dAtA[i:], m.Value)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Value)))
+		i = writeVarint(dAtA, i, uint64(len(m.Value)))
 		i--
 		dAtA[i] = 0x1a
 	}
 	if len(m.Key) > 0 {
 		i -= len(m.Key)
 		copy(dAtA[i:], m.Key)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Key)))
+		i = writeVarint(dAtA, i, uint64(len(m.Key)))
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.Namespace) > 0 {
 		i -= len(m.Namespace)
 		copy(dAtA[i:], m.Namespace)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Namespace)))
+		i = writeVarint(dAtA, i, uint64(len(m.Namespace)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -1110,28 +1109,28 @@ func (m *Will) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.Needs) > 0 {
 		i -= len(m.Needs)
 		copy(dAtA[i:], m.Needs)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Needs)))
+		i = writeVarint(dAtA, i, uint64(len(m.Needs)))
 		i--
 		dAtA[i] = 0x22
 	}
 	if len(m.Template) > 0 {
 		i -= len(m.Template)
 		copy(dAtA[i:], m.Template)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Template)))
+		i = writeVarint(dAtA, i, uint64(len(m.Template)))
 		i--
 		dAtA[i] = 0x1a
 	}
 	if len(m.Submit) > 0 {
 		i -= len(m.Submit)
 		copy(dAtA[i:], m.Submit)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Submit)))
+		i = writeVarint(dAtA, i, uint64(len(m.Submit)))
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.Value) > 0 {
 		i -= len(m.Value)
 		copy(dAtA[i:], m.Value)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Value)))
+		i = writeVarint(dAtA, i, uint64(len(m.Value)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -1168,11 +1167,18 @@ func (m *DetachedActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if len(m.Borrowed) > 0 {
+		i -= len(m.Borrowed)
+		copy(dAtA[i:], m.Borrowed)
+		i = writeVarint(dAtA, i, uint64(len(m.Borrowed)))
+		i--
+		dAtA[i] = 0x2a
+	}
 	if len(m.Puts) > 0 {
 		for iNdEx := len(m.Puts) - 1; iNdEx >= 0; iNdEx-- {
 			i -= len(m.Puts[iNdEx])
 			copy(dAtA[i:], m.Puts[iNdEx])
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Puts[iNdEx])))
+			i = writeVarint(dAtA, i, uint64(len(m.Puts[iNdEx])))
 			i--
 			dAtA[i] = 0x22
 		}
@@ -1180,21 +1186,90 @@ func (m *DetachedActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.Submit) > 0 {
 		i -= len(m.Submit)
 		copy(dAtA[i:], m.Submit)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Submit)))
+		i = writeVarint(dAtA, i, uint64(len(m.Submit)))
 		i--
 		dAtA[i] = 0x1a
 	}
 	if len(m.Template) > 0 {
 		i -= len(m.Template)
 		copy(dAtA[i:], m.Template)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Template)))
+		i = writeVarint(dAtA, i, uint64(len(m.Template)))
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.Hello) > 0 {
 		i -= len(m.Hello)
 		copy(dAtA[i:], m.Hello)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Hello)))
+		i = writeVarint(dAtA, i, uint64(len(m.Hello)))
+		i--
+		dAtA[i] = 0xa
+	}
+	return len(dAtA) - i, nil
+}
+
+func (m *DetachedGroup) MarshalVT() (dAtA []byte, err error) {
+	if m == nil {
+		return nil, nil
+	}
+	size := m.SizeVT()
+	dAtA = make([]byte, size)
+	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
+	if err != nil {
+		return nil, err
+	}
+	return dAtA[:n], nil
+}
+
+func (m *DetachedGroup) MarshalToVT(dAtA []byte) (int, error) {
+	size := m.SizeVT()
+	return m.MarshalToSizedBufferVT(dAtA[:size])
+}
+
+func (m *DetachedGroup) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
+	if m == nil {
+		return 0, nil
+	}
+	i := len(dAtA)
+	_ = i
+	var l int
+	_ = l
+	if m.unknownFields != nil {
+		i -= len(m.unknownFields)
+		copy(dAtA[i:], m.unknownFields)
+	}
+	if len(m.BundleNodes) > 0 {
+		for iNdEx := len(m.BundleNodes) - 1; iNdEx >= 0; iNdEx-- {
+			i -= len(m.BundleNodes[iNdEx])
+			copy(dAtA[i:], m.BundleNodes[iNdEx])
+			i = writeVarint(dAtA, i, uint64(len(m.BundleNodes[iNdEx])))
+			i--
+			dAtA[i] = 0x22
+		}
+	}
+	if m.Owner != nil {
+		size, err := m.Owner.MarshalToSizedBufferVT(dAtA[:i])
+		if err != nil {
+			return 0, err
+		}
+		i -= size
+		i = writeVarint(dAtA, i, uint64(size))
+		i--
+		dAtA[i] = 0x1a
+	}
+	if len(m.Namespace) > 0 {
+		i -= len(m.Namespace)
+		copy(dAtA[i:], m.Namespace)
+		i = writeVarint(dAtA, i, uint64(len(m.Namespace)))
+		i--
+		dAtA[i] = 0x12
+	}
+	if m.Request != nil {
+		size, err := m.Request.MarshalToSizedBufferVT(dAtA[:i])
+		if err != nil {
+			return 0, err
+		}
+		i -= size
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -1234,21 +1309,21 @@ func (m *LineageRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.Spec) > 0 {
 		i -= len(m.Spec)
 		copy(dAtA[i:], m.Spec)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Spec)))
+		i = writeVarint(dAtA, i, uint64(len(m.Spec)))
 		i--
 		dAtA[i] = 0x1a
 	}
 	if len(m.JobId) > 0 {
 		i -= len(m.JobId)
 		copy(dAtA[i:], m.JobId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.JobId)))
+		i = writeVarint(dAtA, i, uint64(len(m.JobId)))
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.TaskId) > 0 {
 		i -= len(m.TaskId)
 		copy(dAtA[i:], m.TaskId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.TaskId)))
+		i = writeVarint(dAtA, i, uint64(len(m.TaskId)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -1295,7 +1370,7 @@ func (m *Command) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= size
 	}
 	if m.Sequence != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Sequence))
+		i = writeVarint(dAtA, i, uint64(m.Sequence))
 		i--
 		dAtA[i] = 0x8
 	}
@@ -1315,11 +1390,11 @@ func (m *Command_RegisterNode) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x12
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x12
 	}
@@ -1338,11 +1413,11 @@ func (m *Command_DrainNode) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x1a
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x1a
 	}
@@ -1361,11 +1436,11 @@ func (m *Command_MarkNodeDead) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x22
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x22
 	}
@@ -1384,11 +1459,11 @@ func (m *Command_StartJob) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x2a
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x2a
 	}
@@ -1407,11 +1482,11 @@ func (m *Command_FinishJob) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x32
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x32
 	}
@@ -1430,11 +1505,11 @@ func (m *Command_CreateActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x3a
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x3a
 	}
@@ -1453,11 +1528,11 @@ func (m *Command_MarkActorAlive) MarshalToSizedBufferVT(dAtA []byte) (int, error
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x42
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x42
 	}
@@ -1476,11 +1551,11 @@ func (m *Command_MarkActorDead) MarshalToSizedBufferVT(dAtA []byte) (int, error)
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x4a
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x4a
 	}
@@ -1499,11 +1574,11 @@ func (m *Command_EndActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x52
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x52
 	}
@@ -1522,11 +1597,11 @@ func (m *Command_PutFunctions) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x5a
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x5a
 	}
@@ -1545,11 +1620,11 @@ func (m *Command_PutKey) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x62
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x62
 	}
@@ -1568,11 +1643,11 @@ func (m *Command_DeleteKey) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x6a
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x6a
 	}
@@ -1591,11 +1666,11 @@ func (m *Command_PutLineage) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x72
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x72
 	}
@@ -1614,11 +1689,11 @@ func (m *Command_DeleteLineage) MarshalToSizedBufferVT(dAtA []byte) (int, error)
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x7a
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x7a
 	}
@@ -1637,13 +1712,13 @@ func (m *Command_AckEffects) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x1
 		i--
 		dAtA[i] = 0x82
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x1
 		i--
@@ -1664,13 +1739,13 @@ func (m *Command_SetLimits) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x1
 		i--
 		dAtA[i] = 0x8a
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x1
 		i--
@@ -1691,13 +1766,13 @@ func (m *Command_SetLayout) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x1
 		i--
 		dAtA[i] = 0x92
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x1
 		i--
@@ -1718,13 +1793,13 @@ func (m *Command_Split) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x1
 		i--
 		dAtA[i] = 0x9a
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x1
 		i--
@@ -1745,13 +1820,13 @@ func (m *Command_Adopt) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x1
 		i--
 		dAtA[i] = 0xa2
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x1
 		i--
@@ -1772,13 +1847,13 @@ func (m *Command_Mirror) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x1
 		i--
 		dAtA[i] = 0xaa
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x1
 		i--
@@ -1799,13 +1874,13 @@ func (m *Command_InheritActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x1
 		i--
 		dAtA[i] = 0xb2
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x1
 		i--
@@ -1850,7 +1925,7 @@ func (m *RegisterNode) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 				return 0, err
 			}
 			i -= size
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			i = writeVarint(dAtA, i, uint64(size))
 			i--
 			dAtA[i] = 0x3a
 		}
@@ -1862,34 +1937,34 @@ func (m *RegisterNode) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 				return 0, err
 			}
 			i -= size
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			i = writeVarint(dAtA, i, uint64(size))
 			i--
 			dAtA[i] = 0x32
 		}
 	}
 	if m.Pid != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Pid))
+		i = writeVarint(dAtA, i, uint64(m.Pid))
 		i--
 		dAtA[i] = 0x28
 	}
 	if len(m.Build) > 0 {
 		i -= len(m.Build)
 		copy(dAtA[i:], m.Build)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Build)))
+		i = writeVarint(dAtA, i, uint64(len(m.Build)))
 		i--
 		dAtA[i] = 0x22
 	}
 	if len(m.Hostname) > 0 {
 		i -= len(m.Hostname)
 		copy(dAtA[i:], m.Hostname)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Hostname)))
+		i = writeVarint(dAtA, i, uint64(len(m.Hostname)))
 		i--
 		dAtA[i] = 0x1a
 	}
 	if len(m.Address) > 0 {
 		i -= len(m.Address)
 		copy(dAtA[i:], m.Address)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Address)))
+		i = writeVarint(dAtA, i, uint64(len(m.Address)))
 		i--
 		dAtA[i] = 0x12
 	}
@@ -1899,7 +1974,7 @@ func (m *RegisterNode) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -1939,7 +2014,7 @@ func (m *DrainNode) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.Reason) > 0 {
 		i -= len(m.Reason)
 		copy(dAtA[i:], m.Reason)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Reason)))
+		i = writeVarint(dAtA, i, uint64(len(m.Reason)))
 		i--
 		dAtA[i] = 0x12
 	}
@@ -1949,7 +2024,7 @@ func (m *DrainNode) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -1992,7 +2067,7 @@ func (m *MarkNodeDead) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x12
 	}
@@ -2002,7 +2077,7 @@ func (m *MarkNodeDead) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -2045,38 +2120,38 @@ func (m *StartJob) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x32
 	}
 	if m.Pid != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Pid))
+		i = writeVarint(dAtA, i, uint64(m.Pid))
 		i--
 		dAtA[i] = 0x28
 	}
 	if m.Language != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Language))
+		i = writeVarint(dAtA, i, uint64(m.Language))
 		i--
 		dAtA[i] = 0x20
 	}
 	if len(m.Program) > 0 {
 		i -= len(m.Program)
 		copy(dAtA[i:], m.Program)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Program)))
+		i = writeVarint(dAtA, i, uint64(len(m.Program)))
 		i--
 		dAtA[i] = 0x1a
 	}
 	if len(m.Namespace) > 0 {
 		i -= len(m.Namespace)
 		copy(dAtA[i:], m.Namespace)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Namespace)))
+		i = writeVarint(dAtA, i, uint64(len(m.Namespace)))
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.JobId) > 0 {
 		i -= len(m.JobId)
 		copy(dAtA[i:], m.JobId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.JobId)))
+		i = writeVarint(dAtA, i, uint64(len(m.JobId)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -2119,19 +2194,19 @@ func (m *FinishJob) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x1a
 	}
 	if m.Status != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Status))
+		i = writeVarint(dAtA, i, uint64(m.Status))
 		i--
 		dAtA[i] = 0x10
 	}
 	if len(m.JobId) > 0 {
 		i -= len(m.JobId)
 		copy(dAtA[i:], m.JobId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.JobId)))
+		i = writeVarint(dAtA, i, uint64(len(m.JobId)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -2181,7 +2256,7 @@ func (m *CreateActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.Spec) > 0 {
 		i -= len(m.Spec)
 		copy(dAtA[i:], m.Spec)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Spec)))
+		i = writeVarint(dAtA, i, uint64(len(m.Spec)))
 		i--
 		dAtA[i] = 0x4a
 	}
@@ -2191,12 +2266,12 @@ func (m *CreateActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x42
 	}
 	if m.MaxRestarts != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.MaxRestarts))
+		i = writeVarint(dAtA, i, uint64(m.MaxRestarts))
 		i--
 		dAtA[i] = 0x38
 	}
@@ -2213,35 +2288,35 @@ func (m *CreateActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.Namespace) > 0 {
 		i -= len(m.Namespace)
 		copy(dAtA[i:], m.Namespace)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Namespace)))
+		i = writeVarint(dAtA, i, uint64(len(m.Namespace)))
 		i--
 		dAtA[i] = 0x2a
 	}
 	if len(m.Name) > 0 {
 		i -= len(m.Name)
 		copy(dAtA[i:], m.Name)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Name)))
+		i = writeVarint(dAtA, i, uint64(len(m.Name)))
 		i--
 		dAtA[i] = 0x22
 	}
 	if len(m.Class) > 0 {
 		i -= len(m.Class)
 		copy(dAtA[i:], m.Class)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Class)))
+		i = writeVarint(dAtA, i, uint64(len(m.Class)))
 		i--
 		dAtA[i] = 0x1a
 	}
 	if len(m.JobId) > 0 {
 		i -= len(m.JobId)
 		copy(dAtA[i:], m.JobId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.JobId)))
+		i = writeVarint(dAtA, i, uint64(len(m.JobId)))
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.ActorId) > 0 {
 		i -= len(m.ActorId)
 		copy(dAtA[i:], m.ActorId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.ActorId)))
+		i = writeVarint(dAtA, i, uint64(len(m.ActorId)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -2279,14 +2354,14 @@ func (m *MarkActorAlive) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if m.Pid != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Pid))
+		i = writeVarint(dAtA, i, uint64(m.Pid))
 		i--
 		dAtA[i] = 0x28
 	}
 	if len(m.WorkerId) > 0 {
 		i -= len(m.WorkerId)
 		copy(dAtA[i:], m.WorkerId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.WorkerId)))
+		i = writeVarint(dAtA, i, uint64(len(m.WorkerId)))
 		i--
 		dAtA[i] = 0x22
 	}
@@ -2296,19 +2371,19 @@ func (m *MarkActorAlive) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x1a
 	}
 	if m.Incarnation != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Incarnation))
+		i = writeVarint(dAtA, i, uint64(m.Incarnation))
 		i--
 		dAtA[i] = 0x10
 	}
 	if len(m.ActorId) > 0 {
 		i -= len(m.ActorId)
 		copy(dAtA[i:], m.ActorId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.ActorId)))
+		i = writeVarint(dAtA, i, uint64(len(m.ActorId)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -2361,19 +2436,19 @@ func (m *MarkActorDead) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x1a
 	}
 	if m.Incarnation != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Incarnation))
+		i = writeVarint(dAtA, i, uint64(m.Incarnation))
 		i--
 		dAtA[i] = 0x10
 	}
 	if len(m.ActorId) > 0 {
 		i -= len(m.ActorId)
 		copy(dAtA[i:], m.ActorId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.ActorId)))
+		i = writeVarint(dAtA, i, uint64(len(m.ActorId)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -2413,7 +2488,7 @@ func (m *EndActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.Reason) > 0 {
 		i -= len(m.Reason)
 		copy(dAtA[i:], m.Reason)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Reason)))
+		i = writeVarint(dAtA, i, uint64(len(m.Reason)))
 		i--
 		dAtA[i] = 0x1a
 	}
@@ -2430,7 +2505,7 @@ func (m *EndActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.ActorId) > 0 {
 		i -= len(m.ActorId)
 		copy(dAtA[i:], m.ActorId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.ActorId)))
+		i = writeVarint(dAtA, i, uint64(len(m.ActorId)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -2474,7 +2549,7 @@ func (m *PutFunctions) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 				return 0, err
 			}
 			i -= size
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			i = writeVarint(dAtA, i, uint64(size))
 			i--
 			dAtA[i] = 0xa
 		}
@@ -2513,33 +2588,33 @@ func (m *PutKey) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if m.Version != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Version))
+		i = writeVarint(dAtA, i, uint64(m.Version))
 		i--
 		dAtA[i] = 0x28
 	}
 	if m.Condition != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Condition))
+		i = writeVarint(dAtA, i, uint64(m.Condition))
 		i--
 		dAtA[i] = 0x20
 	}
 	if len(m.Value) > 0 {
 		i -= len(m.Value)
 		copy(dAtA[i:], m.Value)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Value)))
+		i = writeVarint(dAtA, i, uint64(len(m.Value)))
 		i--
 		dAtA[i] = 0x1a
 	}
 	if len(m.Key) > 0 {
 		i -= len(m.Key)
 		copy(dAtA[i:], m.Key)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Key)))
+		i = writeVarint(dAtA, i, uint64(len(m.Key)))
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.Namespace) > 0 {
 		i -= len(m.Namespace)
 		copy(dAtA[i:], m.Namespace)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Namespace)))
+		i = writeVarint(dAtA, i, uint64(len(m.Namespace)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -2577,21 +2652,21 @@ func (m *DeleteKey) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if m.Version != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Version))
+		i = writeVarint(dAtA, i, uint64(m.Version))
 		i--
 		dAtA[i] = 0x18
 	}
 	if len(m.Key) > 0 {
 		i -= len(m.Key)
 		copy(dAtA[i:], m.Key)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Key)))
+		i = writeVarint(dAtA, i, uint64(len(m.Key)))
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.Namespace) > 0 {
 		i -= len(m.Namespace)
 		copy(dAtA[i:], m.Namespace)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Namespace)))
+		i = writeVarint(dAtA, i, uint64(len(m.Namespace)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -2628,10 +2703,20 @@ func (m *InheritActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.SpareShutdown {
+		i--
+		if m.SpareShutdown {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x28
+	}
 	if len(m.JobId) > 0 {
 		i -= len(m.JobId)
 		copy(dAtA[i:], m.JobId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.JobId)))
+		i = writeVarint(dAtA, i, uint64(len(m.JobId)))
 		i--
 		dAtA[i] = 0x22
 	}
@@ -2641,21 +2726,21 @@ func (m *InheritActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x1a
 	}
 	if len(m.From) > 0 {
 		i -= len(m.From)
 		copy(dAtA[i:], m.From)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.From)))
+		i = writeVarint(dAtA, i, uint64(len(m.From)))
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.ActorId) > 0 {
 		i -= len(m.ActorId)
 		copy(dAtA[i:], m.ActorId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.ActorId)))
+		i = writeVarint(dAtA, i, uint64(len(m.ActorId)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -2699,7 +2784,7 @@ func (m *PutLineage) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 				return 0, err
 			}
 			i -= size
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			i = writeVarint(dAtA, i, uint64(size))
 			i--
 			dAtA[i] = 0xa
 		}
@@ -2740,7 +2825,7 @@ func (m *DeleteLineage) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.TaskIds) > 0 {
 		i -= len(m.TaskIds)
 		copy(dAtA[i:], m.TaskIds)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.TaskIds)))
+		i = writeVarint(dAtA, i, uint64(len(m.TaskIds)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -2778,7 +2863,7 @@ func (m *AckEffects) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if m.Through != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Through))
+		i = writeVarint(dAtA, i, uint64(m.Through))
 		i--
 		dAtA[i] = 0x10
 	}
@@ -2788,7 +2873,7 @@ func (m *AckEffects) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -2826,57 +2911,57 @@ func (m *StateLimits) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if m.Results != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Results))
+		i = writeVarint(dAtA, i, uint64(m.Results))
 		i--
 		dAtA[i] = 0x58
 	}
 	if m.FunctionsPerJob != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.FunctionsPerJob))
+		i = writeVarint(dAtA, i, uint64(m.FunctionsPerJob))
 		i--
 		dAtA[i] = 0x50
 	}
 	if m.LiveActors != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.LiveActors))
+		i = writeVarint(dAtA, i, uint64(m.LiveActors))
 		i--
 		dAtA[i] = 0x48
 	}
 	if m.Effects != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Effects))
+		i = writeVarint(dAtA, i, uint64(m.Effects))
 		i--
 		dAtA[i] = 0x40
 	}
 	if m.LineageBytes != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.LineageBytes))
+		i = writeVarint(dAtA, i, uint64(m.LineageBytes))
 		i--
 		dAtA[i] = 0x38
 	}
 	if m.KeyBytes != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.KeyBytes))
+		i = writeVarint(dAtA, i, uint64(m.KeyBytes))
 		i--
 		dAtA[i] = 0x30
 	}
 	if m.ResultsPerClient != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.ResultsPerClient))
+		i = writeVarint(dAtA, i, uint64(m.ResultsPerClient))
 		i--
 		dAtA[i] = 0x28
 	}
 	if m.Clients != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Clients))
+		i = writeVarint(dAtA, i, uint64(m.Clients))
 		i--
 		dAtA[i] = 0x20
 	}
 	if m.DeadActors != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.DeadActors))
+		i = writeVarint(dAtA, i, uint64(m.DeadActors))
 		i--
 		dAtA[i] = 0x18
 	}
 	if m.EndedJobs != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.EndedJobs))
+		i = writeVarint(dAtA, i, uint64(m.EndedJobs))
 		i--
 		dAtA[i] = 0x10
 	}
 	if m.DeadNodes != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.DeadNodes))
+		i = writeVarint(dAtA, i, uint64(m.DeadNodes))
 		i--
 		dAtA[i] = 0x8
 	}
@@ -2919,7 +3004,7 @@ func (m *SetLimits) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -2957,28 +3042,28 @@ func (m *ServerRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if m.Status != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Status))
+		i = writeVarint(dAtA, i, uint64(m.Status))
 		i--
 		dAtA[i] = 0x20
 	}
 	if len(m.Address) > 0 {
 		i -= len(m.Address)
 		copy(dAtA[i:], m.Address)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Address)))
+		i = writeVarint(dAtA, i, uint64(len(m.Address)))
 		i--
 		dAtA[i] = 0x1a
 	}
 	if len(m.Name) > 0 {
 		i -= len(m.Name)
 		copy(dAtA[i:], m.Name)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Name)))
+		i = writeVarint(dAtA, i, uint64(len(m.Name)))
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.Id) > 0 {
 		i -= len(m.Id)
 		copy(dAtA[i:], m.Id)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Id)))
+		i = writeVarint(dAtA, i, uint64(len(m.Id)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -3022,7 +3107,7 @@ func (m *Layout) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 				return 0, err
 			}
 			i -= size
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			i = writeVarint(dAtA, i, uint64(size))
 			i--
 			dAtA[i] = 0x22
 		}
@@ -3031,7 +3116,7 @@ func (m *Layout) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		for iNdEx := len(m.Removed) - 1; iNdEx >= 0; iNdEx-- {
 			i -= len(m.Removed[iNdEx])
 			copy(dAtA[i:], m.Removed[iNdEx])
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Removed[iNdEx])))
+			i = writeVarint(dAtA, i, uint64(len(m.Removed[iNdEx])))
 			i--
 			dAtA[i] = 0x1a
 		}
@@ -3043,13 +3128,13 @@ func (m *Layout) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 				return 0, err
 			}
 			i -= size
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			i = writeVarint(dAtA, i, uint64(size))
 			i--
 			dAtA[i] = 0x12
 		}
 	}
 	if m.Version != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Version))
+		i = writeVarint(dAtA, i, uint64(m.Version))
 		i--
 		dAtA[i] = 0x8
 	}
@@ -3100,7 +3185,7 @@ func (m *ShardRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		for iNdEx := len(m.Founders) - 1; iNdEx >= 0; iNdEx-- {
 			i -= len(m.Founders[iNdEx])
 			copy(dAtA[i:], m.Founders[iNdEx])
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Founders[iNdEx])))
+			i = writeVarint(dAtA, i, uint64(len(m.Founders[iNdEx])))
 			i--
 			dAtA[i] = 0xa
 		}
@@ -3144,7 +3229,7 @@ func (m *SetLayout) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -3192,7 +3277,7 @@ func (m *Split) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x10
 	}
 	if m.Child != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Child))
+		i = writeVarint(dAtA, i, uint64(m.Child))
 		i--
 		dAtA[i] = 0x8
 	}
@@ -3236,18 +3321,18 @@ func (m *Adopt) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 				return 0, err
 			}
 			i -= size
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			i = writeVarint(dAtA, i, uint64(size))
 			i--
 			dAtA[i] = 0x1a
 		}
 	}
 	if m.Part != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Part))
+		i = writeVarint(dAtA, i, uint64(m.Part))
 		i--
 		dAtA[i] = 0x10
 	}
 	if m.Attempt != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Attempt))
+		i = writeVarint(dAtA, i, uint64(m.Attempt))
 		i--
 		dAtA[i] = 0x8
 	}
@@ -3290,7 +3375,7 @@ func (m *Mirror) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x22
 	}
@@ -3311,13 +3396,13 @@ func (m *Mirror) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 				return 0, err
 			}
 			i -= size
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			i = writeVarint(dAtA, i, uint64(size))
 			i--
 			dAtA[i] = 0x12
 		}
 	}
 	if m.Revision != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Revision))
+		i = writeVarint(dAtA, i, uint64(m.Revision))
 		i--
 		dAtA[i] = 0x8
 	}
@@ -3354,13 +3439,18 @@ func (m *CommandResult) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Spared != 0 {
+		i = writeVarint(dAtA, i, uint64(m.Spared))
+		i--
+		dAtA[i] = 0x48
+	}
 	if m.Incarnation != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Incarnation))
+		i = writeVarint(dAtA, i, uint64(m.Incarnation))
 		i--
 		dAtA[i] = 0x40
 	}
 	if m.Version != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Version))
+		i = writeVarint(dAtA, i, uint64(m.Version))
 		i--
 		dAtA[i] = 0x38
 	}
@@ -3377,29 +3467,29 @@ func (m *CommandResult) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.ActorId) > 0 {
 		i -= len(m.ActorId)
 		copy(dAtA[i:], m.ActorId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.ActorId)))
+		i = writeVarint(dAtA, i, uint64(len(m.ActorId)))
 		i--
 		dAtA[i] = 0x2a
 	}
 	if m.Epoch != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Epoch))
+		i = writeVarint(dAtA, i, uint64(m.Epoch))
 		i--
 		dAtA[i] = 0x20
 	}
 	if m.Revision != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Revision))
+		i = writeVarint(dAtA, i, uint64(m.Revision))
 		i--
 		dAtA[i] = 0x18
 	}
 	if len(m.Message) > 0 {
 		i -= len(m.Message)
 		copy(dAtA[i:], m.Message)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Message)))
+		i = writeVarint(dAtA, i, uint64(len(m.Message)))
 		i--
 		dAtA[i] = 0x12
 	}
 	if m.Code != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Code))
+		i = writeVarint(dAtA, i, uint64(m.Code))
 		i--
 		dAtA[i] = 0x8
 	}
@@ -3443,20 +3533,20 @@ func (m *Batch) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 				return 0, err
 			}
 			i -= size
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			i = writeVarint(dAtA, i, uint64(size))
 			i--
 			dAtA[i] = 0x1a
 		}
 	}
 	if m.Acked != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Acked))
+		i = writeVarint(dAtA, i, uint64(m.Acked))
 		i--
 		dAtA[i] = 0x10
 	}
 	if len(m.ClientId) > 0 {
 		i -= len(m.ClientId)
 		copy(dAtA[i:], m.ClientId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.ClientId)))
+		i = writeVarint(dAtA, i, uint64(len(m.ClientId)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -3500,7 +3590,7 @@ func (m *BatchResult) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 				return 0, err
 			}
 			i -= size
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			i = writeVarint(dAtA, i, uint64(size))
 			i--
 			dAtA[i] = 0xa
 		}
@@ -3545,18 +3635,18 @@ func (m *LogEntry) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 				return 0, err
 			}
 			i -= size
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			i = writeVarint(dAtA, i, uint64(size))
 			i--
 			dAtA[i] = 0x1a
 		}
 	}
 	if m.TimeUnixNs != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.TimeUnixNs))
+		i = writeVarint(dAtA, i, uint64(m.TimeUnixNs))
 		i--
 		dAtA[i] = 0x10
 	}
 	if m.Version != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Version))
+		i = writeVarint(dAtA, i, uint64(m.Version))
 		i--
 		dAtA[i] = 0x8
 	}
@@ -3608,12 +3698,12 @@ func (m *Effect) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x12
 	}
 	if m.Id != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Id))
+		i = writeVarint(dAtA, i, uint64(m.Id))
 		i--
 		dAtA[i] = 0x8
 	}
@@ -3633,11 +3723,11 @@ func (m *Effect_Drain) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x1a
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x1a
 	}
@@ -3656,11 +3746,11 @@ func (m *Effect_EndActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x22
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x22
 	}
@@ -3679,11 +3769,11 @@ func (m *Effect_EndJob) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x2a
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x2a
 	}
@@ -3722,7 +3812,7 @@ func (m *DrainEffect) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.Reason) > 0 {
 		i -= len(m.Reason)
 		copy(dAtA[i:], m.Reason)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Reason)))
+		i = writeVarint(dAtA, i, uint64(len(m.Reason)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -3762,19 +3852,19 @@ func (m *EndActorEffect) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.Reason) > 0 {
 		i -= len(m.Reason)
 		copy(dAtA[i:], m.Reason)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Reason)))
+		i = writeVarint(dAtA, i, uint64(len(m.Reason)))
 		i--
 		dAtA[i] = 0x1a
 	}
 	if m.Incarnation != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Incarnation))
+		i = writeVarint(dAtA, i, uint64(m.Incarnation))
 		i--
 		dAtA[i] = 0x10
 	}
 	if len(m.ActorId) > 0 {
 		i -= len(m.ActorId)
 		copy(dAtA[i:], m.ActorId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.ActorId)))
+		i = writeVarint(dAtA, i, uint64(len(m.ActorId)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -3814,7 +3904,7 @@ func (m *EndJobEffect) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.JobId) > 0 {
 		i -= len(m.JobId)
 		copy(dAtA[i:], m.JobId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.JobId)))
+		i = writeVarint(dAtA, i, uint64(len(m.JobId)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -3852,24 +3942,24 @@ func (m *ClientRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if m.Results != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Results))
+		i = writeVarint(dAtA, i, uint64(m.Results))
 		i--
 		dAtA[i] = 0x20
 	}
 	if m.LastBatch != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.LastBatch))
+		i = writeVarint(dAtA, i, uint64(m.LastBatch))
 		i--
 		dAtA[i] = 0x18
 	}
 	if m.Floor != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Floor))
+		i = writeVarint(dAtA, i, uint64(m.Floor))
 		i--
 		dAtA[i] = 0x10
 	}
 	if len(m.ClientId) > 0 {
 		i -= len(m.ClientId)
 		copy(dAtA[i:], m.ClientId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.ClientId)))
+		i = writeVarint(dAtA, i, uint64(len(m.ClientId)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -3912,19 +4002,19 @@ func (m *ResultRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x1a
 	}
 	if m.Sequence != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Sequence))
+		i = writeVarint(dAtA, i, uint64(m.Sequence))
 		i--
 		dAtA[i] = 0x10
 	}
 	if len(m.ClientId) > 0 {
 		i -= len(m.ClientId)
 		copy(dAtA[i:], m.ClientId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.ClientId)))
+		i = writeVarint(dAtA, i, uint64(len(m.ClientId)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -3962,17 +4052,17 @@ func (m *StateHeader) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if m.AdoptParts != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.AdoptParts))
+		i = writeVarint(dAtA, i, uint64(m.AdoptParts))
 		i--
 		dAtA[i] = 0x58
 	}
 	if m.AdoptAttempt != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.AdoptAttempt))
+		i = writeVarint(dAtA, i, uint64(m.AdoptAttempt))
 		i--
 		dAtA[i] = 0x50
 	}
 	if m.ClusterRevision != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.ClusterRevision))
+		i = writeVarint(dAtA, i, uint64(m.ClusterRevision))
 		i--
 		dAtA[i] = 0x48
 	}
@@ -3982,14 +4072,14 @@ func (m *StateHeader) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x42
 	}
 	if len(m.SweepingJobs) > 0 {
 		i -= len(m.SweepingJobs)
 		copy(dAtA[i:], m.SweepingJobs)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.SweepingJobs)))
+		i = writeVarint(dAtA, i, uint64(len(m.SweepingJobs)))
 		i--
 		dAtA[i] = 0x3a
 	}
@@ -3999,34 +4089,34 @@ func (m *StateHeader) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x32
 	}
 	if m.Batches != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Batches))
+		i = writeVarint(dAtA, i, uint64(m.Batches))
 		i--
 		dAtA[i] = 0x28
 	}
 	if m.LastEffect != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.LastEffect))
+		i = writeVarint(dAtA, i, uint64(m.LastEffect))
 		i--
 		dAtA[i] = 0x20
 	}
 	if m.Revision != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Revision))
+		i = writeVarint(dAtA, i, uint64(m.Revision))
 		i--
 		dAtA[i] = 0x18
 	}
 	if len(m.Slots) > 0 {
 		i -= len(m.Slots)
 		copy(dAtA[i:], m.Slots)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Slots)))
+		i = writeVarint(dAtA, i, uint64(len(m.Slots)))
 		i--
 		dAtA[i] = 0x12
 	}
 	if m.Shard != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Shard))
+		i = writeVarint(dAtA, i, uint64(m.Shard))
 		i--
 		dAtA[i] = 0x8
 	}
@@ -4088,11 +4178,11 @@ func (m *SnapshotRecord_Header) MarshalToSizedBufferVT(dAtA []byte) (int, error)
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0xa
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -4111,11 +4201,11 @@ func (m *SnapshotRecord_Record) MarshalToSizedBufferVT(dAtA []byte) (int, error)
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x12
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x12
 	}
@@ -4134,11 +4224,11 @@ func (m *SnapshotRecord_Client) MarshalToSizedBufferVT(dAtA []byte) (int, error)
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x1a
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x1a
 	}
@@ -4157,11 +4247,11 @@ func (m *SnapshotRecord_Result) MarshalToSizedBufferVT(dAtA []byte) (int, error)
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x22
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x22
 	}
@@ -4180,11 +4270,11 @@ func (m *SnapshotRecord_Effect) MarshalToSizedBufferVT(dAtA []byte) (int, error)
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x2a
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x2a
 	}
@@ -4203,11 +4293,11 @@ func (m *SnapshotRecord_Trailer) MarshalToSizedBufferVT(dAtA []byte) (int, error
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x32
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x32
 	}
@@ -4226,11 +4316,11 @@ func (m *SnapshotRecord_Journal) MarshalToSizedBufferVT(dAtA []byte) (int, error
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x3a
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x3a
 	}
@@ -4269,12 +4359,12 @@ func (m *SnapshotTrailer) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.Hash) > 0 {
 		i -= len(m.Hash)
 		copy(dAtA[i:], m.Hash)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Hash)))
+		i = writeVarint(dAtA, i, uint64(len(m.Hash)))
 		i--
 		dAtA[i] = 0x12
 	}
 	if m.Frames != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Frames))
+		i = writeVarint(dAtA, i, uint64(m.Frames))
 		i--
 		dAtA[i] = 0x8
 	}
@@ -4317,7 +4407,7 @@ func (m *ApplyCommandsRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -4360,7 +4450,7 @@ func (m *ApplyCommandsResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error)
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -4404,13 +4494,13 @@ func (m *GetRecordsRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 				return 0, err
 			}
 			i -= size
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			i = writeVarint(dAtA, i, uint64(size))
 			i--
 			dAtA[i] = 0x12
 		}
 	}
 	if m.Consistency != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Consistency))
+		i = writeVarint(dAtA, i, uint64(m.Consistency))
 		i--
 		dAtA[i] = 0x8
 	}
@@ -4448,7 +4538,7 @@ func (m *GetRecordsResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if m.Revision != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Revision))
+		i = writeVarint(dAtA, i, uint64(m.Revision))
 		i--
 		dAtA[i] = 0x10
 	}
@@ -4459,7 +4549,7 @@ func (m *GetRecordsResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 				return 0, err
 			}
 			i -= size
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			i = writeVarint(dAtA, i, uint64(size))
 			i--
 			dAtA[i] = 0xa
 		}
@@ -4510,7 +4600,7 @@ func (m *ListRecordsRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.JobId) > 0 {
 		i -= len(m.JobId)
 		copy(dAtA[i:], m.JobId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.JobId)))
+		i = writeVarint(dAtA, i, uint64(len(m.JobId)))
 		i--
 		dAtA[i] = 0x32
 	}
@@ -4527,12 +4617,12 @@ func (m *ListRecordsRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.PageToken) > 0 {
 		i -= len(m.PageToken)
 		copy(dAtA[i:], m.PageToken)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.PageToken)))
+		i = writeVarint(dAtA, i, uint64(len(m.PageToken)))
 		i--
 		dAtA[i] = 0x22
 	}
 	if m.PageSize != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.PageSize))
+		i = writeVarint(dAtA, i, uint64(m.PageSize))
 		i--
 		dAtA[i] = 0x18
 	}
@@ -4542,12 +4632,12 @@ func (m *ListRecordsRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x12
 	}
 	if m.Consistency != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Consistency))
+		i = writeVarint(dAtA, i, uint64(m.Consistency))
 		i--
 		dAtA[i] = 0x8
 	}
@@ -4585,14 +4675,14 @@ func (m *ListRecordsResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if m.Revision != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Revision))
+		i = writeVarint(dAtA, i, uint64(m.Revision))
 		i--
 		dAtA[i] = 0x18
 	}
 	if len(m.NextPageToken) > 0 {
 		i -= len(m.NextPageToken)
 		copy(dAtA[i:], m.NextPageToken)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.NextPageToken)))
+		i = writeVarint(dAtA, i, uint64(len(m.NextPageToken)))
 		i--
 		dAtA[i] = 0x12
 	}
@@ -4603,7 +4693,7 @@ func (m *ListRecordsResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 				return 0, err
 			}
 			i -= size
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			i = writeVarint(dAtA, i, uint64(size))
 			i--
 			dAtA[i] = 0xa
 		}
@@ -4642,7 +4732,7 @@ func (m *WatchRecordsRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if m.Shard != nil {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(*m.Shard))
+		i = writeVarint(dAtA, i, uint64(*m.Shard))
 		i--
 		dAtA[i] = 0x20
 	}
@@ -4657,7 +4747,7 @@ func (m *WatchRecordsRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x18
 	}
 	if m.AfterRevision != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.AfterRevision))
+		i = writeVarint(dAtA, i, uint64(m.AfterRevision))
 		i--
 		dAtA[i] = 0x10
 	}
@@ -4667,7 +4757,7 @@ func (m *WatchRecordsRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -4725,7 +4815,7 @@ func (m *WatchRecordsResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 		dAtA[i] = 0x18
 	}
 	if m.Revision != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Revision))
+		i = writeVarint(dAtA, i, uint64(m.Revision))
 		i--
 		dAtA[i] = 0x10
 	}
@@ -4736,7 +4826,7 @@ func (m *WatchRecordsResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 				return 0, err
 			}
 			i -= size
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			i = writeVarint(dAtA, i, uint64(size))
 			i--
 			dAtA[i] = 0xa
 		}
@@ -4775,7 +4865,7 @@ func (m *RecordEvent) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if m.Revision != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Revision))
+		i = writeVarint(dAtA, i, uint64(m.Revision))
 		i--
 		dAtA[i] = 0x20
 	}
@@ -4785,7 +4875,7 @@ func (m *RecordEvent) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x1a
 	}
@@ -4795,12 +4885,12 @@ func (m *RecordEvent) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x12
 	}
 	if m.Type != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Type))
+		i = writeVarint(dAtA, i, uint64(m.Type))
 		i--
 		dAtA[i] = 0x8
 	}
@@ -4843,7 +4933,7 @@ func (m *WatchEffectsRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -4887,7 +4977,7 @@ func (m *WatchEffectsResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 				return 0, err
 			}
 			i -= size
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			i = writeVarint(dAtA, i, uint64(size))
 			i--
 			dAtA[i] = 0xa
 		}
@@ -4926,7 +5016,7 @@ func (m *GetShardRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if m.Shard != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Shard))
+		i = writeVarint(dAtA, i, uint64(m.Shard))
 		i--
 		dAtA[i] = 0x10
 	}
@@ -4976,7 +5066,7 @@ func (m *GetShardResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.Records) > 0 {
 		var pksize2 int
 		for _, num := range m.Records {
-			pksize2 += protohelpers.SizeOfVarint(uint64(num))
+			pksize2 += varintSize(uint64(num))
 		}
 		i -= pksize2
 		j1 := i
@@ -4989,7 +5079,7 @@ func (m *GetShardResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			dAtA[j1] = uint8(num)
 			j1++
 		}
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize2))
+		i = writeVarint(dAtA, i, uint64(pksize2))
 		i--
 		dAtA[i] = 0x4a
 	}
@@ -4999,14 +5089,14 @@ func (m *GetShardResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x42
 	}
 	if len(m.Hash) > 0 {
 		i -= len(m.Hash)
 		copy(dAtA[i:], m.Hash)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Hash)))
+		i = writeVarint(dAtA, i, uint64(len(m.Hash)))
 		i--
 		dAtA[i] = 0x3a
 	}
@@ -5021,29 +5111,29 @@ func (m *GetShardResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x30
 	}
 	if m.Term != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Term))
+		i = writeVarint(dAtA, i, uint64(m.Term))
 		i--
 		dAtA[i] = 0x28
 	}
 	if m.AppliedIndex != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.AppliedIndex))
+		i = writeVarint(dAtA, i, uint64(m.AppliedIndex))
 		i--
 		dAtA[i] = 0x20
 	}
 	if m.Revision != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Revision))
+		i = writeVarint(dAtA, i, uint64(m.Revision))
 		i--
 		dAtA[i] = 0x18
 	}
 	if len(m.Slots) > 0 {
 		i -= len(m.Slots)
 		copy(dAtA[i:], m.Slots)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Slots)))
+		i = writeVarint(dAtA, i, uint64(len(m.Slots)))
 		i--
 		dAtA[i] = 0x12
 	}
 	if m.Shard != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Shard))
+		i = writeVarint(dAtA, i, uint64(m.Shard))
 		i--
 		dAtA[i] = 0x8
 	}
@@ -5081,7 +5171,7 @@ func (m *BeatRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if m.Queued != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Queued))
+		i = writeVarint(dAtA, i, uint64(m.Queued))
 		i--
 		dAtA[i] = 0x18
 	}
@@ -5092,7 +5182,7 @@ func (m *BeatRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 				return 0, err
 			}
 			i -= size
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			i = writeVarint(dAtA, i, uint64(size))
 			i--
 			dAtA[i] = 0x12
 		}
@@ -5103,7 +5193,7 @@ func (m *BeatRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -5144,13 +5234,13 @@ func (m *BeatResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		for iNdEx := len(m.Servers) - 1; iNdEx >= 0; iNdEx-- {
 			i -= len(m.Servers[iNdEx])
 			copy(dAtA[i:], m.Servers[iNdEx])
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Servers[iNdEx])))
+			i = writeVarint(dAtA, i, uint64(len(m.Servers[iNdEx])))
 			i--
 			dAtA[i] = 0x12
 		}
 	}
 	if m.LeaseNs != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.LeaseNs))
+		i = writeVarint(dAtA, i, uint64(m.LeaseNs))
 		i--
 		dAtA[i] = 0x8
 	}
@@ -5188,19 +5278,19 @@ func (m *FindRoomRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if m.Tasks != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Tasks))
+		i = writeVarint(dAtA, i, uint64(m.Tasks))
 		i--
 		dAtA[i] = 0x38
 	}
 	if m.Nodes != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Nodes))
+		i = writeVarint(dAtA, i, uint64(m.Nodes))
 		i--
 		dAtA[i] = 0x30
 	}
 	if len(m.NodeId) > 0 {
 		i -= len(m.NodeId)
 		copy(dAtA[i:], m.NodeId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.NodeId)))
+		i = writeVarint(dAtA, i, uint64(len(m.NodeId)))
 		i--
 		dAtA[i] = 0x2a
 	}
@@ -5208,7 +5298,7 @@ func (m *FindRoomRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		for iNdEx := len(m.Fallbacks) - 1; iNdEx >= 0; iNdEx-- {
 			i -= len(m.Fallbacks[iNdEx])
 			copy(dAtA[i:], m.Fallbacks[iNdEx])
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Fallbacks[iNdEx])))
+			i = writeVarint(dAtA, i, uint64(len(m.Fallbacks[iNdEx])))
 			i--
 			dAtA[i] = 0x22
 		}
@@ -5220,7 +5310,7 @@ func (m *FindRoomRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 				return 0, err
 			}
 			i -= size
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			i = writeVarint(dAtA, i, uint64(size))
 			i--
 			dAtA[i] = 0x1a
 		}
@@ -5232,7 +5322,7 @@ func (m *FindRoomRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 				return 0, err
 			}
 			i -= size
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			i = writeVarint(dAtA, i, uint64(size))
 			i--
 			dAtA[i] = 0x12
 		}
@@ -5243,7 +5333,7 @@ func (m *FindRoomRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -5287,7 +5377,7 @@ func (m *FindRoomResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 				return 0, err
 			}
 			i -= size
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			i = writeVarint(dAtA, i, uint64(size))
 			i--
 			dAtA[i] = 0xa
 		}
@@ -5326,21 +5416,21 @@ func (m *Room) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if m.Tasks != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Tasks))
+		i = writeVarint(dAtA, i, uint64(m.Tasks))
 		i--
 		dAtA[i] = 0x20
 	}
 	if len(m.Hostname) > 0 {
 		i -= len(m.Hostname)
 		copy(dAtA[i:], m.Hostname)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Hostname)))
+		i = writeVarint(dAtA, i, uint64(len(m.Hostname)))
 		i--
 		dAtA[i] = 0x1a
 	}
 	if len(m.Address) > 0 {
 		i -= len(m.Address)
 		copy(dAtA[i:], m.Address)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Address)))
+		i = writeVarint(dAtA, i, uint64(len(m.Address)))
 		i--
 		dAtA[i] = 0x12
 	}
@@ -5350,7 +5440,7 @@ func (m *Room) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -5391,7 +5481,7 @@ func (m *PlaceBundlesRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		for iNdEx := len(m.Taken) - 1; iNdEx >= 0; iNdEx-- {
 			i -= len(m.Taken[iNdEx])
 			copy(dAtA[i:], m.Taken[iNdEx])
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Taken[iNdEx])))
+			i = writeVarint(dAtA, i, uint64(len(m.Taken[iNdEx])))
 			i--
 			dAtA[i] = 0x2a
 		}
@@ -5400,13 +5490,13 @@ func (m *PlaceBundlesRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		for iNdEx := len(m.Avoid) - 1; iNdEx >= 0; iNdEx-- {
 			i -= len(m.Avoid[iNdEx])
 			copy(dAtA[i:], m.Avoid[iNdEx])
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Avoid[iNdEx])))
+			i = writeVarint(dAtA, i, uint64(len(m.Avoid[iNdEx])))
 			i--
 			dAtA[i] = 0x22
 		}
 	}
 	if m.Strategy != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Strategy))
+		i = writeVarint(dAtA, i, uint64(m.Strategy))
 		i--
 		dAtA[i] = 0x18
 	}
@@ -5417,7 +5507,7 @@ func (m *PlaceBundlesRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 				return 0, err
 			}
 			i -= size
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			i = writeVarint(dAtA, i, uint64(size))
 			i--
 			dAtA[i] = 0x12
 		}
@@ -5428,7 +5518,7 @@ func (m *PlaceBundlesRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -5472,7 +5562,7 @@ func (m *BundleDemand) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 				return 0, err
 			}
 			i -= size
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			i = writeVarint(dAtA, i, uint64(size))
 			i--
 			dAtA[i] = 0xa
 		}
@@ -5513,7 +5603,7 @@ func (m *PlaceBundlesResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 	if len(m.Reason) > 0 {
 		i -= len(m.Reason)
 		copy(dAtA[i:], m.Reason)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Reason)))
+		i = writeVarint(dAtA, i, uint64(len(m.Reason)))
 		i--
 		dAtA[i] = 0x1a
 	}
@@ -5534,7 +5624,7 @@ func (m *PlaceBundlesResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 				return 0, err
 			}
 			i -= size
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			i = writeVarint(dAtA, i, uint64(size))
 			i--
 			dAtA[i] = 0xa
 		}
@@ -5612,7 +5702,7 @@ func (m *GetLoadsResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 				return 0, err
 			}
 			i -= size
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			i = writeVarint(dAtA, i, uint64(size))
 			i--
 			dAtA[i] = 0xa
 		}
@@ -5651,12 +5741,12 @@ func (m *NodeLoad) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if m.AgeNs != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.AgeNs))
+		i = writeVarint(dAtA, i, uint64(m.AgeNs))
 		i--
 		dAtA[i] = 0x20
 	}
 	if m.Queued != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Queued))
+		i = writeVarint(dAtA, i, uint64(m.Queued))
 		i--
 		dAtA[i] = 0x18
 	}
@@ -5667,7 +5757,7 @@ func (m *NodeLoad) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 				return 0, err
 			}
 			i -= size
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			i = writeVarint(dAtA, i, uint64(size))
 			i--
 			dAtA[i] = 0x12
 		}
@@ -5678,7 +5768,7 @@ func (m *NodeLoad) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -5718,7 +5808,7 @@ func (m *JoinRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.Build) > 0 {
 		i -= len(m.Build)
 		copy(dAtA[i:], m.Build)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Build)))
+		i = writeVarint(dAtA, i, uint64(len(m.Build)))
 		i--
 		dAtA[i] = 0x2a
 	}
@@ -5728,26 +5818,26 @@ func (m *JoinRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x22
 	}
 	if len(m.SigningRequest) > 0 {
 		i -= len(m.SigningRequest)
 		copy(dAtA[i:], m.SigningRequest)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.SigningRequest)))
+		i = writeVarint(dAtA, i, uint64(len(m.SigningRequest)))
 		i--
 		dAtA[i] = 0x1a
 	}
 	if len(m.Secret) > 0 {
 		i -= len(m.Secret)
 		copy(dAtA[i:], m.Secret)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Secret)))
+		i = writeVarint(dAtA, i, uint64(len(m.Secret)))
 		i--
 		dAtA[i] = 0x12
 	}
 	if m.Protocol != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Protocol))
+		i = writeVarint(dAtA, i, uint64(m.Protocol))
 		i--
 		dAtA[i] = 0x8
 	}
@@ -5787,21 +5877,21 @@ func (m *JoinResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.NodeId) > 0 {
 		i -= len(m.NodeId)
 		copy(dAtA[i:], m.NodeId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.NodeId)))
+		i = writeVarint(dAtA, i, uint64(len(m.NodeId)))
 		i--
 		dAtA[i] = 0x1a
 	}
 	if len(m.Authority) > 0 {
 		i -= len(m.Authority)
 		copy(dAtA[i:], m.Authority)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Authority)))
+		i = writeVarint(dAtA, i, uint64(len(m.Authority)))
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.Certificate) > 0 {
 		i -= len(m.Certificate)
 		copy(dAtA[i:], m.Certificate)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Certificate)))
+		i = writeVarint(dAtA, i, uint64(len(m.Certificate)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -5841,7 +5931,7 @@ func (m *RenewRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.SigningRequest) > 0 {
 		i -= len(m.SigningRequest)
 		copy(dAtA[i:], m.SigningRequest)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.SigningRequest)))
+		i = writeVarint(dAtA, i, uint64(len(m.SigningRequest)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -5881,7 +5971,7 @@ func (m *RenewResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.Certificate) > 0 {
 		i -= len(m.Certificate)
 		copy(dAtA[i:], m.Certificate)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Certificate)))
+		i = writeVarint(dAtA, i, uint64(len(m.Certificate)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -5895,19 +5985,19 @@ func (m *RecordKey) SizeVT() (n int) {
 	var l int
 	_ = l
 	if m.Table != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Table))
+		n += 1 + varintSize(uint64(m.Table))
 	}
 	l = len(m.Id)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Namespace)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Name)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -5934,7 +6024,7 @@ func (m *Record_Node) SizeVT() (n int) {
 	_ = l
 	if m.Node != nil {
 		l = m.Node.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -5948,7 +6038,7 @@ func (m *Record_Job) SizeVT() (n int) {
 	_ = l
 	if m.Job != nil {
 		l = m.Job.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -5962,7 +6052,7 @@ func (m *Record_Actor) SizeVT() (n int) {
 	_ = l
 	if m.Actor != nil {
 		l = m.Actor.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -5976,7 +6066,7 @@ func (m *Record_Name) SizeVT() (n int) {
 	_ = l
 	if m.Name != nil {
 		l = m.Name.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -5990,7 +6080,7 @@ func (m *Record_Function) SizeVT() (n int) {
 	_ = l
 	if m.Function != nil {
 		l = m.Function.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -6004,7 +6094,7 @@ func (m *Record_Key) SizeVT() (n int) {
 	_ = l
 	if m.Key != nil {
 		l = m.Key.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -6018,7 +6108,7 @@ func (m *Record_Lineage) SizeVT() (n int) {
 	_ = l
 	if m.Lineage != nil {
 		l = m.Lineage.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -6032,10 +6122,10 @@ func (m *NodeRef) SizeVT() (n int) {
 	_ = l
 	l = len(m.NodeId)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Epoch != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Epoch))
+		n += 1 + varintSize(uint64(m.Epoch))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -6048,15 +6138,15 @@ func (m *Cause) SizeVT() (n int) {
 	var l int
 	_ = l
 	if m.Kind != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Kind))
+		n += 1 + varintSize(uint64(m.Kind))
 	}
 	l = len(m.Message)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Node != nil {
 		l = m.Node.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -6070,10 +6160,10 @@ func (m *Quantity) SizeVT() (n int) {
 	_ = l
 	l = len(m.Name)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Units != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Units))
+		n += 1 + varintSize(uint64(m.Units))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -6087,11 +6177,11 @@ func (m *NodeLabel) SizeVT() (n int) {
 	_ = l
 	l = len(m.Name)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Value)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -6105,54 +6195,54 @@ func (m *NodeRecord) SizeVT() (n int) {
 	_ = l
 	if m.Ref != nil {
 		l = m.Ref.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Status != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Status))
+		n += 1 + varintSize(uint64(m.Status))
 	}
 	l = len(m.Address)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Hostname)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Build)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Pid != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Pid))
+		n += 1 + varintSize(uint64(m.Pid))
 	}
 	if len(m.Resources) > 0 {
 		for _, e := range m.Resources {
 			l = e.SizeVT()
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	if len(m.Labels) > 0 {
 		for _, e := range m.Labels {
 			l = e.SizeVT()
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	if m.RegisteredUnixNs != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.RegisteredUnixNs))
+		n += 1 + varintSize(uint64(m.RegisteredUnixNs))
 	}
 	if m.EndedUnixNs != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.EndedUnixNs))
+		n += 1 + varintSize(uint64(m.EndedUnixNs))
 	}
 	if m.EndedRevision != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.EndedRevision))
+		n += 1 + varintSize(uint64(m.EndedRevision))
 	}
 	if m.Cause != nil {
 		l = m.Cause.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.DrainReason)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -6166,41 +6256,41 @@ func (m *JobRecord) SizeVT() (n int) {
 	_ = l
 	l = len(m.JobId)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Status != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Status))
+		n += 1 + varintSize(uint64(m.Status))
 	}
 	l = len(m.Namespace)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Program)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Language != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Language))
+		n += 1 + varintSize(uint64(m.Language))
 	}
 	if m.Pid != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Pid))
+		n += 1 + varintSize(uint64(m.Pid))
 	}
 	if m.Node != nil {
 		l = m.Node.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.StartedUnixNs != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.StartedUnixNs))
+		n += 1 + varintSize(uint64(m.StartedUnixNs))
 	}
 	if m.EndedUnixNs != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.EndedUnixNs))
+		n += 1 + varintSize(uint64(m.EndedUnixNs))
 	}
 	if m.EndedRevision != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.EndedRevision))
+		n += 1 + varintSize(uint64(m.EndedRevision))
 	}
 	if m.Cause != nil {
 		l = m.Cause.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -6214,73 +6304,73 @@ func (m *ActorRecord) SizeVT() (n int) {
 	_ = l
 	l = len(m.ActorId)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.JobId)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Status != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Status))
+		n += 1 + varintSize(uint64(m.Status))
 	}
 	l = len(m.Class)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Name)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Namespace)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Detached {
 		n += 2
 	}
 	if m.MaxRestarts != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.MaxRestarts))
+		n += 1 + varintSize(uint64(m.MaxRestarts))
 	}
 	if m.Restarts != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Restarts))
+		n += 1 + varintSize(uint64(m.Restarts))
 	}
 	if m.Incarnation != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Incarnation))
+		n += 1 + varintSize(uint64(m.Incarnation))
 	}
 	if m.Node != nil {
 		l = m.Node.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.WorkerId)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Pid != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Pid))
+		n += 1 + varintSize(uint64(m.Pid))
 	}
 	l = len(m.Spec)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.CreatedUnixNs != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.CreatedUnixNs))
+		n += 1 + varintSize(uint64(m.CreatedUnixNs))
 	}
 	if m.EndedUnixNs != 0 {
-		n += 2 + protohelpers.SizeOfVarint(uint64(m.EndedUnixNs))
+		n += 2 + varintSize(uint64(m.EndedUnixNs))
 	}
 	if m.EndedRevision != 0 {
-		n += 2 + protohelpers.SizeOfVarint(uint64(m.EndedRevision))
+		n += 2 + varintSize(uint64(m.EndedRevision))
 	}
 	if m.Cause != nil {
 		l = m.Cause.SizeVT()
-		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 2 + l + varintSize(uint64(l))
 	}
 	if m.Home != nil {
 		l = m.Home.SizeVT()
-		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 2 + l + varintSize(uint64(l))
 	}
 	if m.Spared != 0 {
-		n += 2 + protohelpers.SizeOfVarint(uint64(m.Spared))
+		n += 2 + varintSize(uint64(m.Spared))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -6294,19 +6384,19 @@ func (m *NameRecord) SizeVT() (n int) {
 	_ = l
 	l = len(m.Namespace)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Name)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.ActorId)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Actor != nil {
 		l = m.Actor.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -6320,25 +6410,25 @@ func (m *FunctionRecord) SizeVT() (n int) {
 	_ = l
 	l = len(m.JobId)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Name)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Fingerprint != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Fingerprint))
+		n += 1 + varintSize(uint64(m.Fingerprint))
 	}
 	if m.Language != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Language))
+		n += 1 + varintSize(uint64(m.Language))
 	}
 	l = len(m.Signature)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Schema)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -6352,18 +6442,18 @@ func (m *KeyRecord) SizeVT() (n int) {
 	_ = l
 	l = len(m.Namespace)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Key)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Value)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Version != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Version))
+		n += 1 + varintSize(uint64(m.Version))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -6377,19 +6467,19 @@ func (m *Will) SizeVT() (n int) {
 	_ = l
 	l = len(m.Value)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Submit)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Template)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Needs)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -6403,20 +6493,52 @@ func (m *DetachedActor) SizeVT() (n int) {
 	_ = l
 	l = len(m.Hello)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Template)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Submit)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if len(m.Puts) > 0 {
 		for _, b := range m.Puts {
 			l = len(b)
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
+		}
+	}
+	l = len(m.Borrowed)
+	if l > 0 {
+		n += 1 + l + varintSize(uint64(l))
+	}
+	n += len(m.unknownFields)
+	return n
+}
+
+func (m *DetachedGroup) SizeVT() (n int) {
+	if m == nil {
+		return 0
+	}
+	var l int
+	_ = l
+	if m.Request != nil {
+		l = m.Request.SizeVT()
+		n += 1 + l + varintSize(uint64(l))
+	}
+	l = len(m.Namespace)
+	if l > 0 {
+		n += 1 + l + varintSize(uint64(l))
+	}
+	if m.Owner != nil {
+		l = m.Owner.SizeVT()
+		n += 1 + l + varintSize(uint64(l))
+	}
+	if len(m.BundleNodes) > 0 {
+		for _, b := range m.BundleNodes {
+			l = len(b)
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	n += len(m.unknownFields)
@@ -6431,15 +6553,15 @@ func (m *LineageRecord) SizeVT() (n int) {
 	_ = l
 	l = len(m.TaskId)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.JobId)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Spec)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -6452,7 +6574,7 @@ func (m *Command) SizeVT() (n int) {
 	var l int
 	_ = l
 	if m.Sequence != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Sequence))
+		n += 1 + varintSize(uint64(m.Sequence))
 	}
 	if vtmsg, ok := m.Kind.(interface{ SizeVT() int }); ok {
 		n += vtmsg.SizeVT()
@@ -6469,7 +6591,7 @@ func (m *Command_RegisterNode) SizeVT() (n int) {
 	_ = l
 	if m.RegisterNode != nil {
 		l = m.RegisterNode.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -6483,7 +6605,7 @@ func (m *Command_DrainNode) SizeVT() (n int) {
 	_ = l
 	if m.DrainNode != nil {
 		l = m.DrainNode.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -6497,7 +6619,7 @@ func (m *Command_MarkNodeDead) SizeVT() (n int) {
 	_ = l
 	if m.MarkNodeDead != nil {
 		l = m.MarkNodeDead.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -6511,7 +6633,7 @@ func (m *Command_StartJob) SizeVT() (n int) {
 	_ = l
 	if m.StartJob != nil {
 		l = m.StartJob.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -6525,7 +6647,7 @@ func (m *Command_FinishJob) SizeVT() (n int) {
 	_ = l
 	if m.FinishJob != nil {
 		l = m.FinishJob.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -6539,7 +6661,7 @@ func (m *Command_CreateActor) SizeVT() (n int) {
 	_ = l
 	if m.CreateActor != nil {
 		l = m.CreateActor.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -6553,7 +6675,7 @@ func (m *Command_MarkActorAlive) SizeVT() (n int) {
 	_ = l
 	if m.MarkActorAlive != nil {
 		l = m.MarkActorAlive.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -6567,7 +6689,7 @@ func (m *Command_MarkActorDead) SizeVT() (n int) {
 	_ = l
 	if m.MarkActorDead != nil {
 		l = m.MarkActorDead.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -6581,7 +6703,7 @@ func (m *Command_EndActor) SizeVT() (n int) {
 	_ = l
 	if m.EndActor != nil {
 		l = m.EndActor.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -6595,7 +6717,7 @@ func (m *Command_PutFunctions) SizeVT() (n int) {
 	_ = l
 	if m.PutFunctions != nil {
 		l = m.PutFunctions.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -6609,7 +6731,7 @@ func (m *Command_PutKey) SizeVT() (n int) {
 	_ = l
 	if m.PutKey != nil {
 		l = m.PutKey.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -6623,7 +6745,7 @@ func (m *Command_DeleteKey) SizeVT() (n int) {
 	_ = l
 	if m.DeleteKey != nil {
 		l = m.DeleteKey.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -6637,7 +6759,7 @@ func (m *Command_PutLineage) SizeVT() (n int) {
 	_ = l
 	if m.PutLineage != nil {
 		l = m.PutLineage.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -6651,7 +6773,7 @@ func (m *Command_DeleteLineage) SizeVT() (n int) {
 	_ = l
 	if m.DeleteLineage != nil {
 		l = m.DeleteLineage.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -6665,7 +6787,7 @@ func (m *Command_AckEffects) SizeVT() (n int) {
 	_ = l
 	if m.AckEffects != nil {
 		l = m.AckEffects.SizeVT()
-		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 2 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -6679,7 +6801,7 @@ func (m *Command_SetLimits) SizeVT() (n int) {
 	_ = l
 	if m.SetLimits != nil {
 		l = m.SetLimits.SizeVT()
-		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 2 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -6693,7 +6815,7 @@ func (m *Command_SetLayout) SizeVT() (n int) {
 	_ = l
 	if m.SetLayout != nil {
 		l = m.SetLayout.SizeVT()
-		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 2 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -6707,7 +6829,7 @@ func (m *Command_Split) SizeVT() (n int) {
 	_ = l
 	if m.Split != nil {
 		l = m.Split.SizeVT()
-		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 2 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -6721,7 +6843,7 @@ func (m *Command_Adopt) SizeVT() (n int) {
 	_ = l
 	if m.Adopt != nil {
 		l = m.Adopt.SizeVT()
-		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 2 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -6735,7 +6857,7 @@ func (m *Command_Mirror) SizeVT() (n int) {
 	_ = l
 	if m.Mirror != nil {
 		l = m.Mirror.SizeVT()
-		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 2 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -6749,7 +6871,7 @@ func (m *Command_InheritActor) SizeVT() (n int) {
 	_ = l
 	if m.InheritActor != nil {
 		l = m.InheritActor.SizeVT()
-		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 2 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -6763,33 +6885,33 @@ func (m *RegisterNode) SizeVT() (n int) {
 	_ = l
 	if m.Ref != nil {
 		l = m.Ref.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Address)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Hostname)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Build)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Pid != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Pid))
+		n += 1 + varintSize(uint64(m.Pid))
 	}
 	if len(m.Resources) > 0 {
 		for _, e := range m.Resources {
 			l = e.SizeVT()
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	if len(m.Labels) > 0 {
 		for _, e := range m.Labels {
 			l = e.SizeVT()
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	n += len(m.unknownFields)
@@ -6804,11 +6926,11 @@ func (m *DrainNode) SizeVT() (n int) {
 	_ = l
 	if m.Ref != nil {
 		l = m.Ref.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Reason)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -6822,11 +6944,11 @@ func (m *MarkNodeDead) SizeVT() (n int) {
 	_ = l
 	if m.Ref != nil {
 		l = m.Ref.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Cause != nil {
 		l = m.Cause.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -6840,25 +6962,25 @@ func (m *StartJob) SizeVT() (n int) {
 	_ = l
 	l = len(m.JobId)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Namespace)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Program)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Language != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Language))
+		n += 1 + varintSize(uint64(m.Language))
 	}
 	if m.Pid != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Pid))
+		n += 1 + varintSize(uint64(m.Pid))
 	}
 	if m.Node != nil {
 		l = m.Node.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -6872,14 +6994,14 @@ func (m *FinishJob) SizeVT() (n int) {
 	_ = l
 	l = len(m.JobId)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Status != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Status))
+		n += 1 + varintSize(uint64(m.Status))
 	}
 	if m.Cause != nil {
 		l = m.Cause.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -6893,37 +7015,37 @@ func (m *CreateActor) SizeVT() (n int) {
 	_ = l
 	l = len(m.ActorId)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.JobId)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Class)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Name)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Namespace)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Detached {
 		n += 2
 	}
 	if m.MaxRestarts != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.MaxRestarts))
+		n += 1 + varintSize(uint64(m.MaxRestarts))
 	}
 	if m.Node != nil {
 		l = m.Node.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Spec)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.GetIfExists {
 		n += 2
@@ -6940,21 +7062,21 @@ func (m *MarkActorAlive) SizeVT() (n int) {
 	_ = l
 	l = len(m.ActorId)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Incarnation != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Incarnation))
+		n += 1 + varintSize(uint64(m.Incarnation))
 	}
 	if m.Node != nil {
 		l = m.Node.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.WorkerId)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Pid != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Pid))
+		n += 1 + varintSize(uint64(m.Pid))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -6968,14 +7090,14 @@ func (m *MarkActorDead) SizeVT() (n int) {
 	_ = l
 	l = len(m.ActorId)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Incarnation != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Incarnation))
+		n += 1 + varintSize(uint64(m.Incarnation))
 	}
 	if m.Cause != nil {
 		l = m.Cause.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.NoRestart {
 		n += 2
@@ -6992,14 +7114,14 @@ func (m *EndActor) SizeVT() (n int) {
 	_ = l
 	l = len(m.ActorId)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.NoRestart {
 		n += 2
 	}
 	l = len(m.Reason)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -7014,7 +7136,7 @@ func (m *PutFunctions) SizeVT() (n int) {
 	if len(m.Functions) > 0 {
 		for _, e := range m.Functions {
 			l = e.SizeVT()
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	n += len(m.unknownFields)
@@ -7029,21 +7151,21 @@ func (m *PutKey) SizeVT() (n int) {
 	_ = l
 	l = len(m.Namespace)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Key)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Value)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Condition != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Condition))
+		n += 1 + varintSize(uint64(m.Condition))
 	}
 	if m.Version != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Version))
+		n += 1 + varintSize(uint64(m.Version))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -7057,14 +7179,14 @@ func (m *DeleteKey) SizeVT() (n int) {
 	_ = l
 	l = len(m.Namespace)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Key)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Version != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Version))
+		n += 1 + varintSize(uint64(m.Version))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -7078,19 +7200,22 @@ func (m *InheritActor) SizeVT() (n int) {
 	_ = l
 	l = len(m.ActorId)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.From)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Node != nil {
 		l = m.Node.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.JobId)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
+	}
+	if m.SpareShutdown {
+		n += 2
 	}
 	n += len(m.unknownFields)
 	return n
@@ -7105,7 +7230,7 @@ func (m *PutLineage) SizeVT() (n int) {
 	if len(m.Records) > 0 {
 		for _, e := range m.Records {
 			l = e.SizeVT()
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	n += len(m.unknownFields)
@@ -7120,7 +7245,7 @@ func (m *DeleteLineage) SizeVT() (n int) {
 	_ = l
 	l = len(m.TaskIds)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -7134,10 +7259,10 @@ func (m *AckEffects) SizeVT() (n int) {
 	_ = l
 	if m.Node != nil {
 		l = m.Node.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Through != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Through))
+		n += 1 + varintSize(uint64(m.Through))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -7150,37 +7275,37 @@ func (m *StateLimits) SizeVT() (n int) {
 	var l int
 	_ = l
 	if m.DeadNodes != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.DeadNodes))
+		n += 1 + varintSize(uint64(m.DeadNodes))
 	}
 	if m.EndedJobs != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.EndedJobs))
+		n += 1 + varintSize(uint64(m.EndedJobs))
 	}
 	if m.DeadActors != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.DeadActors))
+		n += 1 + varintSize(uint64(m.DeadActors))
 	}
 	if m.Clients != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Clients))
+		n += 1 + varintSize(uint64(m.Clients))
 	}
 	if m.ResultsPerClient != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.ResultsPerClient))
+		n += 1 + varintSize(uint64(m.ResultsPerClient))
 	}
 	if m.KeyBytes != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.KeyBytes))
+		n += 1 + varintSize(uint64(m.KeyBytes))
 	}
 	if m.LineageBytes != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.LineageBytes))
+		n += 1 + varintSize(uint64(m.LineageBytes))
 	}
 	if m.Effects != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Effects))
+		n += 1 + varintSize(uint64(m.Effects))
 	}
 	if m.LiveActors != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.LiveActors))
+		n += 1 + varintSize(uint64(m.LiveActors))
 	}
 	if m.FunctionsPerJob != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.FunctionsPerJob))
+		n += 1 + varintSize(uint64(m.FunctionsPerJob))
 	}
 	if m.Results != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Results))
+		n += 1 + varintSize(uint64(m.Results))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -7194,7 +7319,7 @@ func (m *SetLimits) SizeVT() (n int) {
 	_ = l
 	if m.Limits != nil {
 		l = m.Limits.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -7208,18 +7333,18 @@ func (m *ServerRecord) SizeVT() (n int) {
 	_ = l
 	l = len(m.Id)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Name)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Address)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Status != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Status))
+		n += 1 + varintSize(uint64(m.Status))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -7232,24 +7357,24 @@ func (m *Layout) SizeVT() (n int) {
 	var l int
 	_ = l
 	if m.Version != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Version))
+		n += 1 + varintSize(uint64(m.Version))
 	}
 	if len(m.Servers) > 0 {
 		for _, e := range m.Servers {
 			l = e.SizeVT()
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	if len(m.Removed) > 0 {
 		for _, s := range m.Removed {
 			l = len(s)
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	if len(m.Shards) > 0 {
 		for _, e := range m.Shards {
 			l = e.SizeVT()
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	n += len(m.unknownFields)
@@ -7265,7 +7390,7 @@ func (m *ShardRecord) SizeVT() (n int) {
 	if len(m.Founders) > 0 {
 		for _, s := range m.Founders {
 			l = len(s)
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	if m.Serving {
@@ -7283,7 +7408,7 @@ func (m *SetLayout) SizeVT() (n int) {
 	_ = l
 	if m.Layout != nil {
 		l = m.Layout.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -7296,7 +7421,7 @@ func (m *Split) SizeVT() (n int) {
 	var l int
 	_ = l
 	if m.Child != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Child))
+		n += 1 + varintSize(uint64(m.Child))
 	}
 	if m.Adopted {
 		n += 2
@@ -7312,15 +7437,15 @@ func (m *Adopt) SizeVT() (n int) {
 	var l int
 	_ = l
 	if m.Attempt != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Attempt))
+		n += 1 + varintSize(uint64(m.Attempt))
 	}
 	if m.Part != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Part))
+		n += 1 + varintSize(uint64(m.Part))
 	}
 	if len(m.Records) > 0 {
 		for _, e := range m.Records {
 			l = e.SizeVT()
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	n += len(m.unknownFields)
@@ -7334,12 +7459,12 @@ func (m *Mirror) SizeVT() (n int) {
 	var l int
 	_ = l
 	if m.Revision != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Revision))
+		n += 1 + varintSize(uint64(m.Revision))
 	}
 	if len(m.Records) > 0 {
 		for _, e := range m.Records {
 			l = e.SizeVT()
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	if m.Partial {
@@ -7347,7 +7472,7 @@ func (m *Mirror) SizeVT() (n int) {
 	}
 	if m.Limits != nil {
 		l = m.Limits.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -7360,30 +7485,33 @@ func (m *CommandResult) SizeVT() (n int) {
 	var l int
 	_ = l
 	if m.Code != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Code))
+		n += 1 + varintSize(uint64(m.Code))
 	}
 	l = len(m.Message)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Revision != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Revision))
+		n += 1 + varintSize(uint64(m.Revision))
 	}
 	if m.Epoch != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Epoch))
+		n += 1 + varintSize(uint64(m.Epoch))
 	}
 	l = len(m.ActorId)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Existed {
 		n += 2
 	}
 	if m.Version != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Version))
+		n += 1 + varintSize(uint64(m.Version))
 	}
 	if m.Incarnation != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Incarnation))
+		n += 1 + varintSize(uint64(m.Incarnation))
+	}
+	if m.Spared != 0 {
+		n += 1 + varintSize(uint64(m.Spared))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -7397,15 +7525,15 @@ func (m *Batch) SizeVT() (n int) {
 	_ = l
 	l = len(m.ClientId)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Acked != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Acked))
+		n += 1 + varintSize(uint64(m.Acked))
 	}
 	if len(m.Commands) > 0 {
 		for _, e := range m.Commands {
 			l = e.SizeVT()
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	n += len(m.unknownFields)
@@ -7421,7 +7549,7 @@ func (m *BatchResult) SizeVT() (n int) {
 	if len(m.Results) > 0 {
 		for _, e := range m.Results {
 			l = e.SizeVT()
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	n += len(m.unknownFields)
@@ -7435,15 +7563,15 @@ func (m *LogEntry) SizeVT() (n int) {
 	var l int
 	_ = l
 	if m.Version != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Version))
+		n += 1 + varintSize(uint64(m.Version))
 	}
 	if m.TimeUnixNs != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.TimeUnixNs))
+		n += 1 + varintSize(uint64(m.TimeUnixNs))
 	}
 	if len(m.Batches) > 0 {
 		for _, e := range m.Batches {
 			l = e.SizeVT()
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	n += len(m.unknownFields)
@@ -7457,11 +7585,11 @@ func (m *Effect) SizeVT() (n int) {
 	var l int
 	_ = l
 	if m.Id != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Id))
+		n += 1 + varintSize(uint64(m.Id))
 	}
 	if m.Node != nil {
 		l = m.Node.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if vtmsg, ok := m.Kind.(interface{ SizeVT() int }); ok {
 		n += vtmsg.SizeVT()
@@ -7478,7 +7606,7 @@ func (m *Effect_Drain) SizeVT() (n int) {
 	_ = l
 	if m.Drain != nil {
 		l = m.Drain.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -7492,7 +7620,7 @@ func (m *Effect_EndActor) SizeVT() (n int) {
 	_ = l
 	if m.EndActor != nil {
 		l = m.EndActor.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -7506,7 +7634,7 @@ func (m *Effect_EndJob) SizeVT() (n int) {
 	_ = l
 	if m.EndJob != nil {
 		l = m.EndJob.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -7520,7 +7648,7 @@ func (m *DrainEffect) SizeVT() (n int) {
 	_ = l
 	l = len(m.Reason)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -7534,14 +7662,14 @@ func (m *EndActorEffect) SizeVT() (n int) {
 	_ = l
 	l = len(m.ActorId)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Incarnation != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Incarnation))
+		n += 1 + varintSize(uint64(m.Incarnation))
 	}
 	l = len(m.Reason)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -7555,7 +7683,7 @@ func (m *EndJobEffect) SizeVT() (n int) {
 	_ = l
 	l = len(m.JobId)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -7569,16 +7697,16 @@ func (m *ClientRecord) SizeVT() (n int) {
 	_ = l
 	l = len(m.ClientId)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Floor != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Floor))
+		n += 1 + varintSize(uint64(m.Floor))
 	}
 	if m.LastBatch != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.LastBatch))
+		n += 1 + varintSize(uint64(m.LastBatch))
 	}
 	if m.Results != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Results))
+		n += 1 + varintSize(uint64(m.Results))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -7592,14 +7720,14 @@ func (m *ResultRecord) SizeVT() (n int) {
 	_ = l
 	l = len(m.ClientId)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Sequence != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Sequence))
+		n += 1 + varintSize(uint64(m.Sequence))
 	}
 	if m.Result != nil {
 		l = m.Result.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -7612,41 +7740,41 @@ func (m *StateHeader) SizeVT() (n int) {
 	var l int
 	_ = l
 	if m.Shard != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Shard))
+		n += 1 + varintSize(uint64(m.Shard))
 	}
 	l = len(m.Slots)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Revision != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Revision))
+		n += 1 + varintSize(uint64(m.Revision))
 	}
 	if m.LastEffect != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.LastEffect))
+		n += 1 + varintSize(uint64(m.LastEffect))
 	}
 	if m.Batches != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Batches))
+		n += 1 + varintSize(uint64(m.Batches))
 	}
 	if m.Limits != nil {
 		l = m.Limits.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.SweepingJobs)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Layout != nil {
 		l = m.Layout.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.ClusterRevision != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.ClusterRevision))
+		n += 1 + varintSize(uint64(m.ClusterRevision))
 	}
 	if m.AdoptAttempt != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.AdoptAttempt))
+		n += 1 + varintSize(uint64(m.AdoptAttempt))
 	}
 	if m.AdoptParts != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.AdoptParts))
+		n += 1 + varintSize(uint64(m.AdoptParts))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -7673,7 +7801,7 @@ func (m *SnapshotRecord_Header) SizeVT() (n int) {
 	_ = l
 	if m.Header != nil {
 		l = m.Header.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -7687,7 +7815,7 @@ func (m *SnapshotRecord_Record) SizeVT() (n int) {
 	_ = l
 	if m.Record != nil {
 		l = m.Record.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -7701,7 +7829,7 @@ func (m *SnapshotRecord_Client) SizeVT() (n int) {
 	_ = l
 	if m.Client != nil {
 		l = m.Client.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -7715,7 +7843,7 @@ func (m *SnapshotRecord_Result) SizeVT() (n int) {
 	_ = l
 	if m.Result != nil {
 		l = m.Result.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -7729,7 +7857,7 @@ func (m *SnapshotRecord_Effect) SizeVT() (n int) {
 	_ = l
 	if m.Effect != nil {
 		l = m.Effect.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -7743,7 +7871,7 @@ func (m *SnapshotRecord_Trailer) SizeVT() (n int) {
 	_ = l
 	if m.Trailer != nil {
 		l = m.Trailer.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -7757,7 +7885,7 @@ func (m *SnapshotRecord_Journal) SizeVT() (n int) {
 	_ = l
 	if m.Journal != nil {
 		l = m.Journal.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -7770,11 +7898,11 @@ func (m *SnapshotTrailer) SizeVT() (n int) {
 	var l int
 	_ = l
 	if m.Frames != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Frames))
+		n += 1 + varintSize(uint64(m.Frames))
 	}
 	l = len(m.Hash)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -7788,7 +7916,7 @@ func (m *ApplyCommandsRequest) SizeVT() (n int) {
 	_ = l
 	if m.Batch != nil {
 		l = m.Batch.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -7802,7 +7930,7 @@ func (m *ApplyCommandsResponse) SizeVT() (n int) {
 	_ = l
 	if m.Result != nil {
 		l = m.Result.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -7815,12 +7943,12 @@ func (m *GetRecordsRequest) SizeVT() (n int) {
 	var l int
 	_ = l
 	if m.Consistency != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Consistency))
+		n += 1 + varintSize(uint64(m.Consistency))
 	}
 	if len(m.Keys) > 0 {
 		for _, e := range m.Keys {
 			l = e.SizeVT()
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	n += len(m.unknownFields)
@@ -7836,11 +7964,11 @@ func (m *GetRecordsResponse) SizeVT() (n int) {
 	if len(m.Records) > 0 {
 		for _, e := range m.Records {
 			l = e.SizeVT()
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	if m.Revision != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Revision))
+		n += 1 + varintSize(uint64(m.Revision))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -7853,25 +7981,25 @@ func (m *ListRecordsRequest) SizeVT() (n int) {
 	var l int
 	_ = l
 	if m.Consistency != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Consistency))
+		n += 1 + varintSize(uint64(m.Consistency))
 	}
 	if m.Prefix != nil {
 		l = m.Prefix.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.PageSize != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.PageSize))
+		n += 1 + varintSize(uint64(m.PageSize))
 	}
 	l = len(m.PageToken)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.LiveOnly {
 		n += 2
 	}
 	l = len(m.JobId)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.KeysOnly {
 		n += 2
@@ -7889,15 +8017,15 @@ func (m *ListRecordsResponse) SizeVT() (n int) {
 	if len(m.Records) > 0 {
 		for _, e := range m.Records {
 			l = e.SizeVT()
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	l = len(m.NextPageToken)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Revision != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Revision))
+		n += 1 + varintSize(uint64(m.Revision))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -7911,16 +8039,16 @@ func (m *WatchRecordsRequest) SizeVT() (n int) {
 	_ = l
 	if m.Prefix != nil {
 		l = m.Prefix.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.AfterRevision != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.AfterRevision))
+		n += 1 + varintSize(uint64(m.AfterRevision))
 	}
 	if m.IncludeExisting {
 		n += 2
 	}
 	if m.Shard != nil {
-		n += 1 + protohelpers.SizeOfVarint(uint64(*m.Shard))
+		n += 1 + varintSize(uint64(*m.Shard))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -7935,11 +8063,11 @@ func (m *WatchRecordsResponse) SizeVT() (n int) {
 	if len(m.Events) > 0 {
 		for _, e := range m.Events {
 			l = e.SizeVT()
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	if m.Revision != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Revision))
+		n += 1 + varintSize(uint64(m.Revision))
 	}
 	if m.Synced {
 		n += 2
@@ -7958,18 +8086,18 @@ func (m *RecordEvent) SizeVT() (n int) {
 	var l int
 	_ = l
 	if m.Type != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Type))
+		n += 1 + varintSize(uint64(m.Type))
 	}
 	if m.Key != nil {
 		l = m.Key.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Record != nil {
 		l = m.Record.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Revision != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Revision))
+		n += 1 + varintSize(uint64(m.Revision))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -7983,7 +8111,7 @@ func (m *WatchEffectsRequest) SizeVT() (n int) {
 	_ = l
 	if m.Node != nil {
 		l = m.Node.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -7998,7 +8126,7 @@ func (m *WatchEffectsResponse) SizeVT() (n int) {
 	if len(m.Effects) > 0 {
 		for _, e := range m.Effects {
 			l = e.SizeVT()
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	n += len(m.unknownFields)
@@ -8015,7 +8143,7 @@ func (m *GetShardRequest) SizeVT() (n int) {
 		n += 2
 	}
 	if m.Shard != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Shard))
+		n += 1 + varintSize(uint64(m.Shard))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -8028,38 +8156,38 @@ func (m *GetShardResponse) SizeVT() (n int) {
 	var l int
 	_ = l
 	if m.Shard != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Shard))
+		n += 1 + varintSize(uint64(m.Shard))
 	}
 	l = len(m.Slots)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Revision != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Revision))
+		n += 1 + varintSize(uint64(m.Revision))
 	}
 	if m.AppliedIndex != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.AppliedIndex))
+		n += 1 + varintSize(uint64(m.AppliedIndex))
 	}
 	if m.Term != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Term))
+		n += 1 + varintSize(uint64(m.Term))
 	}
 	if m.Leader {
 		n += 2
 	}
 	l = len(m.Hash)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Limits != nil {
 		l = m.Limits.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if len(m.Records) > 0 {
 		l = 0
 		for _, e := range m.Records {
-			l += protohelpers.SizeOfVarint(uint64(e))
+			l += varintSize(uint64(e))
 		}
-		n += 1 + protohelpers.SizeOfVarint(uint64(l)) + l
+		n += 1 + varintSize(uint64(l)) + l
 	}
 	n += len(m.unknownFields)
 	return n
@@ -8073,16 +8201,16 @@ func (m *BeatRequest) SizeVT() (n int) {
 	_ = l
 	if m.Ref != nil {
 		l = m.Ref.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if len(m.Free) > 0 {
 		for _, e := range m.Free {
 			l = e.SizeVT()
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	if m.Queued != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Queued))
+		n += 1 + varintSize(uint64(m.Queued))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -8095,12 +8223,12 @@ func (m *BeatResponse) SizeVT() (n int) {
 	var l int
 	_ = l
 	if m.LeaseNs != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.LeaseNs))
+		n += 1 + varintSize(uint64(m.LeaseNs))
 	}
 	if len(m.Servers) > 0 {
 		for _, s := range m.Servers {
 			l = len(s)
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	n += len(m.unknownFields)
@@ -8115,35 +8243,35 @@ func (m *FindRoomRequest) SizeVT() (n int) {
 	_ = l
 	if m.From != nil {
 		l = m.From.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if len(m.Demand) > 0 {
 		for _, e := range m.Demand {
 			l = e.SizeVT()
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	if len(m.Labels) > 0 {
 		for _, e := range m.Labels {
 			l = e.SizeVT()
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	if len(m.Fallbacks) > 0 {
 		for _, s := range m.Fallbacks {
 			l = len(s)
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	l = len(m.NodeId)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Nodes != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Nodes))
+		n += 1 + varintSize(uint64(m.Nodes))
 	}
 	if m.Tasks != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Tasks))
+		n += 1 + varintSize(uint64(m.Tasks))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -8158,7 +8286,7 @@ func (m *FindRoomResponse) SizeVT() (n int) {
 	if len(m.Rooms) > 0 {
 		for _, e := range m.Rooms {
 			l = e.SizeVT()
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	n += len(m.unknownFields)
@@ -8173,18 +8301,18 @@ func (m *Room) SizeVT() (n int) {
 	_ = l
 	if m.Ref != nil {
 		l = m.Ref.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Address)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Hostname)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Tasks != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Tasks))
+		n += 1 + varintSize(uint64(m.Tasks))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -8198,27 +8326,27 @@ func (m *PlaceBundlesRequest) SizeVT() (n int) {
 	_ = l
 	if m.From != nil {
 		l = m.From.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if len(m.Bundles) > 0 {
 		for _, e := range m.Bundles {
 			l = e.SizeVT()
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	if m.Strategy != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Strategy))
+		n += 1 + varintSize(uint64(m.Strategy))
 	}
 	if len(m.Avoid) > 0 {
 		for _, b := range m.Avoid {
 			l = len(b)
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	if len(m.Taken) > 0 {
 		for _, b := range m.Taken {
 			l = len(b)
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	n += len(m.unknownFields)
@@ -8234,7 +8362,7 @@ func (m *BundleDemand) SizeVT() (n int) {
 	if len(m.Demand) > 0 {
 		for _, e := range m.Demand {
 			l = e.SizeVT()
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	n += len(m.unknownFields)
@@ -8250,7 +8378,7 @@ func (m *PlaceBundlesResponse) SizeVT() (n int) {
 	if len(m.Rooms) > 0 {
 		for _, e := range m.Rooms {
 			l = e.SizeVT()
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	if m.Never {
@@ -8258,7 +8386,7 @@ func (m *PlaceBundlesResponse) SizeVT() (n int) {
 	}
 	l = len(m.Reason)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -8283,7 +8411,7 @@ func (m *GetLoadsResponse) SizeVT() (n int) {
 	if len(m.Loads) > 0 {
 		for _, e := range m.Loads {
 			l = e.SizeVT()
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	n += len(m.unknownFields)
@@ -8298,19 +8426,19 @@ func (m *NodeLoad) SizeVT() (n int) {
 	_ = l
 	if m.Ref != nil {
 		l = m.Ref.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if len(m.Free) > 0 {
 		for _, e := range m.Free {
 			l = e.SizeVT()
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	if m.Queued != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Queued))
+		n += 1 + varintSize(uint64(m.Queued))
 	}
 	if m.AgeNs != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.AgeNs))
+		n += 1 + varintSize(uint64(m.AgeNs))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -8323,23 +8451,23 @@ func (m *JoinRequest) SizeVT() (n int) {
 	var l int
 	_ = l
 	if m.Protocol != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Protocol))
+		n += 1 + varintSize(uint64(m.Protocol))
 	}
 	l = len(m.Secret)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.SigningRequest)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Ref != nil {
 		l = m.Ref.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Build)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -8353,15 +8481,15 @@ func (m *JoinResponse) SizeVT() (n int) {
 	_ = l
 	l = len(m.Certificate)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Authority)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.NodeId)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -8375,7 +8503,7 @@ func (m *RenewRequest) SizeVT() (n int) {
 	_ = l
 	l = len(m.SigningRequest)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -8389,7 +8517,7 @@ func (m *RenewResponse) SizeVT() (n int) {
 	_ = l
 	l = len(m.Certificate)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -8401,27 +8529,19 @@ func (m *RecordKey) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: RecordKey: wiretype end group for non-group")
+			return strayEndGroup("RecordKey")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: RecordKey: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("RecordKey", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -8429,38 +8549,22 @@ func (m *RecordKey) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Table", wireType)
 			}
 			m.Table = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Table |= Table(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Table |= Table(varint)
+				iNdEx = next
 			}
 		case 2:
 			if wireType != 2 {
 				return wrongWireType("Id", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -8482,19 +8586,11 @@ func (m *RecordKey) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Namespace", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -8514,19 +8610,11 @@ func (m *RecordKey) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Name", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -8542,19 +8630,11 @@ func (m *RecordKey) UnmarshalVT(dAtA []byte) error {
 			m.Name = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -8569,27 +8649,19 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Record: wiretype end group for non-group")
+			return strayEndGroup("Record")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Record: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Record", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -8597,19 +8669,11 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Node", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -8638,19 +8702,11 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Job", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -8679,19 +8735,11 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Actor", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -8720,19 +8768,11 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Name", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -8761,19 +8801,11 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Function", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -8802,19 +8834,11 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Key", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -8843,19 +8867,11 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Lineage", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -8880,19 +8896,11 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -8907,27 +8915,19 @@ func (m *NodeRef) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: NodeRef: wiretype end group for non-group")
+			return strayEndGroup("NodeRef")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: NodeRef: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("NodeRef", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -8935,19 +8935,11 @@ func (m *NodeRef) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("NodeId", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -8969,34 +8961,18 @@ func (m *NodeRef) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Epoch", wireType)
 			}
 			m.Epoch = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Epoch |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Epoch |= uint64(varint)
+				iNdEx = next
 			}
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -9011,27 +8987,19 @@ func (m *Cause) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Cause: wiretype end group for non-group")
+			return strayEndGroup("Cause")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Cause: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Cause", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -9039,38 +9007,22 @@ func (m *Cause) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Kind", wireType)
 			}
 			m.Kind = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Kind |= CauseKind(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Kind |= CauseKind(varint)
+				iNdEx = next
 			}
 		case 2:
 			if wireType != 2 {
 				return wrongWireType("Message", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -9090,19 +9042,11 @@ func (m *Cause) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Node", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -9122,19 +9066,11 @@ func (m *Cause) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -9149,27 +9085,19 @@ func (m *Quantity) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Quantity: wiretype end group for non-group")
+			return strayEndGroup("Quantity")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Quantity: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Quantity", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -9177,19 +9105,11 @@ func (m *Quantity) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Name", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -9209,34 +9129,18 @@ func (m *Quantity) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Units", wireType)
 			}
 			m.Units = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Units |= int64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Units |= int64(varint)
+				iNdEx = next
 			}
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -9251,27 +9155,19 @@ func (m *NodeLabel) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: NodeLabel: wiretype end group for non-group")
+			return strayEndGroup("NodeLabel")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: NodeLabel: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("NodeLabel", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -9279,19 +9175,11 @@ func (m *NodeLabel) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Name", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -9311,19 +9199,11 @@ func (m *NodeLabel) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Value", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -9339,19 +9219,11 @@ func (m *NodeLabel) UnmarshalVT(dAtA []byte) error {
 			m.Value = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -9366,27 +9238,19 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: NodeRecord: wiretype end group for non-group")
+			return strayEndGroup("NodeRecord")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: NodeRecord: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("NodeRecord", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -9394,19 +9258,11 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Ref", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -9430,38 +9286,22 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Status", wireType)
 			}
 			m.Status = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Status |= NodeStatus(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Status |= NodeStatus(varint)
+				iNdEx = next
 			}
 		case 3:
 			if wireType != 2 {
 				return wrongWireType("Address", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -9481,19 +9321,11 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Hostname", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -9513,19 +9345,11 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Build", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -9545,38 +9369,22 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Pid", wireType)
 			}
 			m.Pid = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Pid |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Pid |= int32(varint)
+				iNdEx = next
 			}
 		case 7:
 			if wireType != 2 {
 				return wrongWireType("Resources", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -9598,19 +9406,11 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Labels", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -9632,76 +9432,44 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("RegisteredUnixNs", wireType)
 			}
 			m.RegisteredUnixNs = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.RegisteredUnixNs |= int64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.RegisteredUnixNs |= int64(varint)
+				iNdEx = next
 			}
 		case 10:
 			if wireType != 0 {
 				return wrongWireType("EndedUnixNs", wireType)
 			}
 			m.EndedUnixNs = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.EndedUnixNs |= int64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.EndedUnixNs |= int64(varint)
+				iNdEx = next
 			}
 		case 11:
 			if wireType != 0 {
 				return wrongWireType("EndedRevision", wireType)
 			}
 			m.EndedRevision = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.EndedRevision |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.EndedRevision |= uint64(varint)
+				iNdEx = next
 			}
 		case 12:
 			if wireType != 2 {
 				return wrongWireType("Cause", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -9725,19 +9493,11 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("DrainReason", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -9753,19 +9513,11 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 			m.DrainReason = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -9780,27 +9532,19 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: JobRecord: wiretype end group for non-group")
+			return strayEndGroup("JobRecord")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: JobRecord: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("JobRecord", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -9808,19 +9552,11 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("JobId", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -9842,38 +9578,22 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Status", wireType)
 			}
 			m.Status = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Status |= JobStatus(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Status |= JobStatus(varint)
+				iNdEx = next
 			}
 		case 3:
 			if wireType != 2 {
 				return wrongWireType("Namespace", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -9893,19 +9613,11 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Program", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -9925,57 +9637,33 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Language", wireType)
 			}
 			m.Language = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Language |= Language(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Language |= Language(varint)
+				iNdEx = next
 			}
 		case 6:
 			if wireType != 0 {
 				return wrongWireType("Pid", wireType)
 			}
 			m.Pid = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Pid |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Pid |= int32(varint)
+				iNdEx = next
 			}
 		case 7:
 			if wireType != 2 {
 				return wrongWireType("Node", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -9999,76 +9687,44 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("StartedUnixNs", wireType)
 			}
 			m.StartedUnixNs = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.StartedUnixNs |= int64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.StartedUnixNs |= int64(varint)
+				iNdEx = next
 			}
 		case 9:
 			if wireType != 0 {
 				return wrongWireType("EndedUnixNs", wireType)
 			}
 			m.EndedUnixNs = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.EndedUnixNs |= int64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.EndedUnixNs |= int64(varint)
+				iNdEx = next
 			}
 		case 10:
 			if wireType != 0 {
 				return wrongWireType("EndedRevision", wireType)
 			}
 			m.EndedRevision = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.EndedRevision |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.EndedRevision |= uint64(varint)
+				iNdEx = next
 			}
 		case 11:
 			if wireType != 2 {
 				return wrongWireType("Cause", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -10088,19 +9744,11 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -10115,27 +9763,19 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: ActorRecord: wiretype end group for non-group")
+			return strayEndGroup("ActorRecord")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: ActorRecord: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("ActorRecord", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -10143,19 +9783,11 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("ActorId", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -10177,19 +9809,11 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("JobId", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -10211,38 +9835,22 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Status", wireType)
 			}
 			m.Status = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Status |= ActorStatus(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Status |= ActorStatus(varint)
+				iNdEx = next
 			}
 		case 4:
 			if wireType != 2 {
 				return wrongWireType("Class", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -10262,19 +9870,11 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Name", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -10294,19 +9894,11 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Namespace", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -10326,19 +9918,11 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Detached", wireType)
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
 			}
 			m.Detached = bool(v != 0)
 		case 8:
@@ -10346,76 +9930,44 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("MaxRestarts", wireType)
 			}
 			m.MaxRestarts = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.MaxRestarts |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.MaxRestarts |= int32(varint)
+				iNdEx = next
 			}
 		case 9:
 			if wireType != 0 {
 				return wrongWireType("Restarts", wireType)
 			}
 			m.Restarts = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Restarts |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Restarts |= uint32(varint)
+				iNdEx = next
 			}
 		case 10:
 			if wireType != 0 {
 				return wrongWireType("Incarnation", wireType)
 			}
 			m.Incarnation = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Incarnation |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Incarnation |= uint32(varint)
+				iNdEx = next
 			}
 		case 11:
 			if wireType != 2 {
 				return wrongWireType("Node", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -10439,19 +9991,11 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("WorkerId", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -10473,38 +10017,22 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Pid", wireType)
 			}
 			m.Pid = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Pid |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Pid |= int32(varint)
+				iNdEx = next
 			}
 		case 14:
 			if wireType != 2 {
 				return wrongWireType("Spec", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -10526,76 +10054,44 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("CreatedUnixNs", wireType)
 			}
 			m.CreatedUnixNs = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.CreatedUnixNs |= int64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.CreatedUnixNs |= int64(varint)
+				iNdEx = next
 			}
 		case 16:
 			if wireType != 0 {
 				return wrongWireType("EndedUnixNs", wireType)
 			}
 			m.EndedUnixNs = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.EndedUnixNs |= int64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.EndedUnixNs |= int64(varint)
+				iNdEx = next
 			}
 		case 17:
 			if wireType != 0 {
 				return wrongWireType("EndedRevision", wireType)
 			}
 			m.EndedRevision = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.EndedRevision |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.EndedRevision |= uint64(varint)
+				iNdEx = next
 			}
 		case 18:
 			if wireType != 2 {
 				return wrongWireType("Cause", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -10619,19 +10115,11 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Home", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -10655,34 +10143,18 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Spared", wireType)
 			}
 			m.Spared = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Spared |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Spared |= uint32(varint)
+				iNdEx = next
 			}
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -10697,27 +10169,19 @@ func (m *NameRecord) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: NameRecord: wiretype end group for non-group")
+			return strayEndGroup("NameRecord")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: NameRecord: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("NameRecord", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -10725,19 +10189,11 @@ func (m *NameRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Namespace", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -10757,19 +10213,11 @@ func (m *NameRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Name", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -10789,19 +10237,11 @@ func (m *NameRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("ActorId", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -10823,19 +10263,11 @@ func (m *NameRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Actor", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -10855,19 +10287,11 @@ func (m *NameRecord) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -10882,27 +10306,19 @@ func (m *FunctionRecord) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: FunctionRecord: wiretype end group for non-group")
+			return strayEndGroup("FunctionRecord")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: FunctionRecord: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("FunctionRecord", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -10910,19 +10326,11 @@ func (m *FunctionRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("JobId", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -10944,19 +10352,11 @@ func (m *FunctionRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Name", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -10976,57 +10376,33 @@ func (m *FunctionRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Fingerprint", wireType)
 			}
 			m.Fingerprint = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Fingerprint |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Fingerprint |= uint64(varint)
+				iNdEx = next
 			}
 		case 4:
 			if wireType != 0 {
 				return wrongWireType("Language", wireType)
 			}
 			m.Language = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Language |= Language(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Language |= Language(varint)
+				iNdEx = next
 			}
 		case 5:
 			if wireType != 2 {
 				return wrongWireType("Signature", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -11046,19 +10422,11 @@ func (m *FunctionRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Schema", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -11076,19 +10444,11 @@ func (m *FunctionRecord) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -11103,27 +10463,19 @@ func (m *KeyRecord) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: KeyRecord: wiretype end group for non-group")
+			return strayEndGroup("KeyRecord")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: KeyRecord: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("KeyRecord", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -11131,19 +10483,11 @@ func (m *KeyRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Namespace", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -11163,19 +10507,11 @@ func (m *KeyRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Key", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -11195,19 +10531,11 @@ func (m *KeyRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Value", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -11229,34 +10557,18 @@ func (m *KeyRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Version", wireType)
 			}
 			m.Version = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Version |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Version |= uint64(varint)
+				iNdEx = next
 			}
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -11271,27 +10583,19 @@ func (m *Will) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Will: wiretype end group for non-group")
+			return strayEndGroup("Will")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Will: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Will", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -11299,19 +10603,11 @@ func (m *Will) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Value", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -11333,19 +10629,11 @@ func (m *Will) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Submit", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -11367,19 +10655,11 @@ func (m *Will) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Template", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -11401,19 +10681,11 @@ func (m *Will) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Needs", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -11431,19 +10703,11 @@ func (m *Will) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -11458,27 +10722,19 @@ func (m *DetachedActor) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: DetachedActor: wiretype end group for non-group")
+			return strayEndGroup("DetachedActor")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: DetachedActor: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("DetachedActor", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -11486,19 +10742,11 @@ func (m *DetachedActor) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Hello", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -11520,19 +10768,11 @@ func (m *DetachedActor) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Template", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -11554,19 +10794,11 @@ func (m *DetachedActor) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Submit", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -11588,19 +10820,11 @@ func (m *DetachedActor) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Puts", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -11615,20 +10839,177 @@ func (m *DetachedActor) UnmarshalVT(dAtA []byte) error {
 			m.Puts = append(m.Puts, make([]byte, postIndex-iNdEx))
 			copy(m.Puts[len(m.Puts)-1], dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
+		case 5:
+			if wireType != 2 {
+				return wrongWireType("Borrowed", wireType)
+			}
+			var byteLen int
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
+			}
+			if byteLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + byteLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Borrowed = append(m.Borrowed[:0], dAtA[iNdEx:postIndex]...)
+			if m.Borrowed == nil {
+				m.Borrowed = []byte{}
+			}
+			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
+			iNdEx = next
+		}
+	}
+
+	if iNdEx > l {
+		return io.ErrUnexpectedEOF
+	}
+	return nil
+}
+func (m *DetachedGroup) UnmarshalVT(dAtA []byte) error {
+	l := len(dAtA)
+	iNdEx := 0
+	for iNdEx < l {
+		preIndex := iNdEx
+		var wire uint64
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
+		}
+		fieldNum := int32(wire >> 3)
+		wireType := int(wire & 0x7)
+		if wireType == 4 {
+			return strayEndGroup("DetachedGroup")
+		}
+		if fieldNum <= 0 {
+			return illegalTag("DetachedGroup", fieldNum, wire)
+		}
+		switch fieldNum {
+		case 1:
+			if wireType != 2 {
+				return wrongWireType("Request", wireType)
+			}
+			var msglen int
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
+			}
+			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
 			}
-			if (iNdEx + skippy) > l {
+			postIndex := iNdEx + msglen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
 				return io.ErrUnexpectedEOF
 			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			if m.Request == nil {
+				m.Request = &CreatePlacementGroup{}
+			}
+			if err := m.Request.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+				return err
+			}
+			iNdEx = postIndex
+		case 2:
+			if wireType != 2 {
+				return wrongWireType("Namespace", wireType)
+			}
+			var stringLen uint64
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
+			}
+			intStringLen := int(stringLen)
+			if intStringLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + intStringLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Namespace = string(dAtA[iNdEx:postIndex])
+			iNdEx = postIndex
+		case 3:
+			if wireType != 2 {
+				return wrongWireType("Owner", wireType)
+			}
+			var msglen int
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
+			}
+			if msglen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + msglen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			if m.Owner == nil {
+				m.Owner = &NodeRef{}
+			}
+			if err := m.Owner.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+				return err
+			}
+			iNdEx = postIndex
+		case 4:
+			if wireType != 2 {
+				return wrongWireType("BundleNodes", wireType)
+			}
+			var byteLen int
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
+			}
+			if byteLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + byteLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.BundleNodes = append(m.BundleNodes, make([]byte, postIndex-iNdEx))
+			copy(m.BundleNodes[len(m.BundleNodes)-1], dAtA[iNdEx:postIndex])
+			iNdEx = postIndex
+		default:
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
+			if err != nil {
+				return err
+			}
+			iNdEx = next
 		}
 	}
 
@@ -11643,27 +11024,19 @@ func (m *LineageRecord) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: LineageRecord: wiretype end group for non-group")
+			return strayEndGroup("LineageRecord")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: LineageRecord: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("LineageRecord", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -11671,19 +11044,11 @@ func (m *LineageRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("TaskId", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -11705,19 +11070,11 @@ func (m *LineageRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("JobId", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -11739,19 +11096,11 @@ func (m *LineageRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Spec", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -11769,19 +11118,11 @@ func (m *LineageRecord) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -11796,27 +11137,19 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Command: wiretype end group for non-group")
+			return strayEndGroup("Command")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Command: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Command", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -11824,38 +11157,22 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Sequence", wireType)
 			}
 			m.Sequence = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Sequence |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Sequence |= uint64(varint)
+				iNdEx = next
 			}
 		case 2:
 			if wireType != 2 {
 				return wrongWireType("RegisterNode", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -11884,19 +11201,11 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("DrainNode", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -11925,19 +11234,11 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("MarkNodeDead", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -11966,19 +11267,11 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("StartJob", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12007,19 +11300,11 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("FinishJob", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12048,19 +11333,11 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("CreateActor", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12089,19 +11366,11 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("MarkActorAlive", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12130,19 +11399,11 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("MarkActorDead", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12171,19 +11432,11 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("EndActor", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12212,19 +11465,11 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("PutFunctions", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12253,19 +11498,11 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("PutKey", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12294,19 +11531,11 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("DeleteKey", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12335,19 +11564,11 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("PutLineage", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12376,19 +11597,11 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("DeleteLineage", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12417,19 +11630,11 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("AckEffects", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12458,19 +11663,11 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("SetLimits", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12499,19 +11696,11 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("SetLayout", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12540,19 +11729,11 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Split", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12581,19 +11762,11 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Adopt", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12622,19 +11795,11 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Mirror", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12663,19 +11828,11 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("InheritActor", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12700,19 +11857,11 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -12727,27 +11876,19 @@ func (m *RegisterNode) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: RegisterNode: wiretype end group for non-group")
+			return strayEndGroup("RegisterNode")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: RegisterNode: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("RegisterNode", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -12755,19 +11896,11 @@ func (m *RegisterNode) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Ref", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12791,19 +11924,11 @@ func (m *RegisterNode) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Address", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -12823,19 +11948,11 @@ func (m *RegisterNode) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Hostname", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -12855,19 +11972,11 @@ func (m *RegisterNode) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Build", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -12887,38 +11996,22 @@ func (m *RegisterNode) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Pid", wireType)
 			}
 			m.Pid = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Pid |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Pid |= int32(varint)
+				iNdEx = next
 			}
 		case 6:
 			if wireType != 2 {
 				return wrongWireType("Resources", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12940,19 +12033,11 @@ func (m *RegisterNode) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Labels", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12970,19 +12055,11 @@ func (m *RegisterNode) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -12997,27 +12074,19 @@ func (m *DrainNode) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: DrainNode: wiretype end group for non-group")
+			return strayEndGroup("DrainNode")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: DrainNode: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("DrainNode", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -13025,19 +12094,11 @@ func (m *DrainNode) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Ref", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13061,19 +12122,11 @@ func (m *DrainNode) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Reason", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -13089,19 +12142,11 @@ func (m *DrainNode) UnmarshalVT(dAtA []byte) error {
 			m.Reason = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -13116,27 +12161,19 @@ func (m *MarkNodeDead) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: MarkNodeDead: wiretype end group for non-group")
+			return strayEndGroup("MarkNodeDead")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: MarkNodeDead: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("MarkNodeDead", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -13144,19 +12181,11 @@ func (m *MarkNodeDead) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Ref", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13180,19 +12209,11 @@ func (m *MarkNodeDead) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Cause", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13212,19 +12233,11 @@ func (m *MarkNodeDead) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -13239,27 +12252,19 @@ func (m *StartJob) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: StartJob: wiretype end group for non-group")
+			return strayEndGroup("StartJob")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: StartJob: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("StartJob", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -13267,19 +12272,11 @@ func (m *StartJob) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("JobId", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13301,19 +12298,11 @@ func (m *StartJob) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Namespace", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -13333,19 +12322,11 @@ func (m *StartJob) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Program", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -13365,57 +12346,33 @@ func (m *StartJob) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Language", wireType)
 			}
 			m.Language = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Language |= Language(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Language |= Language(varint)
+				iNdEx = next
 			}
 		case 5:
 			if wireType != 0 {
 				return wrongWireType("Pid", wireType)
 			}
 			m.Pid = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Pid |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Pid |= int32(varint)
+				iNdEx = next
 			}
 		case 6:
 			if wireType != 2 {
 				return wrongWireType("Node", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13435,19 +12392,11 @@ func (m *StartJob) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -13462,27 +12411,19 @@ func (m *FinishJob) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: FinishJob: wiretype end group for non-group")
+			return strayEndGroup("FinishJob")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: FinishJob: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("FinishJob", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -13490,19 +12431,11 @@ func (m *FinishJob) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("JobId", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13524,38 +12457,22 @@ func (m *FinishJob) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Status", wireType)
 			}
 			m.Status = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Status |= JobStatus(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Status |= JobStatus(varint)
+				iNdEx = next
 			}
 		case 3:
 			if wireType != 2 {
 				return wrongWireType("Cause", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13575,19 +12492,11 @@ func (m *FinishJob) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -13602,27 +12511,19 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: CreateActor: wiretype end group for non-group")
+			return strayEndGroup("CreateActor")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: CreateActor: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("CreateActor", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -13630,19 +12531,11 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("ActorId", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13664,19 +12557,11 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("JobId", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13698,19 +12583,11 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Class", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -13730,19 +12607,11 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Name", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -13762,19 +12631,11 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Namespace", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -13794,19 +12655,11 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Detached", wireType)
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
 			}
 			m.Detached = bool(v != 0)
 		case 7:
@@ -13814,38 +12667,22 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("MaxRestarts", wireType)
 			}
 			m.MaxRestarts = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.MaxRestarts |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.MaxRestarts |= int32(varint)
+				iNdEx = next
 			}
 		case 8:
 			if wireType != 2 {
 				return wrongWireType("Node", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13869,19 +12706,11 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Spec", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13903,35 +12732,19 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("GetIfExists", wireType)
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
 			}
 			m.GetIfExists = bool(v != 0)
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -13946,27 +12759,19 @@ func (m *MarkActorAlive) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: MarkActorAlive: wiretype end group for non-group")
+			return strayEndGroup("MarkActorAlive")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: MarkActorAlive: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("MarkActorAlive", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -13974,19 +12779,11 @@ func (m *MarkActorAlive) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("ActorId", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -14008,38 +12805,22 @@ func (m *MarkActorAlive) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Incarnation", wireType)
 			}
 			m.Incarnation = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Incarnation |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Incarnation |= uint32(varint)
+				iNdEx = next
 			}
 		case 3:
 			if wireType != 2 {
 				return wrongWireType("Node", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -14063,19 +12844,11 @@ func (m *MarkActorAlive) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("WorkerId", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -14097,34 +12870,18 @@ func (m *MarkActorAlive) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Pid", wireType)
 			}
 			m.Pid = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Pid |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Pid |= int32(varint)
+				iNdEx = next
 			}
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -14139,27 +12896,19 @@ func (m *MarkActorDead) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: MarkActorDead: wiretype end group for non-group")
+			return strayEndGroup("MarkActorDead")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: MarkActorDead: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("MarkActorDead", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -14167,19 +12916,11 @@ func (m *MarkActorDead) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("ActorId", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -14201,38 +12942,22 @@ func (m *MarkActorDead) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Incarnation", wireType)
 			}
 			m.Incarnation = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Incarnation |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Incarnation |= uint32(varint)
+				iNdEx = next
 			}
 		case 3:
 			if wireType != 2 {
 				return wrongWireType("Cause", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -14256,35 +12981,19 @@ func (m *MarkActorDead) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("NoRestart", wireType)
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
 			}
 			m.NoRestart = bool(v != 0)
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -14299,27 +13008,19 @@ func (m *EndActor) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: EndActor: wiretype end group for non-group")
+			return strayEndGroup("EndActor")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: EndActor: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("EndActor", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -14327,19 +13028,11 @@ func (m *EndActor) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("ActorId", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -14361,19 +13054,11 @@ func (m *EndActor) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("NoRestart", wireType)
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
 			}
 			m.NoRestart = bool(v != 0)
 		case 3:
@@ -14381,19 +13066,11 @@ func (m *EndActor) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Reason", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -14409,19 +13086,11 @@ func (m *EndActor) UnmarshalVT(dAtA []byte) error {
 			m.Reason = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -14436,27 +13105,19 @@ func (m *PutFunctions) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: PutFunctions: wiretype end group for non-group")
+			return strayEndGroup("PutFunctions")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: PutFunctions: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("PutFunctions", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -14464,19 +13125,11 @@ func (m *PutFunctions) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Functions", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -14494,19 +13147,11 @@ func (m *PutFunctions) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -14521,27 +13166,19 @@ func (m *PutKey) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: PutKey: wiretype end group for non-group")
+			return strayEndGroup("PutKey")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: PutKey: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("PutKey", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -14549,19 +13186,11 @@ func (m *PutKey) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Namespace", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -14581,19 +13210,11 @@ func (m *PutKey) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Key", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -14613,19 +13234,11 @@ func (m *PutKey) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Value", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -14647,53 +13260,29 @@ func (m *PutKey) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Condition", wireType)
 			}
 			m.Condition = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Condition |= PutKey_Condition(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Condition |= PutKey_Condition(varint)
+				iNdEx = next
 			}
 		case 5:
 			if wireType != 0 {
 				return wrongWireType("Version", wireType)
 			}
 			m.Version = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Version |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Version |= uint64(varint)
+				iNdEx = next
 			}
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -14708,27 +13297,19 @@ func (m *DeleteKey) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: DeleteKey: wiretype end group for non-group")
+			return strayEndGroup("DeleteKey")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: DeleteKey: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("DeleteKey", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -14736,19 +13317,11 @@ func (m *DeleteKey) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Namespace", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -14768,19 +13341,11 @@ func (m *DeleteKey) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Key", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -14800,34 +13365,18 @@ func (m *DeleteKey) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Version", wireType)
 			}
 			m.Version = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Version |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Version |= uint64(varint)
+				iNdEx = next
 			}
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -14842,27 +13391,19 @@ func (m *InheritActor) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: InheritActor: wiretype end group for non-group")
+			return strayEndGroup("InheritActor")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: InheritActor: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("InheritActor", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -14870,19 +13411,11 @@ func (m *InheritActor) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("ActorId", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -14904,19 +13437,11 @@ func (m *InheritActor) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("From", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -14938,19 +13463,11 @@ func (m *InheritActor) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Node", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -14974,19 +13491,11 @@ func (m *InheritActor) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("JobId", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -15003,20 +13512,24 @@ func (m *InheritActor) UnmarshalVT(dAtA []byte) error {
 				m.JobId = []byte{}
 			}
 			iNdEx = postIndex
+		case 5:
+			if wireType != 0 {
+				return wrongWireType("SpareShutdown", wireType)
+			}
+			var v int
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
+			}
+			m.SpareShutdown = bool(v != 0)
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -15031,27 +13544,19 @@ func (m *PutLineage) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: PutLineage: wiretype end group for non-group")
+			return strayEndGroup("PutLineage")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: PutLineage: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("PutLineage", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -15059,19 +13564,11 @@ func (m *PutLineage) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Records", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -15089,19 +13586,11 @@ func (m *PutLineage) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -15116,27 +13605,19 @@ func (m *DeleteLineage) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: DeleteLineage: wiretype end group for non-group")
+			return strayEndGroup("DeleteLineage")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: DeleteLineage: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("DeleteLineage", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -15144,19 +13625,11 @@ func (m *DeleteLineage) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("TaskIds", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -15174,19 +13647,11 @@ func (m *DeleteLineage) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -15201,27 +13666,19 @@ func (m *AckEffects) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: AckEffects: wiretype end group for non-group")
+			return strayEndGroup("AckEffects")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: AckEffects: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("AckEffects", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -15229,19 +13686,11 @@ func (m *AckEffects) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Node", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -15265,34 +13714,18 @@ func (m *AckEffects) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Through", wireType)
 			}
 			m.Through = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Through |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Through |= uint64(varint)
+				iNdEx = next
 			}
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -15307,27 +13740,19 @@ func (m *StateLimits) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: StateLimits: wiretype end group for non-group")
+			return strayEndGroup("StateLimits")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: StateLimits: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("StateLimits", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -15335,224 +13760,128 @@ func (m *StateLimits) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("DeadNodes", wireType)
 			}
 			m.DeadNodes = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.DeadNodes |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.DeadNodes |= uint32(varint)
+				iNdEx = next
 			}
 		case 2:
 			if wireType != 0 {
 				return wrongWireType("EndedJobs", wireType)
 			}
 			m.EndedJobs = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.EndedJobs |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.EndedJobs |= uint32(varint)
+				iNdEx = next
 			}
 		case 3:
 			if wireType != 0 {
 				return wrongWireType("DeadActors", wireType)
 			}
 			m.DeadActors = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.DeadActors |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.DeadActors |= uint32(varint)
+				iNdEx = next
 			}
 		case 4:
 			if wireType != 0 {
 				return wrongWireType("Clients", wireType)
 			}
 			m.Clients = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Clients |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Clients |= uint32(varint)
+				iNdEx = next
 			}
 		case 5:
 			if wireType != 0 {
 				return wrongWireType("ResultsPerClient", wireType)
 			}
 			m.ResultsPerClient = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.ResultsPerClient |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.ResultsPerClient |= uint32(varint)
+				iNdEx = next
 			}
 		case 6:
 			if wireType != 0 {
 				return wrongWireType("KeyBytes", wireType)
 			}
 			m.KeyBytes = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.KeyBytes |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.KeyBytes |= uint64(varint)
+				iNdEx = next
 			}
 		case 7:
 			if wireType != 0 {
 				return wrongWireType("LineageBytes", wireType)
 			}
 			m.LineageBytes = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.LineageBytes |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.LineageBytes |= uint64(varint)
+				iNdEx = next
 			}
 		case 8:
 			if wireType != 0 {
 				return wrongWireType("Effects", wireType)
 			}
 			m.Effects = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Effects |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Effects |= uint32(varint)
+				iNdEx = next
 			}
 		case 9:
 			if wireType != 0 {
 				return wrongWireType("LiveActors", wireType)
 			}
 			m.LiveActors = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.LiveActors |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.LiveActors |= uint32(varint)
+				iNdEx = next
 			}
 		case 10:
 			if wireType != 0 {
 				return wrongWireType("FunctionsPerJob", wireType)
 			}
 			m.FunctionsPerJob = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.FunctionsPerJob |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.FunctionsPerJob |= uint32(varint)
+				iNdEx = next
 			}
 		case 11:
 			if wireType != 0 {
 				return wrongWireType("Results", wireType)
 			}
 			m.Results = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Results |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Results |= uint32(varint)
+				iNdEx = next
 			}
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -15567,27 +13896,19 @@ func (m *SetLimits) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: SetLimits: wiretype end group for non-group")
+			return strayEndGroup("SetLimits")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: SetLimits: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("SetLimits", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -15595,19 +13916,11 @@ func (m *SetLimits) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Limits", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -15627,19 +13940,11 @@ func (m *SetLimits) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -15654,27 +13959,19 @@ func (m *ServerRecord) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: ServerRecord: wiretype end group for non-group")
+			return strayEndGroup("ServerRecord")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: ServerRecord: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("ServerRecord", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -15682,19 +13979,11 @@ func (m *ServerRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Id", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -15714,19 +14003,11 @@ func (m *ServerRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Name", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -15746,19 +14027,11 @@ func (m *ServerRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Address", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -15778,34 +14051,18 @@ func (m *ServerRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Status", wireType)
 			}
 			m.Status = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Status |= ServerStatus(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Status |= ServerStatus(varint)
+				iNdEx = next
 			}
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -15820,27 +14077,19 @@ func (m *Layout) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Layout: wiretype end group for non-group")
+			return strayEndGroup("Layout")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Layout: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Layout", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -15848,38 +14097,22 @@ func (m *Layout) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Version", wireType)
 			}
 			m.Version = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Version |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Version |= uint64(varint)
+				iNdEx = next
 			}
 		case 2:
 			if wireType != 2 {
 				return wrongWireType("Servers", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -15901,19 +14134,11 @@ func (m *Layout) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Removed", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -15933,19 +14158,11 @@ func (m *Layout) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Shards", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -15963,19 +14180,11 @@ func (m *Layout) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -15990,27 +14199,19 @@ func (m *ShardRecord) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: ShardRecord: wiretype end group for non-group")
+			return strayEndGroup("ShardRecord")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: ShardRecord: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("ShardRecord", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -16018,19 +14219,11 @@ func (m *ShardRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Founders", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -16050,35 +14243,19 @@ func (m *ShardRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Serving", wireType)
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
 			}
 			m.Serving = bool(v != 0)
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -16093,27 +14270,19 @@ func (m *SetLayout) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: SetLayout: wiretype end group for non-group")
+			return strayEndGroup("SetLayout")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: SetLayout: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("SetLayout", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -16121,19 +14290,11 @@ func (m *SetLayout) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Layout", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -16153,19 +14314,11 @@ func (m *SetLayout) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -16180,27 +14333,19 @@ func (m *Split) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Split: wiretype end group for non-group")
+			return strayEndGroup("Split")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Split: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Split", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -16208,54 +14353,30 @@ func (m *Split) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Child", wireType)
 			}
 			m.Child = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Child |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Child |= uint32(varint)
+				iNdEx = next
 			}
 		case 2:
 			if wireType != 0 {
 				return wrongWireType("Adopted", wireType)
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
 			}
 			m.Adopted = bool(v != 0)
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -16270,27 +14391,19 @@ func (m *Adopt) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Adopt: wiretype end group for non-group")
+			return strayEndGroup("Adopt")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Adopt: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Adopt", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -16298,57 +14411,33 @@ func (m *Adopt) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Attempt", wireType)
 			}
 			m.Attempt = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Attempt |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Attempt |= uint64(varint)
+				iNdEx = next
 			}
 		case 2:
 			if wireType != 0 {
 				return wrongWireType("Part", wireType)
 			}
 			m.Part = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Part |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Part |= uint64(varint)
+				iNdEx = next
 			}
 		case 3:
 			if wireType != 2 {
 				return wrongWireType("Records", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -16366,19 +14455,11 @@ func (m *Adopt) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -16393,27 +14474,19 @@ func (m *Mirror) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Mirror: wiretype end group for non-group")
+			return strayEndGroup("Mirror")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Mirror: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Mirror", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -16421,38 +14494,22 @@ func (m *Mirror) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Revision", wireType)
 			}
 			m.Revision = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Revision |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Revision |= uint64(varint)
+				iNdEx = next
 			}
 		case 2:
 			if wireType != 2 {
 				return wrongWireType("Records", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -16474,19 +14531,11 @@ func (m *Mirror) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Partial", wireType)
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
 			}
 			m.Partial = bool(v != 0)
 		case 4:
@@ -16494,19 +14543,11 @@ func (m *Mirror) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Limits", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -16526,19 +14567,11 @@ func (m *Mirror) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -16553,27 +14586,19 @@ func (m *CommandResult) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: CommandResult: wiretype end group for non-group")
+			return strayEndGroup("CommandResult")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: CommandResult: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("CommandResult", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -16581,38 +14606,22 @@ func (m *CommandResult) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Code", wireType)
 			}
 			m.Code = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Code |= ResultCode(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Code |= ResultCode(varint)
+				iNdEx = next
 			}
 		case 2:
 			if wireType != 2 {
 				return wrongWireType("Message", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -16632,57 +14641,33 @@ func (m *CommandResult) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Revision", wireType)
 			}
 			m.Revision = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Revision |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Revision |= uint64(varint)
+				iNdEx = next
 			}
 		case 4:
 			if wireType != 0 {
 				return wrongWireType("Epoch", wireType)
 			}
 			m.Epoch = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Epoch |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Epoch |= uint64(varint)
+				iNdEx = next
 			}
 		case 5:
 			if wireType != 2 {
 				return wrongWireType("ActorId", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -16704,19 +14689,11 @@ func (m *CommandResult) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Existed", wireType)
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
 			}
 			m.Existed = bool(v != 0)
 		case 7:
@@ -16724,53 +14701,40 @@ func (m *CommandResult) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Version", wireType)
 			}
 			m.Version = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Version |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Version |= uint64(varint)
+				iNdEx = next
 			}
 		case 8:
 			if wireType != 0 {
 				return wrongWireType("Incarnation", wireType)
 			}
 			m.Incarnation = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Incarnation |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Incarnation |= uint32(varint)
+				iNdEx = next
+			}
+		case 9:
+			if wireType != 0 {
+				return wrongWireType("Spared", wireType)
+			}
+			m.Spared = 0
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Spared |= uint32(varint)
+				iNdEx = next
 			}
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -16785,27 +14749,19 @@ func (m *Batch) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Batch: wiretype end group for non-group")
+			return strayEndGroup("Batch")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Batch: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Batch", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -16813,19 +14769,11 @@ func (m *Batch) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("ClientId", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -16847,38 +14795,22 @@ func (m *Batch) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Acked", wireType)
 			}
 			m.Acked = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Acked |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Acked |= uint64(varint)
+				iNdEx = next
 			}
 		case 3:
 			if wireType != 2 {
 				return wrongWireType("Commands", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -16896,19 +14828,11 @@ func (m *Batch) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -16923,27 +14847,19 @@ func (m *BatchResult) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: BatchResult: wiretype end group for non-group")
+			return strayEndGroup("BatchResult")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: BatchResult: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("BatchResult", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -16951,19 +14867,11 @@ func (m *BatchResult) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Results", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -16981,19 +14889,11 @@ func (m *BatchResult) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -17008,27 +14908,19 @@ func (m *LogEntry) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: LogEntry: wiretype end group for non-group")
+			return strayEndGroup("LogEntry")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: LogEntry: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("LogEntry", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -17036,57 +14928,33 @@ func (m *LogEntry) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Version", wireType)
 			}
 			m.Version = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Version |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Version |= uint32(varint)
+				iNdEx = next
 			}
 		case 2:
 			if wireType != 0 {
 				return wrongWireType("TimeUnixNs", wireType)
 			}
 			m.TimeUnixNs = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.TimeUnixNs |= int64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.TimeUnixNs |= int64(varint)
+				iNdEx = next
 			}
 		case 3:
 			if wireType != 2 {
 				return wrongWireType("Batches", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -17104,19 +14972,11 @@ func (m *LogEntry) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -17131,27 +14991,19 @@ func (m *Effect) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Effect: wiretype end group for non-group")
+			return strayEndGroup("Effect")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Effect: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Effect", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -17159,38 +15011,22 @@ func (m *Effect) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Id", wireType)
 			}
 			m.Id = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Id |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Id |= uint64(varint)
+				iNdEx = next
 			}
 		case 2:
 			if wireType != 2 {
 				return wrongWireType("Node", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -17214,19 +15050,11 @@ func (m *Effect) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Drain", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -17255,19 +15083,11 @@ func (m *Effect) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("EndActor", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -17296,19 +15116,11 @@ func (m *Effect) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("EndJob", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -17333,19 +15145,11 @@ func (m *Effect) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -17360,27 +15164,19 @@ func (m *DrainEffect) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: DrainEffect: wiretype end group for non-group")
+			return strayEndGroup("DrainEffect")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: DrainEffect: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("DrainEffect", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -17388,19 +15184,11 @@ func (m *DrainEffect) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Reason", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -17416,19 +15204,11 @@ func (m *DrainEffect) UnmarshalVT(dAtA []byte) error {
 			m.Reason = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -17443,27 +15223,19 @@ func (m *EndActorEffect) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: EndActorEffect: wiretype end group for non-group")
+			return strayEndGroup("EndActorEffect")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: EndActorEffect: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("EndActorEffect", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -17471,19 +15243,11 @@ func (m *EndActorEffect) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("ActorId", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -17505,38 +15269,22 @@ func (m *EndActorEffect) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Incarnation", wireType)
 			}
 			m.Incarnation = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Incarnation |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Incarnation |= uint32(varint)
+				iNdEx = next
 			}
 		case 3:
 			if wireType != 2 {
 				return wrongWireType("Reason", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -17552,19 +15300,11 @@ func (m *EndActorEffect) UnmarshalVT(dAtA []byte) error {
 			m.Reason = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -17579,27 +15319,19 @@ func (m *EndJobEffect) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: EndJobEffect: wiretype end group for non-group")
+			return strayEndGroup("EndJobEffect")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: EndJobEffect: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("EndJobEffect", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -17607,19 +15339,11 @@ func (m *EndJobEffect) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("JobId", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -17637,19 +15361,11 @@ func (m *EndJobEffect) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -17664,27 +15380,19 @@ func (m *ClientRecord) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: ClientRecord: wiretype end group for non-group")
+			return strayEndGroup("ClientRecord")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: ClientRecord: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("ClientRecord", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -17692,19 +15400,11 @@ func (m *ClientRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("ClientId", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -17726,72 +15426,40 @@ func (m *ClientRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Floor", wireType)
 			}
 			m.Floor = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Floor |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Floor |= uint64(varint)
+				iNdEx = next
 			}
 		case 3:
 			if wireType != 0 {
 				return wrongWireType("LastBatch", wireType)
 			}
 			m.LastBatch = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.LastBatch |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.LastBatch |= uint64(varint)
+				iNdEx = next
 			}
 		case 4:
 			if wireType != 0 {
 				return wrongWireType("Results", wireType)
 			}
 			m.Results = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Results |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Results |= uint32(varint)
+				iNdEx = next
 			}
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -17806,27 +15474,19 @@ func (m *ResultRecord) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: ResultRecord: wiretype end group for non-group")
+			return strayEndGroup("ResultRecord")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: ResultRecord: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("ResultRecord", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -17834,19 +15494,11 @@ func (m *ResultRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("ClientId", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -17868,38 +15520,22 @@ func (m *ResultRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Sequence", wireType)
 			}
 			m.Sequence = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Sequence |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Sequence |= uint64(varint)
+				iNdEx = next
 			}
 		case 3:
 			if wireType != 2 {
 				return wrongWireType("Result", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -17919,19 +15555,11 @@ func (m *ResultRecord) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -17946,27 +15574,19 @@ func (m *StateHeader) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: StateHeader: wiretype end group for non-group")
+			return strayEndGroup("StateHeader")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: StateHeader: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("StateHeader", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -17974,38 +15594,22 @@ func (m *StateHeader) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Shard", wireType)
 			}
 			m.Shard = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Shard |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Shard |= uint32(varint)
+				iNdEx = next
 			}
 		case 2:
 			if wireType != 2 {
 				return wrongWireType("Slots", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -18027,76 +15631,44 @@ func (m *StateHeader) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Revision", wireType)
 			}
 			m.Revision = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Revision |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Revision |= uint64(varint)
+				iNdEx = next
 			}
 		case 4:
 			if wireType != 0 {
 				return wrongWireType("LastEffect", wireType)
 			}
 			m.LastEffect = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.LastEffect |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.LastEffect |= uint64(varint)
+				iNdEx = next
 			}
 		case 5:
 			if wireType != 0 {
 				return wrongWireType("Batches", wireType)
 			}
 			m.Batches = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Batches |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Batches |= uint64(varint)
+				iNdEx = next
 			}
 		case 6:
 			if wireType != 2 {
 				return wrongWireType("Limits", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -18120,19 +15692,11 @@ func (m *StateHeader) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("SweepingJobs", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -18154,19 +15718,11 @@ func (m *StateHeader) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Layout", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -18190,72 +15746,40 @@ func (m *StateHeader) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("ClusterRevision", wireType)
 			}
 			m.ClusterRevision = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.ClusterRevision |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.ClusterRevision |= uint64(varint)
+				iNdEx = next
 			}
 		case 10:
 			if wireType != 0 {
 				return wrongWireType("AdoptAttempt", wireType)
 			}
 			m.AdoptAttempt = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.AdoptAttempt |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.AdoptAttempt |= uint64(varint)
+				iNdEx = next
 			}
 		case 11:
 			if wireType != 0 {
 				return wrongWireType("AdoptParts", wireType)
 			}
 			m.AdoptParts = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.AdoptParts |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.AdoptParts |= uint64(varint)
+				iNdEx = next
 			}
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -18270,27 +15794,19 @@ func (m *SnapshotRecord) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: SnapshotRecord: wiretype end group for non-group")
+			return strayEndGroup("SnapshotRecord")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: SnapshotRecord: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("SnapshotRecord", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -18298,19 +15814,11 @@ func (m *SnapshotRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Header", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -18339,19 +15847,11 @@ func (m *SnapshotRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Record", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -18380,19 +15880,11 @@ func (m *SnapshotRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Client", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -18421,19 +15913,11 @@ func (m *SnapshotRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Result", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -18462,19 +15946,11 @@ func (m *SnapshotRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Effect", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -18503,19 +15979,11 @@ func (m *SnapshotRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Trailer", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -18544,19 +16012,11 @@ func (m *SnapshotRecord) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Journal", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -18581,19 +16041,11 @@ func (m *SnapshotRecord) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -18608,27 +16060,19 @@ func (m *SnapshotTrailer) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: SnapshotTrailer: wiretype end group for non-group")
+			return strayEndGroup("SnapshotTrailer")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: SnapshotTrailer: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("SnapshotTrailer", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -18636,38 +16080,22 @@ func (m *SnapshotTrailer) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Frames", wireType)
 			}
 			m.Frames = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Frames |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Frames |= uint64(varint)
+				iNdEx = next
 			}
 		case 2:
 			if wireType != 2 {
 				return wrongWireType("Hash", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -18685,19 +16113,11 @@ func (m *SnapshotTrailer) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -18736,27 +16156,19 @@ func (m *RecordEvent) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: RecordEvent: wiretype end group for non-group")
+			return strayEndGroup("RecordEvent")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: RecordEvent: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("RecordEvent", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -18764,38 +16176,22 @@ func (m *RecordEvent) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Type", wireType)
 			}
 			m.Type = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Type |= EventType(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Type |= EventType(varint)
+				iNdEx = next
 			}
 		case 2:
 			if wireType != 2 {
 				return wrongWireType("Key", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -18819,19 +16215,11 @@ func (m *RecordEvent) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Record", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -18855,34 +16243,18 @@ func (m *RecordEvent) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Revision", wireType)
 			}
 			m.Revision = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Revision |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Revision |= uint64(varint)
+				iNdEx = next
 			}
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -18921,27 +16293,19 @@ func (m *Room) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Room: wiretype end group for non-group")
+			return strayEndGroup("Room")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Room: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Room", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -18949,19 +16313,11 @@ func (m *Room) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Ref", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -18985,19 +16341,11 @@ func (m *Room) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Address", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -19017,19 +16365,11 @@ func (m *Room) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Hostname", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -19049,34 +16389,18 @@ func (m *Room) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Tasks", wireType)
 			}
 			m.Tasks = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Tasks |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Tasks |= uint32(varint)
+				iNdEx = next
 			}
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -19094,27 +16418,19 @@ func (m *BundleDemand) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: BundleDemand: wiretype end group for non-group")
+			return strayEndGroup("BundleDemand")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: BundleDemand: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("BundleDemand", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -19122,19 +16438,11 @@ func (m *BundleDemand) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Demand", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -19152,19 +16460,11 @@ func (m *BundleDemand) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -19188,27 +16488,19 @@ func (m *NodeLoad) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: NodeLoad: wiretype end group for non-group")
+			return strayEndGroup("NodeLoad")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: NodeLoad: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("NodeLoad", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -19216,19 +16508,11 @@ func (m *NodeLoad) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Ref", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -19252,19 +16536,11 @@ func (m *NodeLoad) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Free", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -19286,53 +16562,29 @@ func (m *NodeLoad) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Queued", wireType)
 			}
 			m.Queued = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Queued |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Queued |= uint32(varint)
+				iNdEx = next
 			}
 		case 4:
 			if wireType != 0 {
 				return wrongWireType("AgeNs", wireType)
 			}
 			m.AgeNs = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.AgeNs |= int64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.AgeNs |= int64(varint)
+				iNdEx = next
 			}
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 

@@ -6,7 +6,7 @@
 
 // The session protocol: how a driver or a worker in any language talks to its node manager. docs/protocol.md states frames,
 // states, credits, acks and limits exactly; this file is their schema. Values travel inside frames as encoded Value messages
-// (fields of type bytes), so that the node forwards them without building them anew.
+// (fields of type bytes), so that the node forwards them without encoding them again.
 
 package mobulav1
 
@@ -69,8 +69,10 @@ const (
 	FrameKind_FRAME_KIND_NOTICE FrameKind = 21
 	// Client to node and node to worker: Consumed.
 	FrameKind_FRAME_KIND_CONSUMED FrameKind = 22
-	// Either way between nodes: Vacancy.
+	// Either way between nodes: Vacancy, a capacity report.
 	FrameKind_FRAME_KIND_VACANCY FrameKind = 23
+	// Either way between nodes that have both set `locates`: Location.
+	FrameKind_FRAME_KIND_LOCATION FrameKind = 24
 	// Either way, with one descriptor beside it: Segment.
 	FrameKind_FRAME_KIND_SEGMENT FrameKind = 32
 	// Client to node: GrantRequest.
@@ -133,6 +135,7 @@ var (
 		21: "FRAME_KIND_NOTICE",
 		22: "FRAME_KIND_CONSUMED",
 		23: "FRAME_KIND_VACANCY",
+		24: "FRAME_KIND_LOCATION",
 		32: "FRAME_KIND_SEGMENT",
 		33: "FRAME_KIND_GRANT_REQUEST",
 		34: "FRAME_KIND_GRANT",
@@ -174,6 +177,7 @@ var (
 		"FRAME_KIND_NOTICE":        21,
 		"FRAME_KIND_CONSUMED":      22,
 		"FRAME_KIND_VACANCY":       23,
+		"FRAME_KIND_LOCATION":      24,
 		"FRAME_KIND_SEGMENT":       32,
 		"FRAME_KIND_GRANT_REQUEST": 33,
 		"FRAME_KIND_GRANT":         34,
@@ -287,7 +291,7 @@ const (
 	Draining_DRAINING_UNSPECIFIED Draining = 0
 	// It takes no more tasks, and the values that lie there are to be fetched. It says so, or what follows, once a second.
 	Draining_DRAINING_BEGUN Draining = 1
-	// It only waits for the calls of its actors: those that can be made again elsewhere are sent no more.
+	// It only waits for the calls of its actors. Actors that can restart on another node are sent no more calls.
 	Draining_DRAINING_LAST Draining = 2
 	// The answer to DRAINING_LAST: nothing more comes.
 	Draining_DRAINING_QUIET Draining = 3
@@ -397,6 +401,79 @@ func (PlacementGroupStrategy) EnumDescriptor() ([]byte, []int) {
 	return file_mobula_v1_session_proto_rawDescGZIP(), []int{3}
 }
 
+// What the message says.
+type Location_Op int32
+
+const (
+	// Not set. The receiver ignores the message, as it does for any op that it does not know.
+	Location_OP_UNSPECIFIED Location_Op = 0
+	// To the upstream: asks which node has the bytes. The answer is OP_FOUND or OP_MISSING.
+	Location_OP_ASK Location_Op = 1
+	// The node `node_id` has the bytes, or is receiving them.
+	Location_OP_FOUND Location_Op = 2
+	// The sender does not have a value with this stamp, and knows no node that has one.
+	Location_OP_MISSING Location_Op = 3
+	// To the upstream: the sender has a complete copy.
+	Location_OP_COPIED Location_Op = 4
+	// To the upstream: the sender has stopped receiving the bytes, and has no copy.
+	Location_OP_ABANDONED Location_Op = 5
+	// To a node that has reported a copy: asks for a hold on that copy. The answer is OP_KEPT or OP_MISSING.
+	Location_OP_KEEP Location_Op = 6
+	// The sender has the bytes, and has given the receiver a hold on the object.
+	Location_OP_KEPT Location_Op = 7
+)
+
+// Enum value maps for Location_Op.
+var (
+	Location_Op_name = map[int32]string{
+		0: "OP_UNSPECIFIED",
+		1: "OP_ASK",
+		2: "OP_FOUND",
+		3: "OP_MISSING",
+		4: "OP_COPIED",
+		5: "OP_ABANDONED",
+		6: "OP_KEEP",
+		7: "OP_KEPT",
+	}
+	Location_Op_value = map[string]int32{
+		"OP_UNSPECIFIED": 0,
+		"OP_ASK":         1,
+		"OP_FOUND":       2,
+		"OP_MISSING":     3,
+		"OP_COPIED":      4,
+		"OP_ABANDONED":   5,
+		"OP_KEEP":        6,
+		"OP_KEPT":        7,
+	}
+)
+
+func (x Location_Op) Enum() *Location_Op {
+	p := new(Location_Op)
+	*p = x
+	return p
+}
+
+func (x Location_Op) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Location_Op) Descriptor() protoreflect.EnumDescriptor {
+	return file_mobula_v1_session_proto_enumTypes[4].Descriptor()
+}
+
+func (Location_Op) Type() protoreflect.EnumType {
+	return &file_mobula_v1_session_proto_enumTypes[4]
+}
+
+func (x Location_Op) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Location_Op.Descriptor instead.
+func (Location_Op) EnumDescriptor() ([]byte, []int) {
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{16, 0}
+}
+
 // The kind decides how it is shown.
 type Notice_Kind int32
 
@@ -438,11 +515,11 @@ func (x Notice_Kind) String() string {
 }
 
 func (Notice_Kind) Descriptor() protoreflect.EnumDescriptor {
-	return file_mobula_v1_session_proto_enumTypes[4].Descriptor()
+	return file_mobula_v1_session_proto_enumTypes[5].Descriptor()
 }
 
 func (Notice_Kind) Type() protoreflect.EnumType {
-	return &file_mobula_v1_session_proto_enumTypes[4]
+	return &file_mobula_v1_session_proto_enumTypes[5]
 }
 
 func (x Notice_Kind) Number() protoreflect.EnumNumber {
@@ -451,10 +528,10 @@ func (x Notice_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Notice_Kind.Descriptor instead.
 func (Notice_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{17, 0}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{18, 0}
 }
 
-// Where it is in its life.
+// Its lifecycle state.
 type PlacementGroupInfo_State int32
 
 const (
@@ -495,11 +572,11 @@ func (x PlacementGroupInfo_State) String() string {
 }
 
 func (PlacementGroupInfo_State) Descriptor() protoreflect.EnumDescriptor {
-	return file_mobula_v1_session_proto_enumTypes[5].Descriptor()
+	return file_mobula_v1_session_proto_enumTypes[6].Descriptor()
 }
 
 func (PlacementGroupInfo_State) Type() protoreflect.EnumType {
-	return &file_mobula_v1_session_proto_enumTypes[5]
+	return &file_mobula_v1_session_proto_enumTypes[6]
 }
 
 func (x PlacementGroupInfo_State) Number() protoreflect.EnumNumber {
@@ -508,7 +585,7 @@ func (x PlacementGroupInfo_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PlacementGroupInfo_State.Descriptor instead.
 func (PlacementGroupInfo_State) EnumDescriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{25, 0}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{27, 0}
 }
 
 // What to do.
@@ -564,11 +641,11 @@ func (x KeyValue_Op) String() string {
 }
 
 func (KeyValue_Op) Descriptor() protoreflect.EnumDescriptor {
-	return file_mobula_v1_session_proto_enumTypes[6].Descriptor()
+	return file_mobula_v1_session_proto_enumTypes[7].Descriptor()
 }
 
 func (KeyValue_Op) Type() protoreflect.EnumType {
-	return &file_mobula_v1_session_proto_enumTypes[6]
+	return &file_mobula_v1_session_proto_enumTypes[7]
 }
 
 func (x KeyValue_Op) Number() protoreflect.EnumNumber {
@@ -577,7 +654,7 @@ func (x KeyValue_Op) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use KeyValue_Op.Descriptor instead.
 func (KeyValue_Op) EnumDescriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{29, 0}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{31, 0}
 }
 
 // FunctionInfo names a function or a method and the fingerprint of its signature.
@@ -696,8 +773,19 @@ type Hello struct {
 	SendsExecutable bool `protobuf:"varint,23,opt,name=sends_executable,json=sendsExecutable,proto3" json:"sends_executable,omitempty"`
 	// SHA-256 of the job's executable, when the role is node: a node that has it from another job does not fetch it. Empty: it is fetched.
 	ExecutableHash []byte `protobuf:"bytes,24,opt,name=executable_hash,json=executableHash,proto3" json:"executable_hash,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The node of the job's driver, 16 bytes, when the role is node. It is empty if the sender does not know it, or if the job only remains for its
+	// detached actors. Then the job stays at the receiver only as long as the link that brought it there.
+	DriverNodeId []byte `protobuf:"bytes,25,opt,name=driver_node_id,json=driverNodeId,proto3" json:"driver_node_id,omitempty"`
+	// Address of that node.
+	DriverNodeAddress string `protobuf:"bytes,26,opt,name=driver_node_address,json=driverNodeAddress,proto3" json:"driver_node_address,omitempty"`
+	// Whether the sender has lost the node that brought the job to it, and asks the driver's node to take that place. The driver's node refuses if the job has ended.
+	ReplacesHome bool `protobuf:"varint,27,opt,name=replaces_home,json=replacesHome,proto3" json:"replaces_home,omitempty"`
+	// Whether the sender understands Location frames and stamps, when the role is node.
+	Locates bool `protobuf:"varint,28,opt,name=locates,proto3" json:"locates,omitempty"`
+	// Between nodes: a random id of the link, 16 bytes. A sender that sets it answers requests to fence the link.
+	LinkId        []byte `protobuf:"bytes,29,opt,name=link_id,json=linkId,proto3" json:"link_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Hello) Reset() {
@@ -898,6 +986,41 @@ func (x *Hello) GetExecutableHash() []byte {
 	return nil
 }
 
+func (x *Hello) GetDriverNodeId() []byte {
+	if x != nil {
+		return x.DriverNodeId
+	}
+	return nil
+}
+
+func (x *Hello) GetDriverNodeAddress() string {
+	if x != nil {
+		return x.DriverNodeAddress
+	}
+	return ""
+}
+
+func (x *Hello) GetReplacesHome() bool {
+	if x != nil {
+		return x.ReplacesHome
+	}
+	return false
+}
+
+func (x *Hello) GetLocates() bool {
+	if x != nil {
+		return x.Locates
+	}
+	return false
+}
+
+func (x *Hello) GetLinkId() []byte {
+	if x != nil {
+		return x.LinkId
+	}
+	return nil
+}
+
 // Limits that hold on both sides; docs/protocol.md has the table of defaults.
 type Limits struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1043,8 +1166,16 @@ type Welcome struct {
 	NodePid int32 `protobuf:"varint,11,opt,name=node_pid,json=nodePid,proto3" json:"node_pid,omitempty"`
 	// To a worker: bytes of items of streams that it may yield before more credit comes; 0 is as many as it likes.
 	ItemCreditBytes uint64 `protobuf:"varint,12,opt,name=item_credit_bytes,json=itemCreditBytes,proto3" json:"item_credit_bytes,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The "host:port" that the node advertises to its cluster; empty for a node that is alone.
+	NetworkAddress string `protobuf:"bytes,13,opt,name=network_address,json=networkAddress,proto3" json:"network_address,omitempty"`
+	// Id of the cluster, 16 bytes, the same on all its nodes; empty for a node that is alone.
+	ClusterId []byte `protobuf:"bytes,14,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	// To another node: whether the sender understands Location frames and stamps.
+	Locates bool `protobuf:"varint,15,opt,name=locates,proto3" json:"locates,omitempty"`
+	// Between nodes: whether this node answers requests to fence the link.
+	Fences        bool `protobuf:"varint,16,opt,name=fences,proto3" json:"fences,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Welcome) Reset() {
@@ -1159,6 +1290,34 @@ func (x *Welcome) GetItemCreditBytes() uint64 {
 		return x.ItemCreditBytes
 	}
 	return 0
+}
+
+func (x *Welcome) GetNetworkAddress() string {
+	if x != nil {
+		return x.NetworkAddress
+	}
+	return ""
+}
+
+func (x *Welcome) GetClusterId() []byte {
+	if x != nil {
+		return x.ClusterId
+	}
+	return nil
+}
+
+func (x *Welcome) GetLocates() bool {
+	if x != nil {
+		return x.Locates
+	}
+	return false
+}
+
+func (x *Welcome) GetFences() bool {
+	if x != nil {
+		return x.Fences
+	}
+	return false
 }
 
 // Refused answers Hello when the session cannot be.
@@ -1338,7 +1497,7 @@ type Submit struct {
 	Keywords []string `protobuf:"bytes,12,rep,name=keywords,proto3" json:"keywords,omitempty"`
 	// Between nodes, for the creation of an actor: its incarnation; 0 is the first.
 	Incarnation uint32 `protobuf:"varint,13,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	// Likewise: how many of its restarts were for the sake of nodes that were drained. They do not count.
+	// Likewise, its uncounted restarts: those that draining a node caused. They do not count against max_restarts.
 	Spared        uint32 `protobuf:"varint,14,opt,name=spared,proto3" json:"spared,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1884,7 +2043,8 @@ func (x *Credit) GetItemBytes() uint64 {
 	return 0
 }
 
-// Vacancy says how many tasks of a template another node may have given to the sender and not have the outcome of, or asks for that.
+// Vacancy is a capacity report for spillback, or a request for one. It says how many unfinished tasks of a template another node may have
+// forwarded to the sender. It reserves nothing.
 type Vacancy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The number under which the template was registered by the node that has the tasks.
@@ -1894,7 +2054,9 @@ type Vacancy struct {
 	// Whether the sender has such tasks and asks.
 	Asks bool `protobuf:"varint,3,opt,name=asks,proto3" json:"asks,omitempty"`
 	// When it is set, the frame says this and nothing else.
-	Draining      Draining `protobuf:"varint,4,opt,name=draining,proto3,enum=mobula.v1.Draining" json:"draining,omitempty"`
+	Draining Draining `protobuf:"varint,4,opt,name=draining,proto3,enum=mobula.v1.Draining" json:"draining,omitempty"`
+	// Why the node can run no task of the template, whatever resources become free; tasks is 0 then.
+	Refusal       *ErrorValue `protobuf:"bytes,5,opt,name=refusal,proto3" json:"refusal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1957,6 +2119,131 @@ func (x *Vacancy) GetDraining() Draining {
 	return Draining_DRAINING_UNSPECIFIED
 }
 
+func (x *Vacancy) GetRefusal() *ErrorValue {
+	if x != nil {
+		return x.Refusal
+	}
+	return nil
+}
+
+// Location is a message about the copies of a stored value. A node's upstream is the peer at which it holds the object.
+type Location struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What the message says.
+	Op Location_Op `protobuf:"varint,1,opt,name=op,proto3,enum=mobula.v1.Location_Op" json:"op,omitempty"`
+	// The object, 20 bytes.
+	ObjectId []byte `protobuf:"bytes,2,opt,name=object_id,json=objectId,proto3" json:"object_id,omitempty"`
+	// The stamp of the value: see Value.away_stamp.
+	Stamp uint32 `protobuf:"varint,3,opt,name=stamp,proto3" json:"stamp,omitempty"`
+	// The number of an OP_ASK or OP_KEEP. The answer repeats it.
+	Number uint64 `protobuf:"varint,4,opt,name=number,proto3" json:"number,omitempty"`
+	// A node, 16 bytes. With OP_FOUND, it is the source. With OP_ASK, it is a source that no longer had the bytes, or is empty.
+	NodeId []byte `protobuf:"bytes,5,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// With OP_FOUND: the address of the source. It is empty if the source is the sender.
+	Address string `protobuf:"bytes,6,opt,name=address,proto3" json:"address,omitempty"`
+	// With OP_ASK: the sources that have failed, 16 bytes each.
+	Avoid []byte `protobuf:"bytes,7,opt,name=avoid,proto3" json:"avoid,omitempty"`
+	// With OP_ASK: whether the sender is about to receive the bytes, and can pass them on. Otherwise it asks on behalf of other nodes.
+	Receiving bool `protobuf:"varint,8,opt,name=receiving,proto3" json:"receiving,omitempty"`
+	// With OP_KEEP: the encoded Value, for a node that has only a cached copy.
+	Value         []byte `protobuf:"bytes,9,opt,name=value,proto3" json:"value,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Location) Reset() {
+	*x = Location{}
+	mi := &file_mobula_v1_session_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Location) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Location) ProtoMessage() {}
+
+func (x *Location) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_session_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Location.ProtoReflect.Descriptor instead.
+func (*Location) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *Location) GetOp() Location_Op {
+	if x != nil {
+		return x.Op
+	}
+	return Location_OP_UNSPECIFIED
+}
+
+func (x *Location) GetObjectId() []byte {
+	if x != nil {
+		return x.ObjectId
+	}
+	return nil
+}
+
+func (x *Location) GetStamp() uint32 {
+	if x != nil {
+		return x.Stamp
+	}
+	return 0
+}
+
+func (x *Location) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *Location) GetNodeId() []byte {
+	if x != nil {
+		return x.NodeId
+	}
+	return nil
+}
+
+func (x *Location) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *Location) GetAvoid() []byte {
+	if x != nil {
+		return x.Avoid
+	}
+	return nil
+}
+
+func (x *Location) GetReceiving() bool {
+	if x != nil {
+		return x.Receiving
+	}
+	return false
+}
+
+func (x *Location) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
 // Result tells a client of an object: its value, its error, or only that it is ready.
 type Result struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1976,7 +2263,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_mobula_v1_session_proto_msgTypes[16]
+	mi := &file_mobula_v1_session_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1988,7 +2275,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[16]
+	mi := &file_mobula_v1_session_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2001,7 +2288,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{16}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Result) GetSequence() uint64 {
@@ -2056,7 +2343,7 @@ type Notice struct {
 
 func (x *Notice) Reset() {
 	*x = Notice{}
-	mi := &file_mobula_v1_session_proto_msgTypes[17]
+	mi := &file_mobula_v1_session_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2068,7 +2355,7 @@ func (x *Notice) String() string {
 func (*Notice) ProtoMessage() {}
 
 func (x *Notice) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[17]
+	mi := &file_mobula_v1_session_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2081,7 +2368,7 @@ func (x *Notice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Notice.ProtoReflect.Descriptor instead.
 func (*Notice) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{17}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Notice) GetKind() Notice_Kind {
@@ -2131,6 +2418,7 @@ type Query struct {
 	//	*Query_ListPlacementGroups
 	//	*Query_ListNamedActors
 	//	*Query_ServedModule
+	//	*Query_OfferCode
 	Kind          isQuery_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2138,7 +2426,7 @@ type Query struct {
 
 func (x *Query) Reset() {
 	*x = Query{}
-	mi := &file_mobula_v1_session_proto_msgTypes[18]
+	mi := &file_mobula_v1_session_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2150,7 +2438,7 @@ func (x *Query) String() string {
 func (*Query) ProtoMessage() {}
 
 func (x *Query) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[18]
+	mi := &file_mobula_v1_session_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2163,7 +2451,7 @@ func (x *Query) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Query.ProtoReflect.Descriptor instead.
 func (*Query) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{18}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Query) GetId() uint64 {
@@ -2270,6 +2558,15 @@ func (x *Query) GetServedModule() *ServedModule {
 	return nil
 }
 
+func (x *Query) GetOfferCode() *OfferCode {
+	if x != nil {
+		if x, ok := x.Kind.(*Query_OfferCode); ok {
+			return x.OfferCode
+		}
+	}
+	return nil
+}
+
 type isQuery_Kind interface {
 	isQuery_Kind()
 }
@@ -2324,6 +2621,11 @@ type Query_ServedModule struct {
 	ServedModule *ServedModule `protobuf:"bytes,11,opt,name=served_module,json=servedModule,proto3,oneof"`
 }
 
+type Query_OfferCode struct {
+	// The hash of code on the driver's node. Only nodes ask this.
+	OfferCode *OfferCode `protobuf:"bytes,20,opt,name=offer_code,json=offerCode,proto3,oneof"`
+}
+
 func (*Query_GetActor) isQuery_Kind() {}
 
 func (*Query_KeyValue) isQuery_Kind() {}
@@ -2344,6 +2646,8 @@ func (*Query_ListNamedActors) isQuery_Kind() {}
 
 func (*Query_ServedModule) isQuery_Kind() {}
 
+func (*Query_OfferCode) isQuery_Kind() {}
+
 // ServedModule has the schema of a module kept with the job, and compared with what a caller believes. The Reply has an error of kind STALE_STUBS
 // if calls cannot work.
 type ServedModule struct {
@@ -2360,7 +2664,7 @@ type ServedModule struct {
 
 func (x *ServedModule) Reset() {
 	*x = ServedModule{}
-	mi := &file_mobula_v1_session_proto_msgTypes[19]
+	mi := &file_mobula_v1_session_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2372,7 +2676,7 @@ func (x *ServedModule) String() string {
 func (*ServedModule) ProtoMessage() {}
 
 func (x *ServedModule) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[19]
+	mi := &file_mobula_v1_session_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2385,7 +2689,7 @@ func (x *ServedModule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServedModule.ProtoReflect.Descriptor instead.
 func (*ServedModule) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{19}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ServedModule) GetSchema() string {
@@ -2409,6 +2713,62 @@ func (x *ServedModule) GetFile() string {
 	return ""
 }
 
+// OfferCode asks the driver's node to make a program or a directory available for transfer. The text of the Reply is the hash of the content,
+// in hexadecimal. A node that does not have the driver passes the query on.
+type OfferCode struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The absolute path on the driver's node.
+	Path string `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	// Whether the path names a directory. Otherwise it names a program.
+	Directory     bool `protobuf:"varint,2,opt,name=directory,proto3" json:"directory,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OfferCode) Reset() {
+	*x = OfferCode{}
+	mi := &file_mobula_v1_session_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OfferCode) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OfferCode) ProtoMessage() {}
+
+func (x *OfferCode) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_session_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OfferCode.ProtoReflect.Descriptor instead.
+func (*OfferCode) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *OfferCode) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *OfferCode) GetDirectory() bool {
+	if x != nil {
+		return x.Directory
+	}
+	return false
+}
+
 // StateCall is a unary call of NodeService through the session, for clients without gRPC.
 type StateCall struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2422,7 +2782,7 @@ type StateCall struct {
 
 func (x *StateCall) Reset() {
 	*x = StateCall{}
-	mi := &file_mobula_v1_session_proto_msgTypes[20]
+	mi := &file_mobula_v1_session_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2434,7 +2794,7 @@ func (x *StateCall) String() string {
 func (*StateCall) ProtoMessage() {}
 
 func (x *StateCall) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[20]
+	mi := &file_mobula_v1_session_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2447,7 +2807,7 @@ func (x *StateCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateCall.ProtoReflect.Descriptor instead.
 func (*StateCall) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{20}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *StateCall) GetMethod() string {
@@ -2483,7 +2843,7 @@ type CreatePlacementGroup struct {
 
 func (x *CreatePlacementGroup) Reset() {
 	*x = CreatePlacementGroup{}
-	mi := &file_mobula_v1_session_proto_msgTypes[21]
+	mi := &file_mobula_v1_session_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2495,7 +2855,7 @@ func (x *CreatePlacementGroup) String() string {
 func (*CreatePlacementGroup) ProtoMessage() {}
 
 func (x *CreatePlacementGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[21]
+	mi := &file_mobula_v1_session_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2508,7 +2868,7 @@ func (x *CreatePlacementGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreatePlacementGroup.ProtoReflect.Descriptor instead.
 func (*CreatePlacementGroup) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{21}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CreatePlacementGroup) GetPlacementGroupId() []byte {
@@ -2557,7 +2917,7 @@ type Bundle struct {
 
 func (x *Bundle) Reset() {
 	*x = Bundle{}
-	mi := &file_mobula_v1_session_proto_msgTypes[22]
+	mi := &file_mobula_v1_session_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2569,7 +2929,7 @@ func (x *Bundle) String() string {
 func (*Bundle) ProtoMessage() {}
 
 func (x *Bundle) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[22]
+	mi := &file_mobula_v1_session_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2582,7 +2942,7 @@ func (x *Bundle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bundle.ProtoReflect.Descriptor instead.
 func (*Bundle) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{22}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Bundle) GetResources() map[string]int64 {
@@ -2603,7 +2963,7 @@ type RemovePlacementGroup struct {
 
 func (x *RemovePlacementGroup) Reset() {
 	*x = RemovePlacementGroup{}
-	mi := &file_mobula_v1_session_proto_msgTypes[23]
+	mi := &file_mobula_v1_session_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2615,7 +2975,7 @@ func (x *RemovePlacementGroup) String() string {
 func (*RemovePlacementGroup) ProtoMessage() {}
 
 func (x *RemovePlacementGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[23]
+	mi := &file_mobula_v1_session_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2628,7 +2988,7 @@ func (x *RemovePlacementGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePlacementGroup.ProtoReflect.Descriptor instead.
 func (*RemovePlacementGroup) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{23}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RemovePlacementGroup) GetPlacementGroupId() []byte {
@@ -2651,7 +3011,7 @@ type ListPlacementGroups struct {
 
 func (x *ListPlacementGroups) Reset() {
 	*x = ListPlacementGroups{}
-	mi := &file_mobula_v1_session_proto_msgTypes[24]
+	mi := &file_mobula_v1_session_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2663,7 +3023,7 @@ func (x *ListPlacementGroups) String() string {
 func (*ListPlacementGroups) ProtoMessage() {}
 
 func (x *ListPlacementGroups) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[24]
+	mi := &file_mobula_v1_session_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2676,7 +3036,7 @@ func (x *ListPlacementGroups) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPlacementGroups.ProtoReflect.Descriptor instead.
 func (*ListPlacementGroups) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{24}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ListPlacementGroups) GetPlacementGroupId() []byte {
@@ -2716,7 +3076,7 @@ type PlacementGroupInfo struct {
 
 func (x *PlacementGroupInfo) Reset() {
 	*x = PlacementGroupInfo{}
-	mi := &file_mobula_v1_session_proto_msgTypes[25]
+	mi := &file_mobula_v1_session_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2728,7 +3088,7 @@ func (x *PlacementGroupInfo) String() string {
 func (*PlacementGroupInfo) ProtoMessage() {}
 
 func (x *PlacementGroupInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[25]
+	mi := &file_mobula_v1_session_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2741,7 +3101,7 @@ func (x *PlacementGroupInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementGroupInfo.ProtoReflect.Descriptor instead.
 func (*PlacementGroupInfo) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{25}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *PlacementGroupInfo) GetPlacementGroupId() []byte {
@@ -2804,7 +3164,7 @@ type ListNamedActors struct {
 
 func (x *ListNamedActors) Reset() {
 	*x = ListNamedActors{}
-	mi := &file_mobula_v1_session_proto_msgTypes[26]
+	mi := &file_mobula_v1_session_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2816,7 +3176,7 @@ func (x *ListNamedActors) String() string {
 func (*ListNamedActors) ProtoMessage() {}
 
 func (x *ListNamedActors) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[26]
+	mi := &file_mobula_v1_session_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2829,7 +3189,7 @@ func (x *ListNamedActors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNamedActors.ProtoReflect.Descriptor instead.
 func (*ListNamedActors) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{26}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ListNamedActors) GetAllNamespaces() bool {
@@ -2852,7 +3212,7 @@ type NamedActor struct {
 
 func (x *NamedActor) Reset() {
 	*x = NamedActor{}
-	mi := &file_mobula_v1_session_proto_msgTypes[27]
+	mi := &file_mobula_v1_session_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2864,7 +3224,7 @@ func (x *NamedActor) String() string {
 func (*NamedActor) ProtoMessage() {}
 
 func (x *NamedActor) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[27]
+	mi := &file_mobula_v1_session_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2877,7 +3237,7 @@ func (x *NamedActor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamedActor.ProtoReflect.Descriptor instead.
 func (*NamedActor) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{27}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *NamedActor) GetName() string {
@@ -2900,14 +3260,16 @@ type GetActor struct {
 	// Its name.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Its namespace; empty is the job's.
-	Namespace     string `protobuf:"bytes,2,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	Namespace string `protobuf:"bytes,2,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	// Between nodes: the actor, 16 bytes. If it is set, the name is ignored, except by nodes of earlier versions.
+	ActorId       []byte `protobuf:"bytes,3,opt,name=actor_id,json=actorId,proto3" json:"actor_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetActor) Reset() {
 	*x = GetActor{}
-	mi := &file_mobula_v1_session_proto_msgTypes[28]
+	mi := &file_mobula_v1_session_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2919,7 +3281,7 @@ func (x *GetActor) String() string {
 func (*GetActor) ProtoMessage() {}
 
 func (x *GetActor) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[28]
+	mi := &file_mobula_v1_session_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2932,7 +3294,7 @@ func (x *GetActor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetActor.ProtoReflect.Descriptor instead.
 func (*GetActor) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{28}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *GetActor) GetName() string {
@@ -2947,6 +3309,13 @@ func (x *GetActor) GetNamespace() string {
 		return x.Namespace
 	}
 	return ""
+}
+
+func (x *GetActor) GetActorId() []byte {
+	if x != nil {
+		return x.ActorId
+	}
+	return nil
 }
 
 // KeyValue is one access to the control plane's key-value table.
@@ -2968,7 +3337,7 @@ type KeyValue struct {
 
 func (x *KeyValue) Reset() {
 	*x = KeyValue{}
-	mi := &file_mobula_v1_session_proto_msgTypes[29]
+	mi := &file_mobula_v1_session_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2980,7 +3349,7 @@ func (x *KeyValue) String() string {
 func (*KeyValue) ProtoMessage() {}
 
 func (x *KeyValue) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[29]
+	mi := &file_mobula_v1_session_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2993,7 +3362,7 @@ func (x *KeyValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyValue.ProtoReflect.Descriptor instead.
 func (*KeyValue) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{29}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *KeyValue) GetOp() KeyValue_Op {
@@ -3040,7 +3409,7 @@ type ResourcesQuery struct {
 
 func (x *ResourcesQuery) Reset() {
 	*x = ResourcesQuery{}
-	mi := &file_mobula_v1_session_proto_msgTypes[30]
+	mi := &file_mobula_v1_session_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3052,7 +3421,7 @@ func (x *ResourcesQuery) String() string {
 func (*ResourcesQuery) ProtoMessage() {}
 
 func (x *ResourcesQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[30]
+	mi := &file_mobula_v1_session_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3065,7 +3434,7 @@ func (x *ResourcesQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourcesQuery.ProtoReflect.Descriptor instead.
 func (*ResourcesQuery) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{30}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{32}
 }
 
 // ExplainTask asks why a task has not finished.
@@ -3079,7 +3448,7 @@ type ExplainTask struct {
 
 func (x *ExplainTask) Reset() {
 	*x = ExplainTask{}
-	mi := &file_mobula_v1_session_proto_msgTypes[31]
+	mi := &file_mobula_v1_session_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3091,7 +3460,7 @@ func (x *ExplainTask) String() string {
 func (*ExplainTask) ProtoMessage() {}
 
 func (x *ExplainTask) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[31]
+	mi := &file_mobula_v1_session_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3104,7 +3473,7 @@ func (x *ExplainTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainTask.ProtoReflect.Descriptor instead.
 func (*ExplainTask) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{31}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ExplainTask) GetObjectId() []byte {
@@ -3143,7 +3512,7 @@ type Reply struct {
 
 func (x *Reply) Reset() {
 	*x = Reply{}
-	mi := &file_mobula_v1_session_proto_msgTypes[32]
+	mi := &file_mobula_v1_session_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3155,7 +3524,7 @@ func (x *Reply) String() string {
 func (*Reply) ProtoMessage() {}
 
 func (x *Reply) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[32]
+	mi := &file_mobula_v1_session_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3168,7 +3537,7 @@ func (x *Reply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reply.ProtoReflect.Descriptor instead.
 func (*Reply) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{32}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Reply) GetId() uint64 {
@@ -3256,7 +3625,7 @@ type ActorFound struct {
 
 func (x *ActorFound) Reset() {
 	*x = ActorFound{}
-	mi := &file_mobula_v1_session_proto_msgTypes[33]
+	mi := &file_mobula_v1_session_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3268,7 +3637,7 @@ func (x *ActorFound) String() string {
 func (*ActorFound) ProtoMessage() {}
 
 func (x *ActorFound) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[33]
+	mi := &file_mobula_v1_session_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3281,7 +3650,7 @@ func (x *ActorFound) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActorFound.ProtoReflect.Descriptor instead.
 func (*ActorFound) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{33}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ActorFound) GetActorId() []byte {
@@ -3320,7 +3689,7 @@ type KeyValueEntry struct {
 
 func (x *KeyValueEntry) Reset() {
 	*x = KeyValueEntry{}
-	mi := &file_mobula_v1_session_proto_msgTypes[34]
+	mi := &file_mobula_v1_session_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3332,7 +3701,7 @@ func (x *KeyValueEntry) String() string {
 func (*KeyValueEntry) ProtoMessage() {}
 
 func (x *KeyValueEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[34]
+	mi := &file_mobula_v1_session_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3345,7 +3714,7 @@ func (x *KeyValueEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyValueEntry.ProtoReflect.Descriptor instead.
 func (*KeyValueEntry) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{34}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *KeyValueEntry) GetKey() string {
@@ -3386,7 +3755,7 @@ type Segment struct {
 
 func (x *Segment) Reset() {
 	*x = Segment{}
-	mi := &file_mobula_v1_session_proto_msgTypes[35]
+	mi := &file_mobula_v1_session_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3398,7 +3767,7 @@ func (x *Segment) String() string {
 func (*Segment) ProtoMessage() {}
 
 func (x *Segment) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[35]
+	mi := &file_mobula_v1_session_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3411,7 +3780,7 @@ func (x *Segment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Segment.ProtoReflect.Descriptor instead.
 func (*Segment) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{35}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Segment) GetSegment() uint32 {
@@ -3463,7 +3832,7 @@ type GrantRequest struct {
 
 func (x *GrantRequest) Reset() {
 	*x = GrantRequest{}
-	mi := &file_mobula_v1_session_proto_msgTypes[36]
+	mi := &file_mobula_v1_session_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3475,7 +3844,7 @@ func (x *GrantRequest) String() string {
 func (*GrantRequest) ProtoMessage() {}
 
 func (x *GrantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[36]
+	mi := &file_mobula_v1_session_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3488,7 +3857,7 @@ func (x *GrantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantRequest.ProtoReflect.Descriptor instead.
 func (*GrantRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{36}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *GrantRequest) GetId() uint64 {
@@ -3552,7 +3921,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_mobula_v1_session_proto_msgTypes[37]
+	mi := &file_mobula_v1_session_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3564,7 +3933,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[37]
+	mi := &file_mobula_v1_session_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3577,7 +3946,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{37}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Grant) GetId() uint64 {
@@ -3628,7 +3997,7 @@ type Freed struct {
 
 func (x *Freed) Reset() {
 	*x = Freed{}
-	mi := &file_mobula_v1_session_proto_msgTypes[38]
+	mi := &file_mobula_v1_session_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3640,7 +4009,7 @@ func (x *Freed) String() string {
 func (*Freed) ProtoMessage() {}
 
 func (x *Freed) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[38]
+	mi := &file_mobula_v1_session_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3653,7 +4022,7 @@ func (x *Freed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Freed.ProtoReflect.Descriptor instead.
 func (*Freed) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{38}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Freed) GetBlocks() []*Block {
@@ -3681,7 +4050,7 @@ type Unpin struct {
 
 func (x *Unpin) Reset() {
 	*x = Unpin{}
-	mi := &file_mobula_v1_session_proto_msgTypes[39]
+	mi := &file_mobula_v1_session_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3693,7 +4062,7 @@ func (x *Unpin) String() string {
 func (*Unpin) ProtoMessage() {}
 
 func (x *Unpin) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[39]
+	mi := &file_mobula_v1_session_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3706,7 +4075,7 @@ func (x *Unpin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unpin.ProtoReflect.Descriptor instead.
 func (*Unpin) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{39}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Unpin) GetObjectIds() []byte {
@@ -3727,7 +4096,7 @@ type SegmentGone struct {
 
 func (x *SegmentGone) Reset() {
 	*x = SegmentGone{}
-	mi := &file_mobula_v1_session_proto_msgTypes[40]
+	mi := &file_mobula_v1_session_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3739,7 +4108,7 @@ func (x *SegmentGone) String() string {
 func (*SegmentGone) ProtoMessage() {}
 
 func (x *SegmentGone) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[40]
+	mi := &file_mobula_v1_session_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3752,7 +4121,7 @@ func (x *SegmentGone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SegmentGone.ProtoReflect.Descriptor instead.
 func (*SegmentGone) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{40}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *SegmentGone) GetSegment() uint32 {
@@ -3774,7 +4143,7 @@ type Collect struct {
 
 func (x *Collect) Reset() {
 	*x = Collect{}
-	mi := &file_mobula_v1_session_proto_msgTypes[41]
+	mi := &file_mobula_v1_session_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3786,7 +4155,7 @@ func (x *Collect) String() string {
 func (*Collect) ProtoMessage() {}
 
 func (x *Collect) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[41]
+	mi := &file_mobula_v1_session_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3799,7 +4168,7 @@ func (x *Collect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Collect.ProtoReflect.Descriptor instead.
 func (*Collect) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{41}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Collect) GetHeldBytes() uint64 {
@@ -3854,7 +4223,7 @@ type Execute struct {
 
 func (x *Execute) Reset() {
 	*x = Execute{}
-	mi := &file_mobula_v1_session_proto_msgTypes[42]
+	mi := &file_mobula_v1_session_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3866,7 +4235,7 @@ func (x *Execute) String() string {
 func (*Execute) ProtoMessage() {}
 
 func (x *Execute) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[42]
+	mi := &file_mobula_v1_session_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3879,7 +4248,7 @@ func (x *Execute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Execute.ProtoReflect.Descriptor instead.
 func (*Execute) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{42}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Execute) GetHandle() uint64 {
@@ -4023,7 +4392,7 @@ type Checkpoint struct {
 
 func (x *Checkpoint) Reset() {
 	*x = Checkpoint{}
-	mi := &file_mobula_v1_session_proto_msgTypes[43]
+	mi := &file_mobula_v1_session_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4035,7 +4404,7 @@ func (x *Checkpoint) String() string {
 func (*Checkpoint) ProtoMessage() {}
 
 func (x *Checkpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[43]
+	mi := &file_mobula_v1_session_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4048,7 +4417,7 @@ func (x *Checkpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Checkpoint.ProtoReflect.Descriptor instead.
 func (*Checkpoint) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{43}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Checkpoint) GetActorId() []byte {
@@ -4095,7 +4464,7 @@ type Done struct {
 
 func (x *Done) Reset() {
 	*x = Done{}
-	mi := &file_mobula_v1_session_proto_msgTypes[44]
+	mi := &file_mobula_v1_session_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4107,7 +4476,7 @@ func (x *Done) String() string {
 func (*Done) ProtoMessage() {}
 
 func (x *Done) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[44]
+	mi := &file_mobula_v1_session_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4120,7 +4489,7 @@ func (x *Done) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Done.ProtoReflect.Descriptor instead.
 func (*Done) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{44}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Done) GetHandle() uint64 {
@@ -4189,7 +4558,7 @@ type Yield struct {
 
 func (x *Yield) Reset() {
 	*x = Yield{}
-	mi := &file_mobula_v1_session_proto_msgTypes[45]
+	mi := &file_mobula_v1_session_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4201,7 +4570,7 @@ func (x *Yield) String() string {
 func (*Yield) ProtoMessage() {}
 
 func (x *Yield) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[45]
+	mi := &file_mobula_v1_session_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4214,7 +4583,7 @@ func (x *Yield) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Yield.ProtoReflect.Descriptor instead.
 func (*Yield) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{45}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Yield) GetHandle() uint64 {
@@ -4255,7 +4624,7 @@ type Consumed struct {
 
 func (x *Consumed) Reset() {
 	*x = Consumed{}
-	mi := &file_mobula_v1_session_proto_msgTypes[46]
+	mi := &file_mobula_v1_session_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4267,7 +4636,7 @@ func (x *Consumed) String() string {
 func (*Consumed) ProtoMessage() {}
 
 func (x *Consumed) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[46]
+	mi := &file_mobula_v1_session_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4280,7 +4649,7 @@ func (x *Consumed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consumed.ProtoReflect.Descriptor instead.
 func (*Consumed) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{46}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Consumed) GetObjectId() []byte {
@@ -4309,12 +4678,12 @@ type Blocked struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The task that waits; 0 when the process does not know which.
 	Handle uint64 `protobuf:"varint,1,opt,name=handle,proto3" json:"handle,omitempty"`
-	// Tasks of the lane that have not begun and that the node shall place anew.
+	// Tasks of the lane that have not begun and that the node must schedule again.
 	Returned []uint64 `protobuf:"varint,2,rep,packed,name=returned,proto3" json:"returned,omitempty"`
 	// What the task waits for, one entry for each of its gets: said when they have lasted for some seconds, in a further Blocked for the same task.
 	Awaited []*Awaited `protobuf:"bytes,3,rep,name=awaited,proto3" json:"awaited,omitempty"`
 	// What the task has asked for before this and waits for, where that is one get for a few objects: once enough of them are there, their values are on their
-	// way, and the task keeps its CPUs. They are lent for all that does not say it.
+	// way, and the task keeps its CPUs. A task that blocks without this field releases its CPUs.
 	Asked *Awaited `protobuf:"bytes,4,opt,name=asked,proto3" json:"asked,omitempty"`
 	// The task waits for the answer to a GrantRequest that went before. It keeps its CPUs if none of its process's waits at the node.
 	Room          bool `protobuf:"varint,5,opt,name=room,proto3" json:"room,omitempty"`
@@ -4324,7 +4693,7 @@ type Blocked struct {
 
 func (x *Blocked) Reset() {
 	*x = Blocked{}
-	mi := &file_mobula_v1_session_proto_msgTypes[47]
+	mi := &file_mobula_v1_session_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4336,7 +4705,7 @@ func (x *Blocked) String() string {
 func (*Blocked) ProtoMessage() {}
 
 func (x *Blocked) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[47]
+	mi := &file_mobula_v1_session_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4349,7 +4718,7 @@ func (x *Blocked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Blocked.ProtoReflect.Descriptor instead.
 func (*Blocked) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{47}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Blocked) GetHandle() uint64 {
@@ -4400,7 +4769,7 @@ type Awaited struct {
 
 func (x *Awaited) Reset() {
 	*x = Awaited{}
-	mi := &file_mobula_v1_session_proto_msgTypes[48]
+	mi := &file_mobula_v1_session_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4412,7 +4781,7 @@ func (x *Awaited) String() string {
 func (*Awaited) ProtoMessage() {}
 
 func (x *Awaited) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[48]
+	mi := &file_mobula_v1_session_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4425,7 +4794,7 @@ func (x *Awaited) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Awaited.ProtoReflect.Descriptor instead.
 func (*Awaited) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{48}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Awaited) GetObjectIds() []byte {
@@ -4453,7 +4822,7 @@ type Unblocked struct {
 
 func (x *Unblocked) Reset() {
 	*x = Unblocked{}
-	mi := &file_mobula_v1_session_proto_msgTypes[49]
+	mi := &file_mobula_v1_session_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4465,7 +4834,7 @@ func (x *Unblocked) String() string {
 func (*Unblocked) ProtoMessage() {}
 
 func (x *Unblocked) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[49]
+	mi := &file_mobula_v1_session_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4478,7 +4847,7 @@ func (x *Unblocked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unblocked.ProtoReflect.Descriptor instead.
 func (*Unblocked) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{49}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Unblocked) GetHandle() uint64 {
@@ -4499,7 +4868,7 @@ type Revoke struct {
 
 func (x *Revoke) Reset() {
 	*x = Revoke{}
-	mi := &file_mobula_v1_session_proto_msgTypes[50]
+	mi := &file_mobula_v1_session_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4511,7 +4880,7 @@ func (x *Revoke) String() string {
 func (*Revoke) ProtoMessage() {}
 
 func (x *Revoke) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[50]
+	mi := &file_mobula_v1_session_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4524,7 +4893,7 @@ func (x *Revoke) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revoke.ProtoReflect.Descriptor instead.
 func (*Revoke) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{50}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Revoke) GetLane() uint32 {
@@ -4547,7 +4916,7 @@ type Revoked struct {
 
 func (x *Revoked) Reset() {
 	*x = Revoked{}
-	mi := &file_mobula_v1_session_proto_msgTypes[51]
+	mi := &file_mobula_v1_session_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4559,7 +4928,7 @@ func (x *Revoked) String() string {
 func (*Revoked) ProtoMessage() {}
 
 func (x *Revoked) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[51]
+	mi := &file_mobula_v1_session_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4572,7 +4941,7 @@ func (x *Revoked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revoked.ProtoReflect.Descriptor instead.
 func (*Revoked) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{51}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Revoked) GetLane() uint32 {
@@ -4602,7 +4971,7 @@ type CancelTask struct {
 
 func (x *CancelTask) Reset() {
 	*x = CancelTask{}
-	mi := &file_mobula_v1_session_proto_msgTypes[52]
+	mi := &file_mobula_v1_session_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4614,7 +4983,7 @@ func (x *CancelTask) String() string {
 func (*CancelTask) ProtoMessage() {}
 
 func (x *CancelTask) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[52]
+	mi := &file_mobula_v1_session_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4627,7 +4996,7 @@ func (x *CancelTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelTask.ProtoReflect.Descriptor instead.
 func (*CancelTask) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{52}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *CancelTask) GetHandle() uint64 {
@@ -4660,7 +5029,7 @@ type ActorGone struct {
 
 func (x *ActorGone) Reset() {
 	*x = ActorGone{}
-	mi := &file_mobula_v1_session_proto_msgTypes[53]
+	mi := &file_mobula_v1_session_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4672,7 +5041,7 @@ func (x *ActorGone) String() string {
 func (*ActorGone) ProtoMessage() {}
 
 func (x *ActorGone) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[53]
+	mi := &file_mobula_v1_session_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4685,7 +5054,7 @@ func (x *ActorGone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActorGone.ProtoReflect.Descriptor instead.
 func (*ActorGone) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{53}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ActorGone) GetActorId() []byte {
@@ -4720,7 +5089,7 @@ type Exit struct {
 
 func (x *Exit) Reset() {
 	*x = Exit{}
-	mi := &file_mobula_v1_session_proto_msgTypes[54]
+	mi := &file_mobula_v1_session_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4732,7 +5101,7 @@ func (x *Exit) String() string {
 func (*Exit) ProtoMessage() {}
 
 func (x *Exit) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[54]
+	mi := &file_mobula_v1_session_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4745,7 +5114,7 @@ func (x *Exit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exit.ProtoReflect.Descriptor instead.
 func (*Exit) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{54}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Exit) GetReason() string {
@@ -4763,7 +5132,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\fFunctionInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vfingerprint\x18\x02 \x01(\x04R\vfingerprint\x12\x1c\n" +
-	"\tsignature\x18\x03 \x01(\tR\tsignature\"\x90\a\n" +
+	"\tsignature\x18\x03 \x01(\tR\tsignature\"\xbe\b\n" +
 	"\x05Hello\x12)\n" +
 	"\x10protocol_version\x18\x01 \x01(\rR\x0fprotocolVersion\x12\x14\n" +
 	"\x05build\x18\x02 \x01(\tR\x05build\x12#\n" +
@@ -4794,7 +5163,12 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x06job_id\x18\x15 \x01(\fR\x05jobId\x12\x18\n" +
 	"\aaddress\x18\x16 \x01(\tR\aaddress\x12)\n" +
 	"\x10sends_executable\x18\x17 \x01(\bR\x0fsendsExecutable\x12'\n" +
-	"\x0fexecutable_hash\x18\x18 \x01(\fR\x0eexecutableHash\x1a<\n" +
+	"\x0fexecutable_hash\x18\x18 \x01(\fR\x0eexecutableHash\x12$\n" +
+	"\x0edriver_node_id\x18\x19 \x01(\fR\fdriverNodeId\x12.\n" +
+	"\x13driver_node_address\x18\x1a \x01(\tR\x11driverNodeAddress\x12#\n" +
+	"\rreplaces_home\x18\x1b \x01(\bR\freplacesHome\x12\x18\n" +
+	"\alocates\x18\x1c \x01(\bR\alocates\x12\x17\n" +
+	"\alink_id\x18\x1d \x01(\fR\x06linkId\x1a<\n" +
 	"\x0eWorkerEnvEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9a\x02\n" +
@@ -4810,7 +5184,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\tjob_bytes\x18\a \x01(\x04R\bjobBytes\x12\x1b\n" +
 	"\tjob_tasks\x18\b \x01(\x04R\bjobTasks\x12\x1f\n" +
 	"\vstore_bytes\x18\t \x01(\x04R\n" +
-	"storeBytes\"\xf7\x02\n" +
+	"storeBytes\"\xf1\x03\n" +
 	"\aWelcome\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\fR\x06nodeId\x12\x1d\n" +
 	"\n" +
@@ -4825,7 +5199,12 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\aaddress\x18\n" +
 	" \x01(\tR\aaddress\x12\x19\n" +
 	"\bnode_pid\x18\v \x01(\x05R\anodePid\x12*\n" +
-	"\x11item_credit_bytes\x18\f \x01(\x04R\x0fitemCreditBytes\"6\n" +
+	"\x11item_credit_bytes\x18\f \x01(\x04R\x0fitemCreditBytes\x12'\n" +
+	"\x0fnetwork_address\x18\r \x01(\tR\x0enetworkAddress\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x0e \x01(\fR\tclusterId\x12\x18\n" +
+	"\alocates\x18\x0f \x01(\bR\alocates\x12\x16\n" +
+	"\x06fences\x18\x10 \x01(\bR\x06fences\"6\n" +
 	"\aRefused\x12+\n" +
 	"\x05error\x18\x01 \x01(\v2\x15.mobula.v1.ErrorValueR\x05error\"!\n" +
 	"\aGoodbye\x12\x16\n" +
@@ -4881,12 +5260,34 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x14\n" +
 	"\x05count\x18\x03 \x01(\x04R\x05count\x12\x1d\n" +
 	"\n" +
-	"item_bytes\x18\x04 \x01(\x04R\titemBytes\"\x80\x01\n" +
+	"item_bytes\x18\x04 \x01(\x04R\titemBytes\"\xb1\x01\n" +
 	"\aVacancy\x12\x1a\n" +
 	"\btemplate\x18\x01 \x01(\rR\btemplate\x12\x14\n" +
 	"\x05tasks\x18\x02 \x01(\rR\x05tasks\x12\x12\n" +
 	"\x04asks\x18\x03 \x01(\bR\x04asks\x12/\n" +
-	"\bdraining\x18\x04 \x01(\x0e2\x13.mobula.v1.DrainingR\bdraining\"\x81\x01\n" +
+	"\bdraining\x18\x04 \x01(\x0e2\x13.mobula.v1.DrainingR\bdraining\x12/\n" +
+	"\arefusal\x18\x05 \x01(\v2\x15.mobula.v1.ErrorValueR\arefusal\"\xf9\x02\n" +
+	"\bLocation\x12&\n" +
+	"\x02op\x18\x01 \x01(\x0e2\x16.mobula.v1.Location.OpR\x02op\x12\x1b\n" +
+	"\tobject_id\x18\x02 \x01(\fR\bobjectId\x12\x14\n" +
+	"\x05stamp\x18\x03 \x01(\rR\x05stamp\x12\x16\n" +
+	"\x06number\x18\x04 \x01(\x04R\x06number\x12\x17\n" +
+	"\anode_id\x18\x05 \x01(\fR\x06nodeId\x12\x18\n" +
+	"\aaddress\x18\x06 \x01(\tR\aaddress\x12\x14\n" +
+	"\x05avoid\x18\a \x01(\fR\x05avoid\x12\x1c\n" +
+	"\treceiving\x18\b \x01(\bR\treceiving\x12\x14\n" +
+	"\x05value\x18\t \x01(\fR\x05value\"}\n" +
+	"\x02Op\x12\x12\n" +
+	"\x0eOP_UNSPECIFIED\x10\x00\x12\n" +
+	"\n" +
+	"\x06OP_ASK\x10\x01\x12\f\n" +
+	"\bOP_FOUND\x10\x02\x12\x0e\n" +
+	"\n" +
+	"OP_MISSING\x10\x03\x12\r\n" +
+	"\tOP_COPIED\x10\x04\x12\x10\n" +
+	"\fOP_ABANDONED\x10\x05\x12\v\n" +
+	"\aOP_KEEP\x10\x06\x12\v\n" +
+	"\aOP_KEPT\x10\a\"\x81\x01\n" +
 	"\x06Result\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x1b\n" +
@@ -4902,7 +5303,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vKIND_STDOUT\x10\x01\x12\x0f\n" +
 	"\vKIND_STDERR\x10\x02\x12\x10\n" +
-	"\fKIND_WARNING\x10\x03\"\xb6\x05\n" +
+	"\fKIND_WARNING\x10\x03\"\xed\x05\n" +
 	"\x05Query\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x122\n" +
 	"\tget_actor\x18\x02 \x01(\v2\x13.mobula.v1.GetActorH\x00R\bgetActor\x122\n" +
@@ -4915,12 +5316,17 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x15list_placement_groups\x18\t \x01(\v2\x1e.mobula.v1.ListPlacementGroupsH\x00R\x13listPlacementGroups\x12H\n" +
 	"\x11list_named_actors\x18\n" +
 	" \x01(\v2\x1a.mobula.v1.ListNamedActorsH\x00R\x0flistNamedActors\x12>\n" +
-	"\rserved_module\x18\v \x01(\v2\x17.mobula.v1.ServedModuleH\x00R\fservedModuleB\x06\n" +
+	"\rserved_module\x18\v \x01(\v2\x17.mobula.v1.ServedModuleH\x00R\fservedModule\x125\n" +
+	"\n" +
+	"offer_code\x18\x14 \x01(\v2\x14.mobula.v1.OfferCodeH\x00R\tofferCodeB\x06\n" +
 	"\x04kind\"V\n" +
 	"\fServedModule\x12\x16\n" +
 	"\x06schema\x18\x01 \x01(\tR\x06schema\x12\x1a\n" +
 	"\bcontract\x18\x02 \x01(\tR\bcontract\x12\x12\n" +
 	"\x04file\x18\x03 \x01(\tR\x04file\"=\n" +
+	"\tOfferCode\x12\x12\n" +
+	"\x04path\x18\x01 \x01(\tR\x04path\x12\x1c\n" +
+	"\tdirectory\x18\x02 \x01(\bR\tdirectory\"=\n" +
 	"\tStateCall\x12\x16\n" +
 	"\x06method\x18\x01 \x01(\tR\x06method\x12\x18\n" +
 	"\arequest\x18\x02 \x01(\fR\arequest\"\xe0\x01\n" +
@@ -4958,10 +5364,11 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\n" +
 	"NamedActor\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
-	"\tnamespace\x18\x02 \x01(\tR\tnamespace\"<\n" +
+	"\tnamespace\x18\x02 \x01(\tR\tnamespace\"W\n" +
 	"\bGetActor\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
-	"\tnamespace\x18\x02 \x01(\tR\tnamespace\"\x8e\x02\n" +
+	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12\x19\n" +
+	"\bactor_id\x18\x03 \x01(\fR\aactorId\"\x8e\x02\n" +
 	"\bKeyValue\x12&\n" +
 	"\x02op\x18\x01 \x01(\x0e2\x16.mobula.v1.KeyValue.OpR\x02op\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12\x10\n" +
@@ -5117,7 +5524,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\vincarnation\x18\x02 \x01(\rR\vincarnation\x12+\n" +
 	"\x05death\x18\x03 \x01(\v2\x15.mobula.v1.ErrorValueR\x05death\"\x1e\n" +
 	"\x04Exit\x12\x16\n" +
-	"\x06reason\x18\x01 \x01(\tR\x06reason*\xb0\a\n" +
+	"\x06reason\x18\x01 \x01(\tR\x06reason*\xc9\a\n" +
 	"\tFrameKind\x12\x1a\n" +
 	"\x16FRAME_KIND_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10FRAME_KIND_HELLO\x10\x01\x12\x16\n" +
@@ -5140,7 +5547,8 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x10FRAME_KIND_REPLY\x10\x14\x12\x15\n" +
 	"\x11FRAME_KIND_NOTICE\x10\x15\x12\x17\n" +
 	"\x13FRAME_KIND_CONSUMED\x10\x16\x12\x16\n" +
-	"\x12FRAME_KIND_VACANCY\x10\x17\x12\x16\n" +
+	"\x12FRAME_KIND_VACANCY\x10\x17\x12\x17\n" +
+	"\x13FRAME_KIND_LOCATION\x10\x18\x12\x16\n" +
 	"\x12FRAME_KIND_SEGMENT\x10 \x12\x1c\n" +
 	"\x18FRAME_KIND_GRANT_REQUEST\x10!\x12\x14\n" +
 	"\x10FRAME_KIND_GRANT\x10\"\x12\x14\n" +
@@ -5188,131 +5596,137 @@ func file_mobula_v1_session_proto_rawDescGZIP() []byte {
 	return file_mobula_v1_session_proto_rawDescData
 }
 
-var file_mobula_v1_session_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_mobula_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 60)
+var file_mobula_v1_session_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
+var file_mobula_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 62)
 var file_mobula_v1_session_proto_goTypes = []any{
 	(FrameKind)(0),                // 0: mobula.v1.FrameKind
 	(Role)(0),                     // 1: mobula.v1.Role
 	(Draining)(0),                 // 2: mobula.v1.Draining
 	(PlacementGroupStrategy)(0),   // 3: mobula.v1.PlacementGroupStrategy
-	(Notice_Kind)(0),              // 4: mobula.v1.Notice.Kind
-	(PlacementGroupInfo_State)(0), // 5: mobula.v1.PlacementGroupInfo.State
-	(KeyValue_Op)(0),              // 6: mobula.v1.KeyValue.Op
-	(*FunctionInfo)(nil),          // 7: mobula.v1.FunctionInfo
-	(*Hello)(nil),                 // 8: mobula.v1.Hello
-	(*Limits)(nil),                // 9: mobula.v1.Limits
-	(*Welcome)(nil),               // 10: mobula.v1.Welcome
-	(*Refused)(nil),               // 11: mobula.v1.Refused
-	(*Goodbye)(nil),               // 12: mobula.v1.Goodbye
-	(*CallSite)(nil),              // 13: mobula.v1.CallSite
-	(*Submit)(nil),                // 14: mobula.v1.Submit
-	(*Put)(nil),                   // 15: mobula.v1.Put
-	(*Hold)(nil),                  // 16: mobula.v1.Hold
-	(*Release)(nil),               // 17: mobula.v1.Release
-	(*Get)(nil),                   // 18: mobula.v1.Get
-	(*Cancel)(nil),                // 19: mobula.v1.Cancel
-	(*KillActor)(nil),             // 20: mobula.v1.KillActor
-	(*Credit)(nil),                // 21: mobula.v1.Credit
-	(*Vacancy)(nil),               // 22: mobula.v1.Vacancy
-	(*Result)(nil),                // 23: mobula.v1.Result
-	(*Notice)(nil),                // 24: mobula.v1.Notice
-	(*Query)(nil),                 // 25: mobula.v1.Query
-	(*ServedModule)(nil),          // 26: mobula.v1.ServedModule
-	(*StateCall)(nil),             // 27: mobula.v1.StateCall
-	(*CreatePlacementGroup)(nil),  // 28: mobula.v1.CreatePlacementGroup
-	(*Bundle)(nil),                // 29: mobula.v1.Bundle
-	(*RemovePlacementGroup)(nil),  // 30: mobula.v1.RemovePlacementGroup
-	(*ListPlacementGroups)(nil),   // 31: mobula.v1.ListPlacementGroups
-	(*PlacementGroupInfo)(nil),    // 32: mobula.v1.PlacementGroupInfo
-	(*ListNamedActors)(nil),       // 33: mobula.v1.ListNamedActors
-	(*NamedActor)(nil),            // 34: mobula.v1.NamedActor
-	(*GetActor)(nil),              // 35: mobula.v1.GetActor
-	(*KeyValue)(nil),              // 36: mobula.v1.KeyValue
-	(*ResourcesQuery)(nil),        // 37: mobula.v1.ResourcesQuery
-	(*ExplainTask)(nil),           // 38: mobula.v1.ExplainTask
-	(*Reply)(nil),                 // 39: mobula.v1.Reply
-	(*ActorFound)(nil),            // 40: mobula.v1.ActorFound
-	(*KeyValueEntry)(nil),         // 41: mobula.v1.KeyValueEntry
-	(*Segment)(nil),               // 42: mobula.v1.Segment
-	(*GrantRequest)(nil),          // 43: mobula.v1.GrantRequest
-	(*Grant)(nil),                 // 44: mobula.v1.Grant
-	(*Freed)(nil),                 // 45: mobula.v1.Freed
-	(*Unpin)(nil),                 // 46: mobula.v1.Unpin
-	(*SegmentGone)(nil),           // 47: mobula.v1.SegmentGone
-	(*Collect)(nil),               // 48: mobula.v1.Collect
-	(*Execute)(nil),               // 49: mobula.v1.Execute
-	(*Checkpoint)(nil),            // 50: mobula.v1.Checkpoint
-	(*Done)(nil),                  // 51: mobula.v1.Done
-	(*Yield)(nil),                 // 52: mobula.v1.Yield
-	(*Consumed)(nil),              // 53: mobula.v1.Consumed
-	(*Blocked)(nil),               // 54: mobula.v1.Blocked
-	(*Awaited)(nil),               // 55: mobula.v1.Awaited
-	(*Unblocked)(nil),             // 56: mobula.v1.Unblocked
-	(*Revoke)(nil),                // 57: mobula.v1.Revoke
-	(*Revoked)(nil),               // 58: mobula.v1.Revoked
-	(*CancelTask)(nil),            // 59: mobula.v1.CancelTask
-	(*ActorGone)(nil),             // 60: mobula.v1.ActorGone
-	(*Exit)(nil),                  // 61: mobula.v1.Exit
-	nil,                           // 62: mobula.v1.Hello.WorkerEnvEntry
-	nil,                           // 63: mobula.v1.Bundle.ResourcesEntry
-	nil,                           // 64: mobula.v1.Reply.TotalEntry
-	nil,                           // 65: mobula.v1.Reply.AvailableEntry
-	nil,                           // 66: mobula.v1.Execute.ResourcesEntry
-	(Language)(0),                 // 67: mobula.v1.Language
-	(*ErrorValue)(nil),            // 68: mobula.v1.ErrorValue
-	(*RefArg)(nil),                // 69: mobula.v1.RefArg
-	(*Template)(nil),              // 70: mobula.v1.Template
-	(*Block)(nil),                 // 71: mobula.v1.Block
-	(*ResolvedArg)(nil),           // 72: mobula.v1.ResolvedArg
+	(Location_Op)(0),              // 4: mobula.v1.Location.Op
+	(Notice_Kind)(0),              // 5: mobula.v1.Notice.Kind
+	(PlacementGroupInfo_State)(0), // 6: mobula.v1.PlacementGroupInfo.State
+	(KeyValue_Op)(0),              // 7: mobula.v1.KeyValue.Op
+	(*FunctionInfo)(nil),          // 8: mobula.v1.FunctionInfo
+	(*Hello)(nil),                 // 9: mobula.v1.Hello
+	(*Limits)(nil),                // 10: mobula.v1.Limits
+	(*Welcome)(nil),               // 11: mobula.v1.Welcome
+	(*Refused)(nil),               // 12: mobula.v1.Refused
+	(*Goodbye)(nil),               // 13: mobula.v1.Goodbye
+	(*CallSite)(nil),              // 14: mobula.v1.CallSite
+	(*Submit)(nil),                // 15: mobula.v1.Submit
+	(*Put)(nil),                   // 16: mobula.v1.Put
+	(*Hold)(nil),                  // 17: mobula.v1.Hold
+	(*Release)(nil),               // 18: mobula.v1.Release
+	(*Get)(nil),                   // 19: mobula.v1.Get
+	(*Cancel)(nil),                // 20: mobula.v1.Cancel
+	(*KillActor)(nil),             // 21: mobula.v1.KillActor
+	(*Credit)(nil),                // 22: mobula.v1.Credit
+	(*Vacancy)(nil),               // 23: mobula.v1.Vacancy
+	(*Location)(nil),              // 24: mobula.v1.Location
+	(*Result)(nil),                // 25: mobula.v1.Result
+	(*Notice)(nil),                // 26: mobula.v1.Notice
+	(*Query)(nil),                 // 27: mobula.v1.Query
+	(*ServedModule)(nil),          // 28: mobula.v1.ServedModule
+	(*OfferCode)(nil),             // 29: mobula.v1.OfferCode
+	(*StateCall)(nil),             // 30: mobula.v1.StateCall
+	(*CreatePlacementGroup)(nil),  // 31: mobula.v1.CreatePlacementGroup
+	(*Bundle)(nil),                // 32: mobula.v1.Bundle
+	(*RemovePlacementGroup)(nil),  // 33: mobula.v1.RemovePlacementGroup
+	(*ListPlacementGroups)(nil),   // 34: mobula.v1.ListPlacementGroups
+	(*PlacementGroupInfo)(nil),    // 35: mobula.v1.PlacementGroupInfo
+	(*ListNamedActors)(nil),       // 36: mobula.v1.ListNamedActors
+	(*NamedActor)(nil),            // 37: mobula.v1.NamedActor
+	(*GetActor)(nil),              // 38: mobula.v1.GetActor
+	(*KeyValue)(nil),              // 39: mobula.v1.KeyValue
+	(*ResourcesQuery)(nil),        // 40: mobula.v1.ResourcesQuery
+	(*ExplainTask)(nil),           // 41: mobula.v1.ExplainTask
+	(*Reply)(nil),                 // 42: mobula.v1.Reply
+	(*ActorFound)(nil),            // 43: mobula.v1.ActorFound
+	(*KeyValueEntry)(nil),         // 44: mobula.v1.KeyValueEntry
+	(*Segment)(nil),               // 45: mobula.v1.Segment
+	(*GrantRequest)(nil),          // 46: mobula.v1.GrantRequest
+	(*Grant)(nil),                 // 47: mobula.v1.Grant
+	(*Freed)(nil),                 // 48: mobula.v1.Freed
+	(*Unpin)(nil),                 // 49: mobula.v1.Unpin
+	(*SegmentGone)(nil),           // 50: mobula.v1.SegmentGone
+	(*Collect)(nil),               // 51: mobula.v1.Collect
+	(*Execute)(nil),               // 52: mobula.v1.Execute
+	(*Checkpoint)(nil),            // 53: mobula.v1.Checkpoint
+	(*Done)(nil),                  // 54: mobula.v1.Done
+	(*Yield)(nil),                 // 55: mobula.v1.Yield
+	(*Consumed)(nil),              // 56: mobula.v1.Consumed
+	(*Blocked)(nil),               // 57: mobula.v1.Blocked
+	(*Awaited)(nil),               // 58: mobula.v1.Awaited
+	(*Unblocked)(nil),             // 59: mobula.v1.Unblocked
+	(*Revoke)(nil),                // 60: mobula.v1.Revoke
+	(*Revoked)(nil),               // 61: mobula.v1.Revoked
+	(*CancelTask)(nil),            // 62: mobula.v1.CancelTask
+	(*ActorGone)(nil),             // 63: mobula.v1.ActorGone
+	(*Exit)(nil),                  // 64: mobula.v1.Exit
+	nil,                           // 65: mobula.v1.Hello.WorkerEnvEntry
+	nil,                           // 66: mobula.v1.Bundle.ResourcesEntry
+	nil,                           // 67: mobula.v1.Reply.TotalEntry
+	nil,                           // 68: mobula.v1.Reply.AvailableEntry
+	nil,                           // 69: mobula.v1.Execute.ResourcesEntry
+	(Language)(0),                 // 70: mobula.v1.Language
+	(*ErrorValue)(nil),            // 71: mobula.v1.ErrorValue
+	(*RefArg)(nil),                // 72: mobula.v1.RefArg
+	(*Template)(nil),              // 73: mobula.v1.Template
+	(*Block)(nil),                 // 74: mobula.v1.Block
+	(*ResolvedArg)(nil),           // 75: mobula.v1.ResolvedArg
 }
 var file_mobula_v1_session_proto_depIdxs = []int32{
 	1,  // 0: mobula.v1.Hello.role:type_name -> mobula.v1.Role
-	67, // 1: mobula.v1.Hello.language:type_name -> mobula.v1.Language
-	7,  // 2: mobula.v1.Hello.functions:type_name -> mobula.v1.FunctionInfo
-	62, // 3: mobula.v1.Hello.worker_env:type_name -> mobula.v1.Hello.WorkerEnvEntry
-	9,  // 4: mobula.v1.Welcome.limits:type_name -> mobula.v1.Limits
-	68, // 5: mobula.v1.Refused.error:type_name -> mobula.v1.ErrorValue
-	69, // 6: mobula.v1.Submit.ref_args:type_name -> mobula.v1.RefArg
+	70, // 1: mobula.v1.Hello.language:type_name -> mobula.v1.Language
+	8,  // 2: mobula.v1.Hello.functions:type_name -> mobula.v1.FunctionInfo
+	65, // 3: mobula.v1.Hello.worker_env:type_name -> mobula.v1.Hello.WorkerEnvEntry
+	10, // 4: mobula.v1.Welcome.limits:type_name -> mobula.v1.Limits
+	71, // 5: mobula.v1.Refused.error:type_name -> mobula.v1.ErrorValue
+	72, // 6: mobula.v1.Submit.ref_args:type_name -> mobula.v1.RefArg
 	2,  // 7: mobula.v1.Vacancy.draining:type_name -> mobula.v1.Draining
-	4,  // 8: mobula.v1.Notice.kind:type_name -> mobula.v1.Notice.Kind
-	35, // 9: mobula.v1.Query.get_actor:type_name -> mobula.v1.GetActor
-	36, // 10: mobula.v1.Query.key_value:type_name -> mobula.v1.KeyValue
-	37, // 11: mobula.v1.Query.resources:type_name -> mobula.v1.ResourcesQuery
-	38, // 12: mobula.v1.Query.explain:type_name -> mobula.v1.ExplainTask
-	27, // 13: mobula.v1.Query.state:type_name -> mobula.v1.StateCall
-	28, // 14: mobula.v1.Query.create_placement_group:type_name -> mobula.v1.CreatePlacementGroup
-	30, // 15: mobula.v1.Query.remove_placement_group:type_name -> mobula.v1.RemovePlacementGroup
-	31, // 16: mobula.v1.Query.list_placement_groups:type_name -> mobula.v1.ListPlacementGroups
-	33, // 17: mobula.v1.Query.list_named_actors:type_name -> mobula.v1.ListNamedActors
-	26, // 18: mobula.v1.Query.served_module:type_name -> mobula.v1.ServedModule
-	29, // 19: mobula.v1.CreatePlacementGroup.bundles:type_name -> mobula.v1.Bundle
-	3,  // 20: mobula.v1.CreatePlacementGroup.strategy:type_name -> mobula.v1.PlacementGroupStrategy
-	63, // 21: mobula.v1.Bundle.resources:type_name -> mobula.v1.Bundle.ResourcesEntry
-	3,  // 22: mobula.v1.PlacementGroupInfo.strategy:type_name -> mobula.v1.PlacementGroupStrategy
-	5,  // 23: mobula.v1.PlacementGroupInfo.state:type_name -> mobula.v1.PlacementGroupInfo.State
-	29, // 24: mobula.v1.PlacementGroupInfo.bundles:type_name -> mobula.v1.Bundle
-	6,  // 25: mobula.v1.KeyValue.op:type_name -> mobula.v1.KeyValue.Op
-	68, // 26: mobula.v1.Reply.error:type_name -> mobula.v1.ErrorValue
-	40, // 27: mobula.v1.Reply.actor:type_name -> mobula.v1.ActorFound
-	41, // 28: mobula.v1.Reply.entries:type_name -> mobula.v1.KeyValueEntry
-	64, // 29: mobula.v1.Reply.total:type_name -> mobula.v1.Reply.TotalEntry
-	65, // 30: mobula.v1.Reply.available:type_name -> mobula.v1.Reply.AvailableEntry
-	32, // 31: mobula.v1.Reply.placement_groups:type_name -> mobula.v1.PlacementGroupInfo
-	34, // 32: mobula.v1.Reply.named_actors:type_name -> mobula.v1.NamedActor
-	70, // 33: mobula.v1.ActorFound.template:type_name -> mobula.v1.Template
-	68, // 34: mobula.v1.Grant.error:type_name -> mobula.v1.ErrorValue
-	71, // 35: mobula.v1.Freed.blocks:type_name -> mobula.v1.Block
-	72, // 36: mobula.v1.Execute.resolved:type_name -> mobula.v1.ResolvedArg
-	66, // 37: mobula.v1.Execute.resources:type_name -> mobula.v1.Execute.ResourcesEntry
-	72, // 38: mobula.v1.Execute.checkpoint:type_name -> mobula.v1.ResolvedArg
-	55, // 39: mobula.v1.Blocked.awaited:type_name -> mobula.v1.Awaited
-	55, // 40: mobula.v1.Blocked.asked:type_name -> mobula.v1.Awaited
-	68, // 41: mobula.v1.ActorGone.death:type_name -> mobula.v1.ErrorValue
-	42, // [42:42] is the sub-list for method output_type
-	42, // [42:42] is the sub-list for method input_type
-	42, // [42:42] is the sub-list for extension type_name
-	42, // [42:42] is the sub-list for extension extendee
-	0,  // [0:42] is the sub-list for field type_name
+	71, // 8: mobula.v1.Vacancy.refusal:type_name -> mobula.v1.ErrorValue
+	4,  // 9: mobula.v1.Location.op:type_name -> mobula.v1.Location.Op
+	5,  // 10: mobula.v1.Notice.kind:type_name -> mobula.v1.Notice.Kind
+	38, // 11: mobula.v1.Query.get_actor:type_name -> mobula.v1.GetActor
+	39, // 12: mobula.v1.Query.key_value:type_name -> mobula.v1.KeyValue
+	40, // 13: mobula.v1.Query.resources:type_name -> mobula.v1.ResourcesQuery
+	41, // 14: mobula.v1.Query.explain:type_name -> mobula.v1.ExplainTask
+	30, // 15: mobula.v1.Query.state:type_name -> mobula.v1.StateCall
+	31, // 16: mobula.v1.Query.create_placement_group:type_name -> mobula.v1.CreatePlacementGroup
+	33, // 17: mobula.v1.Query.remove_placement_group:type_name -> mobula.v1.RemovePlacementGroup
+	34, // 18: mobula.v1.Query.list_placement_groups:type_name -> mobula.v1.ListPlacementGroups
+	36, // 19: mobula.v1.Query.list_named_actors:type_name -> mobula.v1.ListNamedActors
+	28, // 20: mobula.v1.Query.served_module:type_name -> mobula.v1.ServedModule
+	29, // 21: mobula.v1.Query.offer_code:type_name -> mobula.v1.OfferCode
+	32, // 22: mobula.v1.CreatePlacementGroup.bundles:type_name -> mobula.v1.Bundle
+	3,  // 23: mobula.v1.CreatePlacementGroup.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	66, // 24: mobula.v1.Bundle.resources:type_name -> mobula.v1.Bundle.ResourcesEntry
+	3,  // 25: mobula.v1.PlacementGroupInfo.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	6,  // 26: mobula.v1.PlacementGroupInfo.state:type_name -> mobula.v1.PlacementGroupInfo.State
+	32, // 27: mobula.v1.PlacementGroupInfo.bundles:type_name -> mobula.v1.Bundle
+	7,  // 28: mobula.v1.KeyValue.op:type_name -> mobula.v1.KeyValue.Op
+	71, // 29: mobula.v1.Reply.error:type_name -> mobula.v1.ErrorValue
+	43, // 30: mobula.v1.Reply.actor:type_name -> mobula.v1.ActorFound
+	44, // 31: mobula.v1.Reply.entries:type_name -> mobula.v1.KeyValueEntry
+	67, // 32: mobula.v1.Reply.total:type_name -> mobula.v1.Reply.TotalEntry
+	68, // 33: mobula.v1.Reply.available:type_name -> mobula.v1.Reply.AvailableEntry
+	35, // 34: mobula.v1.Reply.placement_groups:type_name -> mobula.v1.PlacementGroupInfo
+	37, // 35: mobula.v1.Reply.named_actors:type_name -> mobula.v1.NamedActor
+	73, // 36: mobula.v1.ActorFound.template:type_name -> mobula.v1.Template
+	71, // 37: mobula.v1.Grant.error:type_name -> mobula.v1.ErrorValue
+	74, // 38: mobula.v1.Freed.blocks:type_name -> mobula.v1.Block
+	75, // 39: mobula.v1.Execute.resolved:type_name -> mobula.v1.ResolvedArg
+	69, // 40: mobula.v1.Execute.resources:type_name -> mobula.v1.Execute.ResourcesEntry
+	75, // 41: mobula.v1.Execute.checkpoint:type_name -> mobula.v1.ResolvedArg
+	58, // 42: mobula.v1.Blocked.awaited:type_name -> mobula.v1.Awaited
+	58, // 43: mobula.v1.Blocked.asked:type_name -> mobula.v1.Awaited
+	71, // 44: mobula.v1.ActorGone.death:type_name -> mobula.v1.ErrorValue
+	45, // [45:45] is the sub-list for method output_type
+	45, // [45:45] is the sub-list for method input_type
+	45, // [45:45] is the sub-list for extension type_name
+	45, // [45:45] is the sub-list for extension extendee
+	0,  // [0:45] is the sub-list for field type_name
 }
 
 func init() { file_mobula_v1_session_proto_init() }
@@ -5322,7 +5736,7 @@ func file_mobula_v1_session_proto_init() {
 	}
 	file_mobula_v1_task_proto_init()
 	file_mobula_v1_value_proto_init()
-	file_mobula_v1_session_proto_msgTypes[18].OneofWrappers = []any{
+	file_mobula_v1_session_proto_msgTypes[19].OneofWrappers = []any{
 		(*Query_GetActor)(nil),
 		(*Query_KeyValue)(nil),
 		(*Query_Resources)(nil),
@@ -5333,14 +5747,15 @@ func file_mobula_v1_session_proto_init() {
 		(*Query_ListPlacementGroups)(nil),
 		(*Query_ListNamedActors)(nil),
 		(*Query_ServedModule)(nil),
+		(*Query_OfferCode)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mobula_v1_session_proto_rawDesc), len(file_mobula_v1_session_proto_rawDesc)),
-			NumEnums:      7,
-			NumMessages:   60,
+			NumEnums:      8,
+			NumMessages:   62,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -5,7 +5,6 @@
 package mobulav1
 
 import (
-	fmt "fmt"
 	protohelpers "github.com/planetscale/vtprotobuf/protohelpers"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	io "io"
@@ -52,19 +51,19 @@ func (m *FunctionInfo) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.Signature) > 0 {
 		i -= len(m.Signature)
 		copy(dAtA[i:], m.Signature)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Signature)))
+		i = writeVarint(dAtA, i, uint64(len(m.Signature)))
 		i--
 		dAtA[i] = 0x1a
 	}
 	if m.Fingerprint != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Fingerprint))
+		i = writeVarint(dAtA, i, uint64(m.Fingerprint))
 		i--
 		dAtA[i] = 0x10
 	}
 	if len(m.Name) > 0 {
 		i -= len(m.Name)
 		copy(dAtA[i:], m.Name)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Name)))
+		i = writeVarint(dAtA, i, uint64(len(m.Name)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -101,10 +100,61 @@ func (m *Hello) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if len(m.LinkId) > 0 {
+		i -= len(m.LinkId)
+		copy(dAtA[i:], m.LinkId)
+		i = writeVarint(dAtA, i, uint64(len(m.LinkId)))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xea
+	}
+	if m.Locates {
+		i--
+		if m.Locates {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xe0
+	}
+	if m.ReplacesHome {
+		i--
+		if m.ReplacesHome {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xd8
+	}
+	if len(m.DriverNodeAddress) > 0 {
+		i -= len(m.DriverNodeAddress)
+		copy(dAtA[i:], m.DriverNodeAddress)
+		i = writeVarint(dAtA, i, uint64(len(m.DriverNodeAddress)))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xd2
+	}
+	if len(m.DriverNodeId) > 0 {
+		i -= len(m.DriverNodeId)
+		copy(dAtA[i:], m.DriverNodeId)
+		i = writeVarint(dAtA, i, uint64(len(m.DriverNodeId)))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xca
+	}
 	if len(m.ExecutableHash) > 0 {
 		i -= len(m.ExecutableHash)
 		copy(dAtA[i:], m.ExecutableHash)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.ExecutableHash)))
+		i = writeVarint(dAtA, i, uint64(len(m.ExecutableHash)))
 		i--
 		dAtA[i] = 0x1
 		i--
@@ -125,7 +175,7 @@ func (m *Hello) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.Address) > 0 {
 		i -= len(m.Address)
 		copy(dAtA[i:], m.Address)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Address)))
+		i = writeVarint(dAtA, i, uint64(len(m.Address)))
 		i--
 		dAtA[i] = 0x1
 		i--
@@ -134,7 +184,7 @@ func (m *Hello) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.JobId) > 0 {
 		i -= len(m.JobId)
 		copy(dAtA[i:], m.JobId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.JobId)))
+		i = writeVarint(dAtA, i, uint64(len(m.JobId)))
 		i--
 		dAtA[i] = 0x1
 		i--
@@ -191,7 +241,7 @@ func (m *Hello) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.WorkerId) > 0 {
 		i -= len(m.WorkerId)
 		copy(dAtA[i:], m.WorkerId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.WorkerId)))
+		i = writeVarint(dAtA, i, uint64(len(m.WorkerId)))
 		i--
 		dAtA[i] = 0x1
 		i--
@@ -203,15 +253,15 @@ func (m *Hello) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			baseI := i
 			i -= len(v)
 			copy(dAtA[i:], v)
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(v)))
+			i = writeVarint(dAtA, i, uint64(len(v)))
 			i--
 			dAtA[i] = 0x12
 			i -= len(k)
 			copy(dAtA[i:], k)
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(k)))
+			i = writeVarint(dAtA, i, uint64(len(k)))
 			i--
 			dAtA[i] = 0xa
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(baseI-i))
+			i = writeVarint(dAtA, i, uint64(baseI-i))
 			i--
 			dAtA[i] = 0x7a
 		}
@@ -219,7 +269,7 @@ func (m *Hello) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.WorkingDir) > 0 {
 		i -= len(m.WorkingDir)
 		copy(dAtA[i:], m.WorkingDir)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.WorkingDir)))
+		i = writeVarint(dAtA, i, uint64(len(m.WorkingDir)))
 		i--
 		dAtA[i] = 0x72
 	}
@@ -227,7 +277,7 @@ func (m *Hello) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		for iNdEx := len(m.WorkerArgs) - 1; iNdEx >= 0; iNdEx-- {
 			i -= len(m.WorkerArgs[iNdEx])
 			copy(dAtA[i:], m.WorkerArgs[iNdEx])
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.WorkerArgs[iNdEx])))
+			i = writeVarint(dAtA, i, uint64(len(m.WorkerArgs[iNdEx])))
 			i--
 			dAtA[i] = 0x6a
 		}
@@ -243,7 +293,7 @@ func (m *Hello) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x60
 	}
 	if m.ResultCreditBytes != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.ResultCreditBytes))
+		i = writeVarint(dAtA, i, uint64(m.ResultCreditBytes))
 		i--
 		dAtA[i] = 0x58
 	}
@@ -254,7 +304,7 @@ func (m *Hello) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 				return 0, err
 			}
 			i -= size
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			i = writeVarint(dAtA, i, uint64(size))
 			i--
 			dAtA[i] = 0x52
 		}
@@ -262,55 +312,55 @@ func (m *Hello) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.Namespace) > 0 {
 		i -= len(m.Namespace)
 		copy(dAtA[i:], m.Namespace)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Namespace)))
+		i = writeVarint(dAtA, i, uint64(len(m.Namespace)))
 		i--
 		dAtA[i] = 0x4a
 	}
 	if len(m.Program) > 0 {
 		i -= len(m.Program)
 		copy(dAtA[i:], m.Program)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Program)))
+		i = writeVarint(dAtA, i, uint64(len(m.Program)))
 		i--
 		dAtA[i] = 0x42
 	}
 	if len(m.LanguageVersion) > 0 {
 		i -= len(m.LanguageVersion)
 		copy(dAtA[i:], m.LanguageVersion)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.LanguageVersion)))
+		i = writeVarint(dAtA, i, uint64(len(m.LanguageVersion)))
 		i--
 		dAtA[i] = 0x3a
 	}
 	if m.Language != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Language))
+		i = writeVarint(dAtA, i, uint64(m.Language))
 		i--
 		dAtA[i] = 0x30
 	}
 	if m.Pid != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Pid))
+		i = writeVarint(dAtA, i, uint64(m.Pid))
 		i--
 		dAtA[i] = 0x28
 	}
 	if len(m.Secret) > 0 {
 		i -= len(m.Secret)
 		copy(dAtA[i:], m.Secret)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Secret)))
+		i = writeVarint(dAtA, i, uint64(len(m.Secret)))
 		i--
 		dAtA[i] = 0x22
 	}
 	if m.Role != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Role))
+		i = writeVarint(dAtA, i, uint64(m.Role))
 		i--
 		dAtA[i] = 0x18
 	}
 	if len(m.Build) > 0 {
 		i -= len(m.Build)
 		copy(dAtA[i:], m.Build)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Build)))
+		i = writeVarint(dAtA, i, uint64(len(m.Build)))
 		i--
 		dAtA[i] = 0x12
 	}
 	if m.ProtocolVersion != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.ProtocolVersion))
+		i = writeVarint(dAtA, i, uint64(m.ProtocolVersion))
 		i--
 		dAtA[i] = 0x8
 	}
@@ -348,47 +398,47 @@ func (m *Limits) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if m.StoreBytes != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.StoreBytes))
+		i = writeVarint(dAtA, i, uint64(m.StoreBytes))
 		i--
 		dAtA[i] = 0x48
 	}
 	if m.JobTasks != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.JobTasks))
+		i = writeVarint(dAtA, i, uint64(m.JobTasks))
 		i--
 		dAtA[i] = 0x40
 	}
 	if m.JobBytes != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.JobBytes))
+		i = writeVarint(dAtA, i, uint64(m.JobBytes))
 		i--
 		dAtA[i] = 0x38
 	}
 	if m.RefsPerValue != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.RefsPerValue))
+		i = writeVarint(dAtA, i, uint64(m.RefsPerValue))
 		i--
 		dAtA[i] = 0x30
 	}
 	if m.Returns != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Returns))
+		i = writeVarint(dAtA, i, uint64(m.Returns))
 		i--
 		dAtA[i] = 0x28
 	}
 	if m.Args != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Args))
+		i = writeVarint(dAtA, i, uint64(m.Args))
 		i--
 		dAtA[i] = 0x20
 	}
 	if m.NameBytes != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.NameBytes))
+		i = writeVarint(dAtA, i, uint64(m.NameBytes))
 		i--
 		dAtA[i] = 0x18
 	}
 	if m.InlineBytes != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.InlineBytes))
+		i = writeVarint(dAtA, i, uint64(m.InlineBytes))
 		i--
 		dAtA[i] = 0x10
 	}
 	if m.FrameBytes != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.FrameBytes))
+		i = writeVarint(dAtA, i, uint64(m.FrameBytes))
 		i--
 		dAtA[i] = 0x8
 	}
@@ -425,37 +475,73 @@ func (m *Welcome) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Fences {
+		i--
+		if m.Fences {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0x80
+	}
+	if m.Locates {
+		i--
+		if m.Locates {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x78
+	}
+	if len(m.ClusterId) > 0 {
+		i -= len(m.ClusterId)
+		copy(dAtA[i:], m.ClusterId)
+		i = writeVarint(dAtA, i, uint64(len(m.ClusterId)))
+		i--
+		dAtA[i] = 0x72
+	}
+	if len(m.NetworkAddress) > 0 {
+		i -= len(m.NetworkAddress)
+		copy(dAtA[i:], m.NetworkAddress)
+		i = writeVarint(dAtA, i, uint64(len(m.NetworkAddress)))
+		i--
+		dAtA[i] = 0x6a
+	}
 	if m.ItemCreditBytes != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.ItemCreditBytes))
+		i = writeVarint(dAtA, i, uint64(m.ItemCreditBytes))
 		i--
 		dAtA[i] = 0x60
 	}
 	if m.NodePid != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.NodePid))
+		i = writeVarint(dAtA, i, uint64(m.NodePid))
 		i--
 		dAtA[i] = 0x58
 	}
 	if len(m.Address) > 0 {
 		i -= len(m.Address)
 		copy(dAtA[i:], m.Address)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Address)))
+		i = writeVarint(dAtA, i, uint64(len(m.Address)))
 		i--
 		dAtA[i] = 0x52
 	}
 	if len(m.Namespace) > 0 {
 		i -= len(m.Namespace)
 		copy(dAtA[i:], m.Namespace)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Namespace)))
+		i = writeVarint(dAtA, i, uint64(len(m.Namespace)))
 		i--
 		dAtA[i] = 0x4a
 	}
 	if m.CreditCount != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.CreditCount))
+		i = writeVarint(dAtA, i, uint64(m.CreditCount))
 		i--
 		dAtA[i] = 0x40
 	}
 	if m.CreditBytes != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.CreditBytes))
+		i = writeVarint(dAtA, i, uint64(m.CreditBytes))
 		i--
 		dAtA[i] = 0x38
 	}
@@ -465,40 +551,40 @@ func (m *Welcome) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x32
 	}
 	if len(m.Build) > 0 {
 		i -= len(m.Build)
 		copy(dAtA[i:], m.Build)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Build)))
+		i = writeVarint(dAtA, i, uint64(len(m.Build)))
 		i--
 		dAtA[i] = 0x2a
 	}
 	if len(m.IdRoot) > 0 {
 		i -= len(m.IdRoot)
 		copy(dAtA[i:], m.IdRoot)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.IdRoot)))
+		i = writeVarint(dAtA, i, uint64(len(m.IdRoot)))
 		i--
 		dAtA[i] = 0x22
 	}
 	if len(m.JobId) > 0 {
 		i -= len(m.JobId)
 		copy(dAtA[i:], m.JobId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.JobId)))
+		i = writeVarint(dAtA, i, uint64(len(m.JobId)))
 		i--
 		dAtA[i] = 0x1a
 	}
 	if m.SessionId != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.SessionId))
+		i = writeVarint(dAtA, i, uint64(m.SessionId))
 		i--
 		dAtA[i] = 0x10
 	}
 	if len(m.NodeId) > 0 {
 		i -= len(m.NodeId)
 		copy(dAtA[i:], m.NodeId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.NodeId)))
+		i = writeVarint(dAtA, i, uint64(len(m.NodeId)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -541,7 +627,7 @@ func (m *Refused) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -581,7 +667,7 @@ func (m *Goodbye) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.Reason) > 0 {
 		i -= len(m.Reason)
 		copy(dAtA[i:], m.Reason)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Reason)))
+		i = writeVarint(dAtA, i, uint64(len(m.Reason)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -621,12 +707,12 @@ func (m *CallSite) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.Location) > 0 {
 		i -= len(m.Location)
 		copy(dAtA[i:], m.Location)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Location)))
+		i = writeVarint(dAtA, i, uint64(len(m.Location)))
 		i--
 		dAtA[i] = 0x12
 	}
 	if m.Id != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Id))
+		i = writeVarint(dAtA, i, uint64(m.Id))
 		i--
 		dAtA[i] = 0x8
 	}
@@ -852,7 +938,7 @@ func (m *Hold) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.ObjectIds) > 0 {
 		i -= len(m.ObjectIds)
 		copy(dAtA[i:], m.ObjectIds)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.ObjectIds)))
+		i = writeVarint(dAtA, i, uint64(len(m.ObjectIds)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -1002,7 +1088,7 @@ func (m *Cancel) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.ObjectId) > 0 {
 		i -= len(m.ObjectId)
 		copy(dAtA[i:], m.ObjectId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.ObjectId)))
+		i = writeVarint(dAtA, i, uint64(len(m.ObjectId)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -1052,7 +1138,7 @@ func (m *KillActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.ActorId) > 0 {
 		i -= len(m.ActorId)
 		copy(dAtA[i:], m.ActorId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.ActorId)))
+		i = writeVarint(dAtA, i, uint64(len(m.ActorId)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -1090,22 +1176,22 @@ func (m *Credit) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if m.ItemBytes != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.ItemBytes))
+		i = writeVarint(dAtA, i, uint64(m.ItemBytes))
 		i--
 		dAtA[i] = 0x20
 	}
 	if m.Count != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Count))
+		i = writeVarint(dAtA, i, uint64(m.Count))
 		i--
 		dAtA[i] = 0x18
 	}
 	if m.Bytes != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Bytes))
+		i = writeVarint(dAtA, i, uint64(m.Bytes))
 		i--
 		dAtA[i] = 0x10
 	}
 	if m.Acked != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Acked))
+		i = writeVarint(dAtA, i, uint64(m.Acked))
 		i--
 		dAtA[i] = 0x8
 	}
@@ -1142,8 +1228,18 @@ func (m *Vacancy) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Refusal != nil {
+		size, err := m.Refusal.MarshalToSizedBufferVT(dAtA[:i])
+		if err != nil {
+			return 0, err
+		}
+		i -= size
+		i = writeVarint(dAtA, i, uint64(size))
+		i--
+		dAtA[i] = 0x2a
+	}
 	if m.Draining != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Draining))
+		i = writeVarint(dAtA, i, uint64(m.Draining))
 		i--
 		dAtA[i] = 0x20
 	}
@@ -1158,12 +1254,105 @@ func (m *Vacancy) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x18
 	}
 	if m.Tasks != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Tasks))
+		i = writeVarint(dAtA, i, uint64(m.Tasks))
 		i--
 		dAtA[i] = 0x10
 	}
 	if m.Template != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Template))
+		i = writeVarint(dAtA, i, uint64(m.Template))
+		i--
+		dAtA[i] = 0x8
+	}
+	return len(dAtA) - i, nil
+}
+
+func (m *Location) MarshalVT() (dAtA []byte, err error) {
+	if m == nil {
+		return nil, nil
+	}
+	size := m.SizeVT()
+	dAtA = make([]byte, size)
+	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
+	if err != nil {
+		return nil, err
+	}
+	return dAtA[:n], nil
+}
+
+func (m *Location) MarshalToVT(dAtA []byte) (int, error) {
+	size := m.SizeVT()
+	return m.MarshalToSizedBufferVT(dAtA[:size])
+}
+
+func (m *Location) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
+	if m == nil {
+		return 0, nil
+	}
+	i := len(dAtA)
+	_ = i
+	var l int
+	_ = l
+	if m.unknownFields != nil {
+		i -= len(m.unknownFields)
+		copy(dAtA[i:], m.unknownFields)
+	}
+	if len(m.Value) > 0 {
+		i -= len(m.Value)
+		copy(dAtA[i:], m.Value)
+		i = writeVarint(dAtA, i, uint64(len(m.Value)))
+		i--
+		dAtA[i] = 0x4a
+	}
+	if m.Receiving {
+		i--
+		if m.Receiving {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x40
+	}
+	if len(m.Avoid) > 0 {
+		i -= len(m.Avoid)
+		copy(dAtA[i:], m.Avoid)
+		i = writeVarint(dAtA, i, uint64(len(m.Avoid)))
+		i--
+		dAtA[i] = 0x3a
+	}
+	if len(m.Address) > 0 {
+		i -= len(m.Address)
+		copy(dAtA[i:], m.Address)
+		i = writeVarint(dAtA, i, uint64(len(m.Address)))
+		i--
+		dAtA[i] = 0x32
+	}
+	if len(m.NodeId) > 0 {
+		i -= len(m.NodeId)
+		copy(dAtA[i:], m.NodeId)
+		i = writeVarint(dAtA, i, uint64(len(m.NodeId)))
+		i--
+		dAtA[i] = 0x2a
+	}
+	if m.Number != 0 {
+		i = writeVarint(dAtA, i, uint64(m.Number))
+		i--
+		dAtA[i] = 0x20
+	}
+	if m.Stamp != 0 {
+		i = writeVarint(dAtA, i, uint64(m.Stamp))
+		i--
+		dAtA[i] = 0x18
+	}
+	if len(m.ObjectId) > 0 {
+		i -= len(m.ObjectId)
+		copy(dAtA[i:], m.ObjectId)
+		i = writeVarint(dAtA, i, uint64(len(m.ObjectId)))
+		i--
+		dAtA[i] = 0x12
+	}
+	if m.Op != 0 {
+		i = writeVarint(dAtA, i, uint64(m.Op))
 		i--
 		dAtA[i] = 0x8
 	}
@@ -1266,7 +1455,7 @@ func (m *Notice) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		for iNdEx := len(m.Lines) - 1; iNdEx >= 0; iNdEx-- {
 			i -= len(m.Lines[iNdEx])
 			copy(dAtA[i:], m.Lines[iNdEx])
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Lines[iNdEx])))
+			i = writeVarint(dAtA, i, uint64(len(m.Lines[iNdEx])))
 			i--
 			dAtA[i] = 0x22
 		}
@@ -1274,17 +1463,17 @@ func (m *Notice) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.Source) > 0 {
 		i -= len(m.Source)
 		copy(dAtA[i:], m.Source)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Source)))
+		i = writeVarint(dAtA, i, uint64(len(m.Source)))
 		i--
 		dAtA[i] = 0x1a
 	}
 	if m.Pid != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Pid))
+		i = writeVarint(dAtA, i, uint64(m.Pid))
 		i--
 		dAtA[i] = 0x10
 	}
 	if m.Kind != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Kind))
+		i = writeVarint(dAtA, i, uint64(m.Kind))
 		i--
 		dAtA[i] = 0x8
 	}
@@ -1331,7 +1520,7 @@ func (m *Query) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= size
 	}
 	if m.Id != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Id))
+		i = writeVarint(dAtA, i, uint64(m.Id))
 		i--
 		dAtA[i] = 0x8
 	}
@@ -1351,11 +1540,11 @@ func (m *Query_GetActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x12
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x12
 	}
@@ -1374,11 +1563,11 @@ func (m *Query_KeyValue) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x1a
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x1a
 	}
@@ -1397,11 +1586,11 @@ func (m *Query_Resources) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x22
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x22
 	}
@@ -1420,11 +1609,11 @@ func (m *Query_Explain) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x2a
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x2a
 	}
@@ -1443,11 +1632,11 @@ func (m *Query_State) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x32
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x32
 	}
@@ -1466,11 +1655,11 @@ func (m *Query_CreatePlacementGroup) MarshalToSizedBufferVT(dAtA []byte) (int, e
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x3a
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x3a
 	}
@@ -1489,11 +1678,11 @@ func (m *Query_RemovePlacementGroup) MarshalToSizedBufferVT(dAtA []byte) (int, e
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x42
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x42
 	}
@@ -1512,11 +1701,11 @@ func (m *Query_ListPlacementGroups) MarshalToSizedBufferVT(dAtA []byte) (int, er
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x4a
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x4a
 	}
@@ -1535,11 +1724,11 @@ func (m *Query_ListNamedActors) MarshalToSizedBufferVT(dAtA []byte) (int, error)
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x52
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x52
 	}
@@ -1558,13 +1747,40 @@ func (m *Query_ServedModule) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x5a
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x5a
+	}
+	return len(dAtA) - i, nil
+}
+func (m *Query_OfferCode) MarshalToVT(dAtA []byte) (int, error) {
+	size := m.SizeVT()
+	return m.MarshalToSizedBufferVT(dAtA[:size])
+}
+
+func (m *Query_OfferCode) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
+	i := len(dAtA)
+	if m.OfferCode != nil {
+		size, err := m.OfferCode.MarshalToSizedBufferVT(dAtA[:i])
+		if err != nil {
+			return 0, err
+		}
+		i -= size
+		i = writeVarint(dAtA, i, uint64(size))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xa2
+	} else {
+		i = writeVarint(dAtA, i, 0)
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xa2
 	}
 	return len(dAtA) - i, nil
 }
@@ -1601,21 +1817,71 @@ func (m *ServedModule) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.File) > 0 {
 		i -= len(m.File)
 		copy(dAtA[i:], m.File)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.File)))
+		i = writeVarint(dAtA, i, uint64(len(m.File)))
 		i--
 		dAtA[i] = 0x1a
 	}
 	if len(m.Contract) > 0 {
 		i -= len(m.Contract)
 		copy(dAtA[i:], m.Contract)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Contract)))
+		i = writeVarint(dAtA, i, uint64(len(m.Contract)))
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.Schema) > 0 {
 		i -= len(m.Schema)
 		copy(dAtA[i:], m.Schema)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Schema)))
+		i = writeVarint(dAtA, i, uint64(len(m.Schema)))
+		i--
+		dAtA[i] = 0xa
+	}
+	return len(dAtA) - i, nil
+}
+
+func (m *OfferCode) MarshalVT() (dAtA []byte, err error) {
+	if m == nil {
+		return nil, nil
+	}
+	size := m.SizeVT()
+	dAtA = make([]byte, size)
+	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
+	if err != nil {
+		return nil, err
+	}
+	return dAtA[:n], nil
+}
+
+func (m *OfferCode) MarshalToVT(dAtA []byte) (int, error) {
+	size := m.SizeVT()
+	return m.MarshalToSizedBufferVT(dAtA[:size])
+}
+
+func (m *OfferCode) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
+	if m == nil {
+		return 0, nil
+	}
+	i := len(dAtA)
+	_ = i
+	var l int
+	_ = l
+	if m.unknownFields != nil {
+		i -= len(m.unknownFields)
+		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.Directory {
+		i--
+		if m.Directory {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x10
+	}
+	if len(m.Path) > 0 {
+		i -= len(m.Path)
+		copy(dAtA[i:], m.Path)
+		i = writeVarint(dAtA, i, uint64(len(m.Path)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -1655,14 +1921,14 @@ func (m *StateCall) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.Request) > 0 {
 		i -= len(m.Request)
 		copy(dAtA[i:], m.Request)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Request)))
+		i = writeVarint(dAtA, i, uint64(len(m.Request)))
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.Method) > 0 {
 		i -= len(m.Method)
 		copy(dAtA[i:], m.Method)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Method)))
+		i = writeVarint(dAtA, i, uint64(len(m.Method)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -1712,12 +1978,12 @@ func (m *CreatePlacementGroup) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 	if len(m.Name) > 0 {
 		i -= len(m.Name)
 		copy(dAtA[i:], m.Name)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Name)))
+		i = writeVarint(dAtA, i, uint64(len(m.Name)))
 		i--
 		dAtA[i] = 0x22
 	}
 	if m.Strategy != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Strategy))
+		i = writeVarint(dAtA, i, uint64(m.Strategy))
 		i--
 		dAtA[i] = 0x18
 	}
@@ -1728,7 +1994,7 @@ func (m *CreatePlacementGroup) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 				return 0, err
 			}
 			i -= size
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			i = writeVarint(dAtA, i, uint64(size))
 			i--
 			dAtA[i] = 0x12
 		}
@@ -1736,7 +2002,7 @@ func (m *CreatePlacementGroup) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 	if len(m.PlacementGroupId) > 0 {
 		i -= len(m.PlacementGroupId)
 		copy(dAtA[i:], m.PlacementGroupId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.PlacementGroupId)))
+		i = writeVarint(dAtA, i, uint64(len(m.PlacementGroupId)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -1777,15 +2043,15 @@ func (m *Bundle) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		for k := range m.Resources {
 			v := m.Resources[k]
 			baseI := i
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(v))
+			i = writeVarint(dAtA, i, uint64(v))
 			i--
 			dAtA[i] = 0x10
 			i -= len(k)
 			copy(dAtA[i:], k)
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(k)))
+			i = writeVarint(dAtA, i, uint64(len(k)))
 			i--
 			dAtA[i] = 0xa
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(baseI-i))
+			i = writeVarint(dAtA, i, uint64(baseI-i))
 			i--
 			dAtA[i] = 0xa
 		}
@@ -1826,7 +2092,7 @@ func (m *RemovePlacementGroup) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 	if len(m.PlacementGroupId) > 0 {
 		i -= len(m.PlacementGroupId)
 		copy(dAtA[i:], m.PlacementGroupId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.PlacementGroupId)))
+		i = writeVarint(dAtA, i, uint64(len(m.PlacementGroupId)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -1866,14 +2132,14 @@ func (m *ListPlacementGroups) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.Name) > 0 {
 		i -= len(m.Name)
 		copy(dAtA[i:], m.Name)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Name)))
+		i = writeVarint(dAtA, i, uint64(len(m.Name)))
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.PlacementGroupId) > 0 {
 		i -= len(m.PlacementGroupId)
 		copy(dAtA[i:], m.PlacementGroupId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.PlacementGroupId)))
+		i = writeVarint(dAtA, i, uint64(len(m.PlacementGroupId)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -1913,7 +2179,7 @@ func (m *PlacementGroupInfo) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.Reason) > 0 {
 		i -= len(m.Reason)
 		copy(dAtA[i:], m.Reason)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Reason)))
+		i = writeVarint(dAtA, i, uint64(len(m.Reason)))
 		i--
 		dAtA[i] = 0x3a
 	}
@@ -1921,7 +2187,7 @@ func (m *PlacementGroupInfo) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		for iNdEx := len(m.BundleNodes) - 1; iNdEx >= 0; iNdEx-- {
 			i -= len(m.BundleNodes[iNdEx])
 			copy(dAtA[i:], m.BundleNodes[iNdEx])
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.BundleNodes[iNdEx])))
+			i = writeVarint(dAtA, i, uint64(len(m.BundleNodes[iNdEx])))
 			i--
 			dAtA[i] = 0x32
 		}
@@ -1933,32 +2199,32 @@ func (m *PlacementGroupInfo) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 				return 0, err
 			}
 			i -= size
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			i = writeVarint(dAtA, i, uint64(size))
 			i--
 			dAtA[i] = 0x2a
 		}
 	}
 	if m.State != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.State))
+		i = writeVarint(dAtA, i, uint64(m.State))
 		i--
 		dAtA[i] = 0x20
 	}
 	if m.Strategy != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Strategy))
+		i = writeVarint(dAtA, i, uint64(m.Strategy))
 		i--
 		dAtA[i] = 0x18
 	}
 	if len(m.Name) > 0 {
 		i -= len(m.Name)
 		copy(dAtA[i:], m.Name)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Name)))
+		i = writeVarint(dAtA, i, uint64(len(m.Name)))
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.PlacementGroupId) > 0 {
 		i -= len(m.PlacementGroupId)
 		copy(dAtA[i:], m.PlacementGroupId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.PlacementGroupId)))
+		i = writeVarint(dAtA, i, uint64(len(m.PlacementGroupId)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -2041,14 +2307,14 @@ func (m *NamedActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.Namespace) > 0 {
 		i -= len(m.Namespace)
 		copy(dAtA[i:], m.Namespace)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Namespace)))
+		i = writeVarint(dAtA, i, uint64(len(m.Namespace)))
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.Name) > 0 {
 		i -= len(m.Name)
 		copy(dAtA[i:], m.Name)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Name)))
+		i = writeVarint(dAtA, i, uint64(len(m.Name)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -2085,17 +2351,24 @@ func (m *GetActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if len(m.ActorId) > 0 {
+		i -= len(m.ActorId)
+		copy(dAtA[i:], m.ActorId)
+		i = writeVarint(dAtA, i, uint64(len(m.ActorId)))
+		i--
+		dAtA[i] = 0x1a
+	}
 	if len(m.Namespace) > 0 {
 		i -= len(m.Namespace)
 		copy(dAtA[i:], m.Namespace)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Namespace)))
+		i = writeVarint(dAtA, i, uint64(len(m.Namespace)))
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.Name) > 0 {
 		i -= len(m.Name)
 		copy(dAtA[i:], m.Name)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Name)))
+		i = writeVarint(dAtA, i, uint64(len(m.Name)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -2133,33 +2406,33 @@ func (m *KeyValue) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if m.Version != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Version))
+		i = writeVarint(dAtA, i, uint64(m.Version))
 		i--
 		dAtA[i] = 0x28
 	}
 	if len(m.Value) > 0 {
 		i -= len(m.Value)
 		copy(dAtA[i:], m.Value)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Value)))
+		i = writeVarint(dAtA, i, uint64(len(m.Value)))
 		i--
 		dAtA[i] = 0x22
 	}
 	if len(m.Key) > 0 {
 		i -= len(m.Key)
 		copy(dAtA[i:], m.Key)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Key)))
+		i = writeVarint(dAtA, i, uint64(len(m.Key)))
 		i--
 		dAtA[i] = 0x1a
 	}
 	if len(m.Namespace) > 0 {
 		i -= len(m.Namespace)
 		copy(dAtA[i:], m.Namespace)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Namespace)))
+		i = writeVarint(dAtA, i, uint64(len(m.Namespace)))
 		i--
 		dAtA[i] = 0x12
 	}
 	if m.Op != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Op))
+		i = writeVarint(dAtA, i, uint64(m.Op))
 		i--
 		dAtA[i] = 0x8
 	}
@@ -2232,7 +2505,7 @@ func (m *ExplainTask) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.ObjectId) > 0 {
 		i -= len(m.ObjectId)
 		copy(dAtA[i:], m.ObjectId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.ObjectId)))
+		i = writeVarint(dAtA, i, uint64(len(m.ObjectId)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -2276,7 +2549,7 @@ func (m *Reply) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 				return 0, err
 			}
 			i -= size
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			i = writeVarint(dAtA, i, uint64(size))
 			i--
 			dAtA[i] = 0x52
 		}
@@ -2288,7 +2561,7 @@ func (m *Reply) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 				return 0, err
 			}
 			i -= size
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			i = writeVarint(dAtA, i, uint64(size))
 			i--
 			dAtA[i] = 0x4a
 		}
@@ -2296,14 +2569,14 @@ func (m *Reply) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.State) > 0 {
 		i -= len(m.State)
 		copy(dAtA[i:], m.State)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.State)))
+		i = writeVarint(dAtA, i, uint64(len(m.State)))
 		i--
 		dAtA[i] = 0x42
 	}
 	if len(m.Text) > 0 {
 		i -= len(m.Text)
 		copy(dAtA[i:], m.Text)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Text)))
+		i = writeVarint(dAtA, i, uint64(len(m.Text)))
 		i--
 		dAtA[i] = 0x3a
 	}
@@ -2311,15 +2584,15 @@ func (m *Reply) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		for k := range m.Available {
 			v := m.Available[k]
 			baseI := i
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(v))
+			i = writeVarint(dAtA, i, uint64(v))
 			i--
 			dAtA[i] = 0x10
 			i -= len(k)
 			copy(dAtA[i:], k)
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(k)))
+			i = writeVarint(dAtA, i, uint64(len(k)))
 			i--
 			dAtA[i] = 0xa
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(baseI-i))
+			i = writeVarint(dAtA, i, uint64(baseI-i))
 			i--
 			dAtA[i] = 0x32
 		}
@@ -2328,15 +2601,15 @@ func (m *Reply) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		for k := range m.Total {
 			v := m.Total[k]
 			baseI := i
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(v))
+			i = writeVarint(dAtA, i, uint64(v))
 			i--
 			dAtA[i] = 0x10
 			i -= len(k)
 			copy(dAtA[i:], k)
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(k)))
+			i = writeVarint(dAtA, i, uint64(len(k)))
 			i--
 			dAtA[i] = 0xa
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(baseI-i))
+			i = writeVarint(dAtA, i, uint64(baseI-i))
 			i--
 			dAtA[i] = 0x2a
 		}
@@ -2348,7 +2621,7 @@ func (m *Reply) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 				return 0, err
 			}
 			i -= size
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			i = writeVarint(dAtA, i, uint64(size))
 			i--
 			dAtA[i] = 0x22
 		}
@@ -2359,7 +2632,7 @@ func (m *Reply) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x1a
 	}
@@ -2369,12 +2642,12 @@ func (m *Reply) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x12
 	}
 	if m.Id != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Id))
+		i = writeVarint(dAtA, i, uint64(m.Id))
 		i--
 		dAtA[i] = 0x8
 	}
@@ -2417,21 +2690,21 @@ func (m *ActorFound) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x1a
 	}
 	if len(m.Class) > 0 {
 		i -= len(m.Class)
 		copy(dAtA[i:], m.Class)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Class)))
+		i = writeVarint(dAtA, i, uint64(len(m.Class)))
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.ActorId) > 0 {
 		i -= len(m.ActorId)
 		copy(dAtA[i:], m.ActorId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.ActorId)))
+		i = writeVarint(dAtA, i, uint64(len(m.ActorId)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -2469,21 +2742,21 @@ func (m *KeyValueEntry) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if m.Version != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Version))
+		i = writeVarint(dAtA, i, uint64(m.Version))
 		i--
 		dAtA[i] = 0x18
 	}
 	if len(m.Value) > 0 {
 		i -= len(m.Value)
 		copy(dAtA[i:], m.Value)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Value)))
+		i = writeVarint(dAtA, i, uint64(len(m.Value)))
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.Key) > 0 {
 		i -= len(m.Key)
 		copy(dAtA[i:], m.Key)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Key)))
+		i = writeVarint(dAtA, i, uint64(len(m.Key)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -2521,7 +2794,7 @@ func (m *Segment) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if m.NodeFd != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.NodeFd))
+		i = writeVarint(dAtA, i, uint64(m.NodeFd))
 		i--
 		dAtA[i] = 0x20
 	}
@@ -2536,12 +2809,12 @@ func (m *Segment) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x18
 	}
 	if m.Size != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Size))
+		i = writeVarint(dAtA, i, uint64(m.Size))
 		i--
 		dAtA[i] = 0x10
 	}
 	if m.Segment != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Segment))
+		i = writeVarint(dAtA, i, uint64(m.Segment))
 		i--
 		dAtA[i] = 0x8
 	}
@@ -2599,22 +2872,22 @@ func (m *GrantRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x28
 	}
 	if m.TimeoutNs != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.TimeoutNs))
+		i = writeVarint(dAtA, i, uint64(m.TimeoutNs))
 		i--
 		dAtA[i] = 0x20
 	}
 	if m.CallSite != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.CallSite))
+		i = writeVarint(dAtA, i, uint64(m.CallSite))
 		i--
 		dAtA[i] = 0x18
 	}
 	if m.Bytes != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Bytes))
+		i = writeVarint(dAtA, i, uint64(m.Bytes))
 		i--
 		dAtA[i] = 0x10
 	}
 	if m.Id != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Id))
+		i = writeVarint(dAtA, i, uint64(m.Id))
 		i--
 		dAtA[i] = 0x8
 	}
@@ -2652,7 +2925,7 @@ func (m *Grant) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if m.NodeFd != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.NodeFd))
+		i = writeVarint(dAtA, i, uint64(m.NodeFd))
 		i--
 		dAtA[i] = 0x28
 	}
@@ -2662,22 +2935,22 @@ func (m *Grant) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x22
 	}
 	if m.Segment != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Segment))
+		i = writeVarint(dAtA, i, uint64(m.Segment))
 		i--
 		dAtA[i] = 0x18
 	}
 	if m.Bytes != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Bytes))
+		i = writeVarint(dAtA, i, uint64(m.Bytes))
 		i--
 		dAtA[i] = 0x10
 	}
 	if m.Id != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Id))
+		i = writeVarint(dAtA, i, uint64(m.Id))
 		i--
 		dAtA[i] = 0x8
 	}
@@ -2731,7 +3004,7 @@ func (m *Freed) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 				return 0, err
 			}
 			i -= size
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			i = writeVarint(dAtA, i, uint64(size))
 			i--
 			dAtA[i] = 0xa
 		}
@@ -2772,7 +3045,7 @@ func (m *Unpin) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.ObjectIds) > 0 {
 		i -= len(m.ObjectIds)
 		copy(dAtA[i:], m.ObjectIds)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.ObjectIds)))
+		i = writeVarint(dAtA, i, uint64(len(m.ObjectIds)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -2810,7 +3083,7 @@ func (m *SegmentGone) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if m.Segment != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Segment))
+		i = writeVarint(dAtA, i, uint64(m.Segment))
 		i--
 		dAtA[i] = 0x8
 	}
@@ -2848,7 +3121,7 @@ func (m *Collect) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if m.HeldBytes != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.HeldBytes))
+		i = writeVarint(dAtA, i, uint64(m.HeldBytes))
 		i--
 		dAtA[i] = 0x8
 	}
@@ -3075,21 +3348,21 @@ func (m *Checkpoint) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.Value) > 0 {
 		i -= len(m.Value)
 		copy(dAtA[i:], m.Value)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Value)))
+		i = writeVarint(dAtA, i, uint64(len(m.Value)))
 		i--
 		dAtA[i] = 0x1a
 	}
 	if len(m.ObjectId) > 0 {
 		i -= len(m.ObjectId)
 		copy(dAtA[i:], m.ObjectId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.ObjectId)))
+		i = writeVarint(dAtA, i, uint64(len(m.ObjectId)))
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.ActorId) > 0 {
 		i -= len(m.ActorId)
 		copy(dAtA[i:], m.ActorId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.ActorId)))
+		i = writeVarint(dAtA, i, uint64(len(m.ActorId)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -3220,17 +3493,17 @@ func (m *Yield) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.Value) > 0 {
 		i -= len(m.Value)
 		copy(dAtA[i:], m.Value)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Value)))
+		i = writeVarint(dAtA, i, uint64(len(m.Value)))
 		i--
 		dAtA[i] = 0x1a
 	}
 	if m.Index != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Index))
+		i = writeVarint(dAtA, i, uint64(m.Index))
 		i--
 		dAtA[i] = 0x10
 	}
 	if m.Handle != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Handle))
+		i = writeVarint(dAtA, i, uint64(m.Handle))
 		i--
 		dAtA[i] = 0x8
 	}
@@ -3268,19 +3541,19 @@ func (m *Consumed) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if m.Handle != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Handle))
+		i = writeVarint(dAtA, i, uint64(m.Handle))
 		i--
 		dAtA[i] = 0x18
 	}
 	if m.Items != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Items))
+		i = writeVarint(dAtA, i, uint64(m.Items))
 		i--
 		dAtA[i] = 0x10
 	}
 	if len(m.ObjectId) > 0 {
 		i -= len(m.ObjectId)
 		copy(dAtA[i:], m.ObjectId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.ObjectId)))
+		i = writeVarint(dAtA, i, uint64(len(m.ObjectId)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -3333,7 +3606,7 @@ func (m *Blocked) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x22
 	}
@@ -3344,7 +3617,7 @@ func (m *Blocked) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 				return 0, err
 			}
 			i -= size
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			i = writeVarint(dAtA, i, uint64(size))
 			i--
 			dAtA[i] = 0x1a
 		}
@@ -3352,7 +3625,7 @@ func (m *Blocked) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.Returned) > 0 {
 		var pksize2 int
 		for _, num := range m.Returned {
-			pksize2 += protohelpers.SizeOfVarint(uint64(num))
+			pksize2 += varintSize(uint64(num))
 		}
 		i -= pksize2
 		j1 := i
@@ -3365,12 +3638,12 @@ func (m *Blocked) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			dAtA[j1] = uint8(num)
 			j1++
 		}
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize2))
+		i = writeVarint(dAtA, i, uint64(pksize2))
 		i--
 		dAtA[i] = 0x12
 	}
 	if m.Handle != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Handle))
+		i = writeVarint(dAtA, i, uint64(m.Handle))
 		i--
 		dAtA[i] = 0x8
 	}
@@ -3408,14 +3681,14 @@ func (m *Awaited) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if m.Need != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Need))
+		i = writeVarint(dAtA, i, uint64(m.Need))
 		i--
 		dAtA[i] = 0x10
 	}
 	if len(m.ObjectIds) > 0 {
 		i -= len(m.ObjectIds)
 		copy(dAtA[i:], m.ObjectIds)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.ObjectIds)))
+		i = writeVarint(dAtA, i, uint64(len(m.ObjectIds)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -3453,7 +3726,7 @@ func (m *Unblocked) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if m.Handle != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Handle))
+		i = writeVarint(dAtA, i, uint64(m.Handle))
 		i--
 		dAtA[i] = 0x8
 	}
@@ -3491,7 +3764,7 @@ func (m *Revoke) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if m.Lane != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Lane))
+		i = writeVarint(dAtA, i, uint64(m.Lane))
 		i--
 		dAtA[i] = 0x8
 	}
@@ -3531,7 +3804,7 @@ func (m *Revoked) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.Returned) > 0 {
 		var pksize2 int
 		for _, num := range m.Returned {
-			pksize2 += protohelpers.SizeOfVarint(uint64(num))
+			pksize2 += varintSize(uint64(num))
 		}
 		i -= pksize2
 		j1 := i
@@ -3544,12 +3817,12 @@ func (m *Revoked) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			dAtA[j1] = uint8(num)
 			j1++
 		}
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize2))
+		i = writeVarint(dAtA, i, uint64(pksize2))
 		i--
 		dAtA[i] = 0x12
 	}
 	if m.Lane != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Lane))
+		i = writeVarint(dAtA, i, uint64(m.Lane))
 		i--
 		dAtA[i] = 0x8
 	}
@@ -3589,12 +3862,12 @@ func (m *CancelTask) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.Reason) > 0 {
 		i -= len(m.Reason)
 		copy(dAtA[i:], m.Reason)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Reason)))
+		i = writeVarint(dAtA, i, uint64(len(m.Reason)))
 		i--
 		dAtA[i] = 0x12
 	}
 	if m.Handle != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Handle))
+		i = writeVarint(dAtA, i, uint64(m.Handle))
 		i--
 		dAtA[i] = 0x8
 	}
@@ -3637,19 +3910,19 @@ func (m *ActorGone) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x1a
 	}
 	if m.Incarnation != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Incarnation))
+		i = writeVarint(dAtA, i, uint64(m.Incarnation))
 		i--
 		dAtA[i] = 0x10
 	}
 	if len(m.ActorId) > 0 {
 		i -= len(m.ActorId)
 		copy(dAtA[i:], m.ActorId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.ActorId)))
+		i = writeVarint(dAtA, i, uint64(len(m.ActorId)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -3689,7 +3962,7 @@ func (m *Exit) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.Reason) > 0 {
 		i -= len(m.Reason)
 		copy(dAtA[i:], m.Reason)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Reason)))
+		i = writeVarint(dAtA, i, uint64(len(m.Reason)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -3704,14 +3977,14 @@ func (m *FunctionInfo) SizeVT() (n int) {
 	_ = l
 	l = len(m.Name)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Fingerprint != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Fingerprint))
+		n += 1 + varintSize(uint64(m.Fingerprint))
 	}
 	l = len(m.Signature)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -3724,45 +3997,45 @@ func (m *Hello) SizeVT() (n int) {
 	var l int
 	_ = l
 	if m.ProtocolVersion != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.ProtocolVersion))
+		n += 1 + varintSize(uint64(m.ProtocolVersion))
 	}
 	l = len(m.Build)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Role != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Role))
+		n += 1 + varintSize(uint64(m.Role))
 	}
 	l = len(m.Secret)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Pid != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Pid))
+		n += 1 + varintSize(uint64(m.Pid))
 	}
 	if m.Language != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Language))
+		n += 1 + varintSize(uint64(m.Language))
 	}
 	l = len(m.LanguageVersion)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Program)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Namespace)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if len(m.Functions) > 0 {
 		for _, e := range m.Functions {
 			l = e.SizeVT()
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	if m.ResultCreditBytes != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.ResultCreditBytes))
+		n += 1 + varintSize(uint64(m.ResultCreditBytes))
 	}
 	if m.HasExecutable {
 		n += 2
@@ -3770,24 +4043,24 @@ func (m *Hello) SizeVT() (n int) {
 	if len(m.WorkerArgs) > 0 {
 		for _, s := range m.WorkerArgs {
 			l = len(s)
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	l = len(m.WorkingDir)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if len(m.WorkerEnv) > 0 {
 		for k, v := range m.WorkerEnv {
 			_ = k
 			_ = v
-			mapEntrySize := 1 + len(k) + protohelpers.SizeOfVarint(uint64(len(k))) + 1 + len(v) + protohelpers.SizeOfVarint(uint64(len(v)))
-			n += mapEntrySize + 1 + protohelpers.SizeOfVarint(uint64(mapEntrySize))
+			mapEntrySize := 1 + len(k) + varintSize(uint64(len(k))) + 1 + len(v) + varintSize(uint64(len(v)))
+			n += mapEntrySize + 1 + varintSize(uint64(mapEntrySize))
 		}
 	}
 	l = len(m.WorkerId)
 	if l > 0 {
-		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 2 + l + varintSize(uint64(l))
 	}
 	if m.OwnsNode {
 		n += 3
@@ -3803,18 +4076,36 @@ func (m *Hello) SizeVT() (n int) {
 	}
 	l = len(m.JobId)
 	if l > 0 {
-		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 2 + l + varintSize(uint64(l))
 	}
 	l = len(m.Address)
 	if l > 0 {
-		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 2 + l + varintSize(uint64(l))
 	}
 	if m.SendsExecutable {
 		n += 3
 	}
 	l = len(m.ExecutableHash)
 	if l > 0 {
-		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 2 + l + varintSize(uint64(l))
+	}
+	l = len(m.DriverNodeId)
+	if l > 0 {
+		n += 2 + l + varintSize(uint64(l))
+	}
+	l = len(m.DriverNodeAddress)
+	if l > 0 {
+		n += 2 + l + varintSize(uint64(l))
+	}
+	if m.ReplacesHome {
+		n += 3
+	}
+	if m.Locates {
+		n += 3
+	}
+	l = len(m.LinkId)
+	if l > 0 {
+		n += 2 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -3827,31 +4118,31 @@ func (m *Limits) SizeVT() (n int) {
 	var l int
 	_ = l
 	if m.FrameBytes != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.FrameBytes))
+		n += 1 + varintSize(uint64(m.FrameBytes))
 	}
 	if m.InlineBytes != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.InlineBytes))
+		n += 1 + varintSize(uint64(m.InlineBytes))
 	}
 	if m.NameBytes != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.NameBytes))
+		n += 1 + varintSize(uint64(m.NameBytes))
 	}
 	if m.Args != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Args))
+		n += 1 + varintSize(uint64(m.Args))
 	}
 	if m.Returns != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Returns))
+		n += 1 + varintSize(uint64(m.Returns))
 	}
 	if m.RefsPerValue != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.RefsPerValue))
+		n += 1 + varintSize(uint64(m.RefsPerValue))
 	}
 	if m.JobBytes != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.JobBytes))
+		n += 1 + varintSize(uint64(m.JobBytes))
 	}
 	if m.JobTasks != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.JobTasks))
+		n += 1 + varintSize(uint64(m.JobTasks))
 	}
 	if m.StoreBytes != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.StoreBytes))
+		n += 1 + varintSize(uint64(m.StoreBytes))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -3865,46 +4156,60 @@ func (m *Welcome) SizeVT() (n int) {
 	_ = l
 	l = len(m.NodeId)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.SessionId != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.SessionId))
+		n += 1 + varintSize(uint64(m.SessionId))
 	}
 	l = len(m.JobId)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.IdRoot)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Build)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Limits != nil {
 		l = m.Limits.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.CreditBytes != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.CreditBytes))
+		n += 1 + varintSize(uint64(m.CreditBytes))
 	}
 	if m.CreditCount != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.CreditCount))
+		n += 1 + varintSize(uint64(m.CreditCount))
 	}
 	l = len(m.Namespace)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Address)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.NodePid != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.NodePid))
+		n += 1 + varintSize(uint64(m.NodePid))
 	}
 	if m.ItemCreditBytes != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.ItemCreditBytes))
+		n += 1 + varintSize(uint64(m.ItemCreditBytes))
+	}
+	l = len(m.NetworkAddress)
+	if l > 0 {
+		n += 1 + l + varintSize(uint64(l))
+	}
+	l = len(m.ClusterId)
+	if l > 0 {
+		n += 1 + l + varintSize(uint64(l))
+	}
+	if m.Locates {
+		n += 2
+	}
+	if m.Fences {
+		n += 3
 	}
 	n += len(m.unknownFields)
 	return n
@@ -3918,7 +4223,7 @@ func (m *Refused) SizeVT() (n int) {
 	_ = l
 	if m.Error != nil {
 		l = m.Error.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -3932,7 +4237,7 @@ func (m *Goodbye) SizeVT() (n int) {
 	_ = l
 	l = len(m.Reason)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -3945,11 +4250,11 @@ func (m *CallSite) SizeVT() (n int) {
 	var l int
 	_ = l
 	if m.Id != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Id))
+		n += 1 + varintSize(uint64(m.Id))
 	}
 	l = len(m.Location)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -4047,7 +4352,7 @@ func (m *Hold) SizeVT() (n int) {
 	_ = l
 	l = len(m.ObjectIds)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Pin {
 		n += 2
@@ -4095,7 +4400,7 @@ func (m *Cancel) SizeVT() (n int) {
 	_ = l
 	l = len(m.ObjectId)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Force {
 		n += 2
@@ -4115,7 +4420,7 @@ func (m *KillActor) SizeVT() (n int) {
 	_ = l
 	l = len(m.ActorId)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.NoRestart {
 		n += 2
@@ -4131,16 +4436,16 @@ func (m *Credit) SizeVT() (n int) {
 	var l int
 	_ = l
 	if m.Acked != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Acked))
+		n += 1 + varintSize(uint64(m.Acked))
 	}
 	if m.Bytes != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Bytes))
+		n += 1 + varintSize(uint64(m.Bytes))
 	}
 	if m.Count != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Count))
+		n += 1 + varintSize(uint64(m.Count))
 	}
 	if m.ItemBytes != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.ItemBytes))
+		n += 1 + varintSize(uint64(m.ItemBytes))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -4153,16 +4458,62 @@ func (m *Vacancy) SizeVT() (n int) {
 	var l int
 	_ = l
 	if m.Template != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Template))
+		n += 1 + varintSize(uint64(m.Template))
 	}
 	if m.Tasks != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Tasks))
+		n += 1 + varintSize(uint64(m.Tasks))
 	}
 	if m.Asks {
 		n += 2
 	}
 	if m.Draining != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Draining))
+		n += 1 + varintSize(uint64(m.Draining))
+	}
+	if m.Refusal != nil {
+		l = m.Refusal.SizeVT()
+		n += 1 + l + varintSize(uint64(l))
+	}
+	n += len(m.unknownFields)
+	return n
+}
+
+func (m *Location) SizeVT() (n int) {
+	if m == nil {
+		return 0
+	}
+	var l int
+	_ = l
+	if m.Op != 0 {
+		n += 1 + varintSize(uint64(m.Op))
+	}
+	l = len(m.ObjectId)
+	if l > 0 {
+		n += 1 + l + varintSize(uint64(l))
+	}
+	if m.Stamp != 0 {
+		n += 1 + varintSize(uint64(m.Stamp))
+	}
+	if m.Number != 0 {
+		n += 1 + varintSize(uint64(m.Number))
+	}
+	l = len(m.NodeId)
+	if l > 0 {
+		n += 1 + l + varintSize(uint64(l))
+	}
+	l = len(m.Address)
+	if l > 0 {
+		n += 1 + l + varintSize(uint64(l))
+	}
+	l = len(m.Avoid)
+	if l > 0 {
+		n += 1 + l + varintSize(uint64(l))
+	}
+	if m.Receiving {
+		n += 2
+	}
+	l = len(m.Value)
+	if l > 0 {
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -4202,19 +4553,19 @@ func (m *Notice) SizeVT() (n int) {
 	var l int
 	_ = l
 	if m.Kind != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Kind))
+		n += 1 + varintSize(uint64(m.Kind))
 	}
 	if m.Pid != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Pid))
+		n += 1 + varintSize(uint64(m.Pid))
 	}
 	l = len(m.Source)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if len(m.Lines) > 0 {
 		for _, s := range m.Lines {
 			l = len(s)
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	n += len(m.unknownFields)
@@ -4228,7 +4579,7 @@ func (m *Query) SizeVT() (n int) {
 	var l int
 	_ = l
 	if m.Id != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Id))
+		n += 1 + varintSize(uint64(m.Id))
 	}
 	if vtmsg, ok := m.Kind.(interface{ SizeVT() int }); ok {
 		n += vtmsg.SizeVT()
@@ -4245,7 +4596,7 @@ func (m *Query_GetActor) SizeVT() (n int) {
 	_ = l
 	if m.GetActor != nil {
 		l = m.GetActor.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -4259,7 +4610,7 @@ func (m *Query_KeyValue) SizeVT() (n int) {
 	_ = l
 	if m.KeyValue != nil {
 		l = m.KeyValue.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -4273,7 +4624,7 @@ func (m *Query_Resources) SizeVT() (n int) {
 	_ = l
 	if m.Resources != nil {
 		l = m.Resources.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -4287,7 +4638,7 @@ func (m *Query_Explain) SizeVT() (n int) {
 	_ = l
 	if m.Explain != nil {
 		l = m.Explain.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -4301,7 +4652,7 @@ func (m *Query_State) SizeVT() (n int) {
 	_ = l
 	if m.State != nil {
 		l = m.State.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -4315,7 +4666,7 @@ func (m *Query_CreatePlacementGroup) SizeVT() (n int) {
 	_ = l
 	if m.CreatePlacementGroup != nil {
 		l = m.CreatePlacementGroup.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -4329,7 +4680,7 @@ func (m *Query_RemovePlacementGroup) SizeVT() (n int) {
 	_ = l
 	if m.RemovePlacementGroup != nil {
 		l = m.RemovePlacementGroup.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -4343,7 +4694,7 @@ func (m *Query_ListPlacementGroups) SizeVT() (n int) {
 	_ = l
 	if m.ListPlacementGroups != nil {
 		l = m.ListPlacementGroups.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -4357,7 +4708,7 @@ func (m *Query_ListNamedActors) SizeVT() (n int) {
 	_ = l
 	if m.ListNamedActors != nil {
 		l = m.ListNamedActors.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -4371,7 +4722,21 @@ func (m *Query_ServedModule) SizeVT() (n int) {
 	_ = l
 	if m.ServedModule != nil {
 		l = m.ServedModule.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
+	} else {
+		n += 3
+	}
+	return n
+}
+func (m *Query_OfferCode) SizeVT() (n int) {
+	if m == nil {
+		return 0
+	}
+	var l int
+	_ = l
+	if m.OfferCode != nil {
+		l = m.OfferCode.SizeVT()
+		n += 2 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -4385,15 +4750,32 @@ func (m *ServedModule) SizeVT() (n int) {
 	_ = l
 	l = len(m.Schema)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Contract)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.File)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
+	}
+	n += len(m.unknownFields)
+	return n
+}
+
+func (m *OfferCode) SizeVT() (n int) {
+	if m == nil {
+		return 0
+	}
+	var l int
+	_ = l
+	l = len(m.Path)
+	if l > 0 {
+		n += 1 + l + varintSize(uint64(l))
+	}
+	if m.Directory {
+		n += 2
 	}
 	n += len(m.unknownFields)
 	return n
@@ -4407,11 +4789,11 @@ func (m *StateCall) SizeVT() (n int) {
 	_ = l
 	l = len(m.Method)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Request)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -4425,20 +4807,20 @@ func (m *CreatePlacementGroup) SizeVT() (n int) {
 	_ = l
 	l = len(m.PlacementGroupId)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if len(m.Bundles) > 0 {
 		for _, e := range m.Bundles {
 			l = e.SizeVT()
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	if m.Strategy != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Strategy))
+		n += 1 + varintSize(uint64(m.Strategy))
 	}
 	l = len(m.Name)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Detached {
 		n += 2
@@ -4457,8 +4839,8 @@ func (m *Bundle) SizeVT() (n int) {
 		for k, v := range m.Resources {
 			_ = k
 			_ = v
-			mapEntrySize := 1 + len(k) + protohelpers.SizeOfVarint(uint64(len(k))) + 1 + protohelpers.SizeOfVarint(uint64(v))
-			n += mapEntrySize + 1 + protohelpers.SizeOfVarint(uint64(mapEntrySize))
+			mapEntrySize := 1 + len(k) + varintSize(uint64(len(k))) + 1 + varintSize(uint64(v))
+			n += mapEntrySize + 1 + varintSize(uint64(mapEntrySize))
 		}
 	}
 	n += len(m.unknownFields)
@@ -4473,7 +4855,7 @@ func (m *RemovePlacementGroup) SizeVT() (n int) {
 	_ = l
 	l = len(m.PlacementGroupId)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -4487,11 +4869,11 @@ func (m *ListPlacementGroups) SizeVT() (n int) {
 	_ = l
 	l = len(m.PlacementGroupId)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Name)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -4505,33 +4887,33 @@ func (m *PlacementGroupInfo) SizeVT() (n int) {
 	_ = l
 	l = len(m.PlacementGroupId)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Name)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Strategy != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Strategy))
+		n += 1 + varintSize(uint64(m.Strategy))
 	}
 	if m.State != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.State))
+		n += 1 + varintSize(uint64(m.State))
 	}
 	if len(m.Bundles) > 0 {
 		for _, e := range m.Bundles {
 			l = e.SizeVT()
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	if len(m.BundleNodes) > 0 {
 		for _, b := range m.BundleNodes {
 			l = len(b)
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	l = len(m.Reason)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -4558,11 +4940,11 @@ func (m *NamedActor) SizeVT() (n int) {
 	_ = l
 	l = len(m.Name)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Namespace)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -4576,11 +4958,15 @@ func (m *GetActor) SizeVT() (n int) {
 	_ = l
 	l = len(m.Name)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Namespace)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
+	}
+	l = len(m.ActorId)
+	if l > 0 {
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -4593,22 +4979,22 @@ func (m *KeyValue) SizeVT() (n int) {
 	var l int
 	_ = l
 	if m.Op != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Op))
+		n += 1 + varintSize(uint64(m.Op))
 	}
 	l = len(m.Namespace)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Key)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Value)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Version != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Version))
+		n += 1 + varintSize(uint64(m.Version))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -4632,7 +5018,7 @@ func (m *ExplainTask) SizeVT() (n int) {
 	_ = l
 	l = len(m.ObjectId)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -4645,56 +5031,56 @@ func (m *Reply) SizeVT() (n int) {
 	var l int
 	_ = l
 	if m.Id != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Id))
+		n += 1 + varintSize(uint64(m.Id))
 	}
 	if m.Error != nil {
 		l = m.Error.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Actor != nil {
 		l = m.Actor.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if len(m.Entries) > 0 {
 		for _, e := range m.Entries {
 			l = e.SizeVT()
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	if len(m.Total) > 0 {
 		for k, v := range m.Total {
 			_ = k
 			_ = v
-			mapEntrySize := 1 + len(k) + protohelpers.SizeOfVarint(uint64(len(k))) + 1 + protohelpers.SizeOfVarint(uint64(v))
-			n += mapEntrySize + 1 + protohelpers.SizeOfVarint(uint64(mapEntrySize))
+			mapEntrySize := 1 + len(k) + varintSize(uint64(len(k))) + 1 + varintSize(uint64(v))
+			n += mapEntrySize + 1 + varintSize(uint64(mapEntrySize))
 		}
 	}
 	if len(m.Available) > 0 {
 		for k, v := range m.Available {
 			_ = k
 			_ = v
-			mapEntrySize := 1 + len(k) + protohelpers.SizeOfVarint(uint64(len(k))) + 1 + protohelpers.SizeOfVarint(uint64(v))
-			n += mapEntrySize + 1 + protohelpers.SizeOfVarint(uint64(mapEntrySize))
+			mapEntrySize := 1 + len(k) + varintSize(uint64(len(k))) + 1 + varintSize(uint64(v))
+			n += mapEntrySize + 1 + varintSize(uint64(mapEntrySize))
 		}
 	}
 	l = len(m.Text)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.State)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if len(m.PlacementGroups) > 0 {
 		for _, e := range m.PlacementGroups {
 			l = e.SizeVT()
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	if len(m.NamedActors) > 0 {
 		for _, e := range m.NamedActors {
 			l = e.SizeVT()
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	n += len(m.unknownFields)
@@ -4709,15 +5095,15 @@ func (m *ActorFound) SizeVT() (n int) {
 	_ = l
 	l = len(m.ActorId)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Class)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Template != nil {
 		l = m.Template.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -4731,14 +5117,14 @@ func (m *KeyValueEntry) SizeVT() (n int) {
 	_ = l
 	l = len(m.Key)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Value)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Version != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Version))
+		n += 1 + varintSize(uint64(m.Version))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -4751,16 +5137,16 @@ func (m *Segment) SizeVT() (n int) {
 	var l int
 	_ = l
 	if m.Segment != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Segment))
+		n += 1 + varintSize(uint64(m.Segment))
 	}
 	if m.Size != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Size))
+		n += 1 + varintSize(uint64(m.Size))
 	}
 	if m.File {
 		n += 2
 	}
 	if m.NodeFd != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.NodeFd))
+		n += 1 + varintSize(uint64(m.NodeFd))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -4773,16 +5159,16 @@ func (m *GrantRequest) SizeVT() (n int) {
 	var l int
 	_ = l
 	if m.Id != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Id))
+		n += 1 + varintSize(uint64(m.Id))
 	}
 	if m.Bytes != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Bytes))
+		n += 1 + varintSize(uint64(m.Bytes))
 	}
 	if m.CallSite != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.CallSite))
+		n += 1 + varintSize(uint64(m.CallSite))
 	}
 	if m.TimeoutNs != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.TimeoutNs))
+		n += 1 + varintSize(uint64(m.TimeoutNs))
 	}
 	if m.Withdraw {
 		n += 2
@@ -4801,20 +5187,20 @@ func (m *Grant) SizeVT() (n int) {
 	var l int
 	_ = l
 	if m.Id != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Id))
+		n += 1 + varintSize(uint64(m.Id))
 	}
 	if m.Bytes != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Bytes))
+		n += 1 + varintSize(uint64(m.Bytes))
 	}
 	if m.Segment != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Segment))
+		n += 1 + varintSize(uint64(m.Segment))
 	}
 	if m.Error != nil {
 		l = m.Error.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.NodeFd != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.NodeFd))
+		n += 1 + varintSize(uint64(m.NodeFd))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -4829,7 +5215,7 @@ func (m *Freed) SizeVT() (n int) {
 	if len(m.Blocks) > 0 {
 		for _, e := range m.Blocks {
 			l = e.SizeVT()
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	if m.GiveBack {
@@ -4847,7 +5233,7 @@ func (m *Unpin) SizeVT() (n int) {
 	_ = l
 	l = len(m.ObjectIds)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -4860,7 +5246,7 @@ func (m *SegmentGone) SizeVT() (n int) {
 	var l int
 	_ = l
 	if m.Segment != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Segment))
+		n += 1 + varintSize(uint64(m.Segment))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -4873,7 +5259,7 @@ func (m *Collect) SizeVT() (n int) {
 	var l int
 	_ = l
 	if m.HeldBytes != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.HeldBytes))
+		n += 1 + varintSize(uint64(m.HeldBytes))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -4972,15 +5358,15 @@ func (m *Checkpoint) SizeVT() (n int) {
 	_ = l
 	l = len(m.ActorId)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.ObjectId)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Value)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -5030,14 +5416,14 @@ func (m *Yield) SizeVT() (n int) {
 	var l int
 	_ = l
 	if m.Handle != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Handle))
+		n += 1 + varintSize(uint64(m.Handle))
 	}
 	if m.Index != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Index))
+		n += 1 + varintSize(uint64(m.Index))
 	}
 	l = len(m.Value)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -5051,13 +5437,13 @@ func (m *Consumed) SizeVT() (n int) {
 	_ = l
 	l = len(m.ObjectId)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Items != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Items))
+		n += 1 + varintSize(uint64(m.Items))
 	}
 	if m.Handle != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Handle))
+		n += 1 + varintSize(uint64(m.Handle))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -5070,24 +5456,24 @@ func (m *Blocked) SizeVT() (n int) {
 	var l int
 	_ = l
 	if m.Handle != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Handle))
+		n += 1 + varintSize(uint64(m.Handle))
 	}
 	if len(m.Returned) > 0 {
 		l = 0
 		for _, e := range m.Returned {
-			l += protohelpers.SizeOfVarint(uint64(e))
+			l += varintSize(uint64(e))
 		}
-		n += 1 + protohelpers.SizeOfVarint(uint64(l)) + l
+		n += 1 + varintSize(uint64(l)) + l
 	}
 	if len(m.Awaited) > 0 {
 		for _, e := range m.Awaited {
 			l = e.SizeVT()
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	if m.Asked != nil {
 		l = m.Asked.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Room {
 		n += 2
@@ -5104,10 +5490,10 @@ func (m *Awaited) SizeVT() (n int) {
 	_ = l
 	l = len(m.ObjectIds)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Need != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Need))
+		n += 1 + varintSize(uint64(m.Need))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -5120,7 +5506,7 @@ func (m *Unblocked) SizeVT() (n int) {
 	var l int
 	_ = l
 	if m.Handle != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Handle))
+		n += 1 + varintSize(uint64(m.Handle))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -5133,7 +5519,7 @@ func (m *Revoke) SizeVT() (n int) {
 	var l int
 	_ = l
 	if m.Lane != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Lane))
+		n += 1 + varintSize(uint64(m.Lane))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -5146,14 +5532,14 @@ func (m *Revoked) SizeVT() (n int) {
 	var l int
 	_ = l
 	if m.Lane != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Lane))
+		n += 1 + varintSize(uint64(m.Lane))
 	}
 	if len(m.Returned) > 0 {
 		l = 0
 		for _, e := range m.Returned {
-			l += protohelpers.SizeOfVarint(uint64(e))
+			l += varintSize(uint64(e))
 		}
-		n += 1 + protohelpers.SizeOfVarint(uint64(l)) + l
+		n += 1 + varintSize(uint64(l)) + l
 	}
 	n += len(m.unknownFields)
 	return n
@@ -5166,11 +5552,11 @@ func (m *CancelTask) SizeVT() (n int) {
 	var l int
 	_ = l
 	if m.Handle != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Handle))
+		n += 1 + varintSize(uint64(m.Handle))
 	}
 	l = len(m.Reason)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -5184,14 +5570,14 @@ func (m *ActorGone) SizeVT() (n int) {
 	_ = l
 	l = len(m.ActorId)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Incarnation != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Incarnation))
+		n += 1 + varintSize(uint64(m.Incarnation))
 	}
 	if m.Death != nil {
 		l = m.Death.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -5205,7 +5591,7 @@ func (m *Exit) SizeVT() (n int) {
 	_ = l
 	l = len(m.Reason)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -5217,27 +5603,19 @@ func (m *FunctionInfo) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: FunctionInfo: wiretype end group for non-group")
+			return strayEndGroup("FunctionInfo")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: FunctionInfo: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("FunctionInfo", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -5245,19 +5623,11 @@ func (m *FunctionInfo) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Name", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -5277,38 +5647,22 @@ func (m *FunctionInfo) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Fingerprint", wireType)
 			}
 			m.Fingerprint = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Fingerprint |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Fingerprint |= uint64(varint)
+				iNdEx = next
 			}
 		case 3:
 			if wireType != 2 {
 				return wrongWireType("Signature", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -5324,19 +5678,11 @@ func (m *FunctionInfo) UnmarshalVT(dAtA []byte) error {
 			m.Signature = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -5351,27 +5697,19 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Hello: wiretype end group for non-group")
+			return strayEndGroup("Hello")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Hello: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Hello", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -5379,38 +5717,22 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("ProtocolVersion", wireType)
 			}
 			m.ProtocolVersion = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.ProtocolVersion |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.ProtocolVersion |= uint32(varint)
+				iNdEx = next
 			}
 		case 2:
 			if wireType != 2 {
 				return wrongWireType("Build", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -5430,38 +5752,22 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Role", wireType)
 			}
 			m.Role = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Role |= Role(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Role |= Role(varint)
+				iNdEx = next
 			}
 		case 4:
 			if wireType != 2 {
 				return wrongWireType("Secret", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -5483,57 +5789,33 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Pid", wireType)
 			}
 			m.Pid = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Pid |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Pid |= int32(varint)
+				iNdEx = next
 			}
 		case 6:
 			if wireType != 0 {
 				return wrongWireType("Language", wireType)
 			}
 			m.Language = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Language |= Language(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Language |= Language(varint)
+				iNdEx = next
 			}
 		case 7:
 			if wireType != 2 {
 				return wrongWireType("LanguageVersion", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -5553,19 +5835,11 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Program", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -5585,19 +5859,11 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Namespace", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -5617,19 +5883,11 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Functions", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -5651,38 +5909,22 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("ResultCreditBytes", wireType)
 			}
 			m.ResultCreditBytes = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.ResultCreditBytes |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.ResultCreditBytes |= uint64(varint)
+				iNdEx = next
 			}
 		case 12:
 			if wireType != 0 {
 				return wrongWireType("HasExecutable", wireType)
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
 			}
 			m.HasExecutable = bool(v != 0)
 		case 13:
@@ -5690,19 +5932,11 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("WorkerArgs", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -5722,19 +5956,11 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("WorkingDir", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -5754,19 +5980,11 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("WorkerEnv", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -5786,36 +6004,20 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			for iNdEx < postIndex {
 				entryPreIndex := iNdEx
 				var wire uint64
-				for shift := uint(0); ; shift += 7 {
-					if shift >= 64 {
-						return protohelpers.ErrIntOverflow
-					}
-					if iNdEx >= l {
-						return io.ErrUnexpectedEOF
-					}
-					b := dAtA[iNdEx]
-					iNdEx++
-					wire |= uint64(b&0x7F) << shift
-					if b < 0x80 {
-						break
-					}
+				if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+					return err
+				} else {
+					wire |= uint64(varint)
+					iNdEx = next
 				}
 				fieldNum := int32(wire >> 3)
 				if fieldNum == 1 {
 					var stringLenmapkey uint64
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						stringLenmapkey |= uint64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+						return err
+					} else {
+						stringLenmapkey |= uint64(varint)
+						iNdEx = next
 					}
 					intStringLenmapkey := int(stringLenmapkey)
 					if intStringLenmapkey < 0 {
@@ -5832,19 +6034,11 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 					iNdEx = postStringIndexmapkey
 				} else if fieldNum == 2 {
 					var stringLenmapvalue uint64
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						stringLenmapvalue |= uint64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+						return err
+					} else {
+						stringLenmapvalue |= uint64(varint)
+						iNdEx = next
 					}
 					intStringLenmapvalue := int(stringLenmapvalue)
 					if intStringLenmapvalue < 0 {
@@ -5881,19 +6075,11 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("WorkerId", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -5915,19 +6101,11 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("OwnsNode", wireType)
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
 			}
 			m.OwnsNode = bool(v != 0)
 		case 18:
@@ -5935,19 +6113,11 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("WantsLogs", wireType)
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
 			}
 			m.WantsLogs = bool(v != 0)
 		case 19:
@@ -5955,19 +6125,11 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("ReadsFiles", wireType)
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
 			}
 			m.ReadsFiles = bool(v != 0)
 		case 20:
@@ -5975,19 +6137,11 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Unpins", wireType)
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
 			}
 			m.Unpins = bool(v != 0)
 		case 21:
@@ -5995,19 +6149,11 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("JobId", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -6029,19 +6175,11 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Address", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -6061,19 +6199,11 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("SendsExecutable", wireType)
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
 			}
 			m.SendsExecutable = bool(v != 0)
 		case 24:
@@ -6081,19 +6211,11 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("ExecutableHash", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -6110,20 +6232,112 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				m.ExecutableHash = []byte{}
 			}
 			iNdEx = postIndex
+		case 25:
+			if wireType != 2 {
+				return wrongWireType("DriverNodeId", wireType)
+			}
+			var byteLen int
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
+			}
+			if byteLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + byteLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.DriverNodeId = append(m.DriverNodeId[:0], dAtA[iNdEx:postIndex]...)
+			if m.DriverNodeId == nil {
+				m.DriverNodeId = []byte{}
+			}
+			iNdEx = postIndex
+		case 26:
+			if wireType != 2 {
+				return wrongWireType("DriverNodeAddress", wireType)
+			}
+			var stringLen uint64
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
+			}
+			intStringLen := int(stringLen)
+			if intStringLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + intStringLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.DriverNodeAddress = string(dAtA[iNdEx:postIndex])
+			iNdEx = postIndex
+		case 27:
+			if wireType != 0 {
+				return wrongWireType("ReplacesHome", wireType)
+			}
+			var v int
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
+			}
+			m.ReplacesHome = bool(v != 0)
+		case 28:
+			if wireType != 0 {
+				return wrongWireType("Locates", wireType)
+			}
+			var v int
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
+			}
+			m.Locates = bool(v != 0)
+		case 29:
+			if wireType != 2 {
+				return wrongWireType("LinkId", wireType)
+			}
+			var byteLen int
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
+			}
+			if byteLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + byteLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.LinkId = append(m.LinkId[:0], dAtA[iNdEx:postIndex]...)
+			if m.LinkId == nil {
+				m.LinkId = []byte{}
+			}
+			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -6138,27 +6352,19 @@ func (m *Limits) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Limits: wiretype end group for non-group")
+			return strayEndGroup("Limits")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Limits: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Limits", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -6166,186 +6372,106 @@ func (m *Limits) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("FrameBytes", wireType)
 			}
 			m.FrameBytes = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.FrameBytes |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.FrameBytes |= uint32(varint)
+				iNdEx = next
 			}
 		case 2:
 			if wireType != 0 {
 				return wrongWireType("InlineBytes", wireType)
 			}
 			m.InlineBytes = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.InlineBytes |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.InlineBytes |= uint32(varint)
+				iNdEx = next
 			}
 		case 3:
 			if wireType != 0 {
 				return wrongWireType("NameBytes", wireType)
 			}
 			m.NameBytes = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.NameBytes |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.NameBytes |= uint32(varint)
+				iNdEx = next
 			}
 		case 4:
 			if wireType != 0 {
 				return wrongWireType("Args", wireType)
 			}
 			m.Args = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Args |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Args |= uint32(varint)
+				iNdEx = next
 			}
 		case 5:
 			if wireType != 0 {
 				return wrongWireType("Returns", wireType)
 			}
 			m.Returns = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Returns |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Returns |= uint32(varint)
+				iNdEx = next
 			}
 		case 6:
 			if wireType != 0 {
 				return wrongWireType("RefsPerValue", wireType)
 			}
 			m.RefsPerValue = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.RefsPerValue |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.RefsPerValue |= uint32(varint)
+				iNdEx = next
 			}
 		case 7:
 			if wireType != 0 {
 				return wrongWireType("JobBytes", wireType)
 			}
 			m.JobBytes = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.JobBytes |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.JobBytes |= uint64(varint)
+				iNdEx = next
 			}
 		case 8:
 			if wireType != 0 {
 				return wrongWireType("JobTasks", wireType)
 			}
 			m.JobTasks = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.JobTasks |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.JobTasks |= uint64(varint)
+				iNdEx = next
 			}
 		case 9:
 			if wireType != 0 {
 				return wrongWireType("StoreBytes", wireType)
 			}
 			m.StoreBytes = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.StoreBytes |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.StoreBytes |= uint64(varint)
+				iNdEx = next
 			}
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -6360,27 +6486,19 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Welcome: wiretype end group for non-group")
+			return strayEndGroup("Welcome")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Welcome: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Welcome", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -6388,19 +6506,11 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("NodeId", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -6422,38 +6532,22 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("SessionId", wireType)
 			}
 			m.SessionId = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.SessionId |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.SessionId |= uint64(varint)
+				iNdEx = next
 			}
 		case 3:
 			if wireType != 2 {
 				return wrongWireType("JobId", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -6475,19 +6569,11 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("IdRoot", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -6509,19 +6595,11 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Build", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -6541,19 +6619,11 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Limits", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -6577,57 +6647,33 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("CreditBytes", wireType)
 			}
 			m.CreditBytes = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.CreditBytes |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.CreditBytes |= uint64(varint)
+				iNdEx = next
 			}
 		case 8:
 			if wireType != 0 {
 				return wrongWireType("CreditCount", wireType)
 			}
 			m.CreditCount = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.CreditCount |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.CreditCount |= uint64(varint)
+				iNdEx = next
 			}
 		case 9:
 			if wireType != 2 {
 				return wrongWireType("Namespace", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -6647,19 +6693,11 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Address", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -6679,53 +6717,103 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("NodePid", wireType)
 			}
 			m.NodePid = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.NodePid |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.NodePid |= int32(varint)
+				iNdEx = next
 			}
 		case 12:
 			if wireType != 0 {
 				return wrongWireType("ItemCreditBytes", wireType)
 			}
 			m.ItemCreditBytes = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.ItemCreditBytes |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.ItemCreditBytes |= uint64(varint)
+				iNdEx = next
 			}
+		case 13:
+			if wireType != 2 {
+				return wrongWireType("NetworkAddress", wireType)
+			}
+			var stringLen uint64
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
+			}
+			intStringLen := int(stringLen)
+			if intStringLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + intStringLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.NetworkAddress = string(dAtA[iNdEx:postIndex])
+			iNdEx = postIndex
+		case 14:
+			if wireType != 2 {
+				return wrongWireType("ClusterId", wireType)
+			}
+			var byteLen int
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
+			}
+			if byteLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + byteLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.ClusterId = append(m.ClusterId[:0], dAtA[iNdEx:postIndex]...)
+			if m.ClusterId == nil {
+				m.ClusterId = []byte{}
+			}
+			iNdEx = postIndex
+		case 15:
+			if wireType != 0 {
+				return wrongWireType("Locates", wireType)
+			}
+			var v int
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
+			}
+			m.Locates = bool(v != 0)
+		case 16:
+			if wireType != 0 {
+				return wrongWireType("Fences", wireType)
+			}
+			var v int
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
+			}
+			m.Fences = bool(v != 0)
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -6740,27 +6828,19 @@ func (m *Refused) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Refused: wiretype end group for non-group")
+			return strayEndGroup("Refused")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Refused: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Refused", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -6768,19 +6848,11 @@ func (m *Refused) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Error", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -6800,19 +6872,11 @@ func (m *Refused) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -6827,27 +6891,19 @@ func (m *Goodbye) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Goodbye: wiretype end group for non-group")
+			return strayEndGroup("Goodbye")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Goodbye: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Goodbye", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -6855,19 +6911,11 @@ func (m *Goodbye) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Reason", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -6883,19 +6931,11 @@ func (m *Goodbye) UnmarshalVT(dAtA []byte) error {
 			m.Reason = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -6910,27 +6950,19 @@ func (m *CallSite) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: CallSite: wiretype end group for non-group")
+			return strayEndGroup("CallSite")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: CallSite: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("CallSite", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -6938,38 +6970,22 @@ func (m *CallSite) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Id", wireType)
 			}
 			m.Id = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Id |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Id |= uint32(varint)
+				iNdEx = next
 			}
 		case 2:
 			if wireType != 2 {
 				return wrongWireType("Location", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -6985,19 +7001,11 @@ func (m *CallSite) UnmarshalVT(dAtA []byte) error {
 			m.Location = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -7029,10 +7037,10 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Submit: wiretype end group for non-group")
+			return strayEndGroup("Submit")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Submit: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Submit", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -7401,19 +7409,11 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -7445,10 +7445,10 @@ func (m *Put) UnmarshalVT(dAtA []byte) error {
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Put: wiretype end group for non-group")
+			return strayEndGroup("Put")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Put: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Put", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -7539,19 +7539,11 @@ func (m *Put) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -7566,27 +7558,19 @@ func (m *Hold) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Hold: wiretype end group for non-group")
+			return strayEndGroup("Hold")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Hold: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Hold", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -7594,19 +7578,11 @@ func (m *Hold) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("ObjectIds", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -7628,35 +7604,19 @@ func (m *Hold) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Pin", wireType)
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
 			}
 			m.Pin = bool(v != 0)
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -7688,10 +7648,10 @@ func (m *Release) UnmarshalVT(dAtA []byte) error {
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Release: wiretype end group for non-group")
+			return strayEndGroup("Release")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Release: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Release", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -7729,19 +7689,11 @@ func (m *Release) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -7773,10 +7725,10 @@ func (m *Get) UnmarshalVT(dAtA []byte) error {
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Get: wiretype end group for non-group")
+			return strayEndGroup("Get")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Get: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Get", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -7834,19 +7786,11 @@ func (m *Get) UnmarshalVT(dAtA []byte) error {
 			}
 			m.ReadyOnly = bool(v != 0)
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -7861,27 +7805,19 @@ func (m *Cancel) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Cancel: wiretype end group for non-group")
+			return strayEndGroup("Cancel")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Cancel: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Cancel", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -7889,19 +7825,11 @@ func (m *Cancel) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("ObjectId", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -7923,19 +7851,11 @@ func (m *Cancel) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Force", wireType)
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
 			}
 			m.Force = bool(v != 0)
 		case 3:
@@ -7943,35 +7863,19 @@ func (m *Cancel) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Recursive", wireType)
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
 			}
 			m.Recursive = bool(v != 0)
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -7986,27 +7890,19 @@ func (m *KillActor) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: KillActor: wiretype end group for non-group")
+			return strayEndGroup("KillActor")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: KillActor: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("KillActor", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -8014,19 +7910,11 @@ func (m *KillActor) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("ActorId", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -8048,35 +7936,19 @@ func (m *KillActor) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("NoRestart", wireType)
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
 			}
 			m.NoRestart = bool(v != 0)
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -8091,27 +7963,19 @@ func (m *Credit) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Credit: wiretype end group for non-group")
+			return strayEndGroup("Credit")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Credit: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Credit", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -8119,91 +7983,51 @@ func (m *Credit) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Acked", wireType)
 			}
 			m.Acked = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Acked |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Acked |= uint64(varint)
+				iNdEx = next
 			}
 		case 2:
 			if wireType != 0 {
 				return wrongWireType("Bytes", wireType)
 			}
 			m.Bytes = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Bytes |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Bytes |= uint64(varint)
+				iNdEx = next
 			}
 		case 3:
 			if wireType != 0 {
 				return wrongWireType("Count", wireType)
 			}
 			m.Count = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Count |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Count |= uint64(varint)
+				iNdEx = next
 			}
 		case 4:
 			if wireType != 0 {
 				return wrongWireType("ItemBytes", wireType)
 			}
 			m.ItemBytes = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.ItemBytes |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.ItemBytes |= uint64(varint)
+				iNdEx = next
 			}
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -8218,27 +8042,19 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Vacancy: wiretype end group for non-group")
+			return strayEndGroup("Vacancy")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Vacancy: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Vacancy", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -8246,57 +8062,33 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Template", wireType)
 			}
 			m.Template = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Template |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Template |= uint32(varint)
+				iNdEx = next
 			}
 		case 2:
 			if wireType != 0 {
 				return wrongWireType("Tasks", wireType)
 			}
 			m.Tasks = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Tasks |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Tasks |= uint32(varint)
+				iNdEx = next
 			}
 		case 3:
 			if wireType != 0 {
 				return wrongWireType("Asks", wireType)
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
 			}
 			m.Asks = bool(v != 0)
 		case 4:
@@ -8304,34 +8096,254 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Draining", wireType)
 			}
 			m.Draining = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Draining |= Draining(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Draining |= Draining(varint)
+				iNdEx = next
 			}
+		case 5:
+			if wireType != 2 {
+				return wrongWireType("Refusal", wireType)
+			}
+			var msglen int
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
+			}
+			if msglen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + msglen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			if m.Refusal == nil {
+				m.Refusal = &ErrorValue{}
+			}
+			if err := m.Refusal.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+				return err
+			}
+			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
+			iNdEx = next
+		}
+	}
+
+	if iNdEx > l {
+		return io.ErrUnexpectedEOF
+	}
+	return nil
+}
+func (m *Location) UnmarshalVT(dAtA []byte) error {
+	l := len(dAtA)
+	iNdEx := 0
+	for iNdEx < l {
+		preIndex := iNdEx
+		var wire uint64
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
+		}
+		fieldNum := int32(wire >> 3)
+		wireType := int(wire & 0x7)
+		if wireType == 4 {
+			return strayEndGroup("Location")
+		}
+		if fieldNum <= 0 {
+			return illegalTag("Location", fieldNum, wire)
+		}
+		switch fieldNum {
+		case 1:
+			if wireType != 0 {
+				return wrongWireType("Op", wireType)
+			}
+			m.Op = 0
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Op |= Location_Op(varint)
+				iNdEx = next
+			}
+		case 2:
+			if wireType != 2 {
+				return wrongWireType("ObjectId", wireType)
+			}
+			var byteLen int
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
+			}
+			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
 			}
-			if (iNdEx + skippy) > l {
+			postIndex := iNdEx + byteLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
 				return io.ErrUnexpectedEOF
 			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			m.ObjectId = append(m.ObjectId[:0], dAtA[iNdEx:postIndex]...)
+			if m.ObjectId == nil {
+				m.ObjectId = []byte{}
+			}
+			iNdEx = postIndex
+		case 3:
+			if wireType != 0 {
+				return wrongWireType("Stamp", wireType)
+			}
+			m.Stamp = 0
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Stamp |= uint32(varint)
+				iNdEx = next
+			}
+		case 4:
+			if wireType != 0 {
+				return wrongWireType("Number", wireType)
+			}
+			m.Number = 0
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Number |= uint64(varint)
+				iNdEx = next
+			}
+		case 5:
+			if wireType != 2 {
+				return wrongWireType("NodeId", wireType)
+			}
+			var byteLen int
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
+			}
+			if byteLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + byteLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.NodeId = append(m.NodeId[:0], dAtA[iNdEx:postIndex]...)
+			if m.NodeId == nil {
+				m.NodeId = []byte{}
+			}
+			iNdEx = postIndex
+		case 6:
+			if wireType != 2 {
+				return wrongWireType("Address", wireType)
+			}
+			var stringLen uint64
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
+			}
+			intStringLen := int(stringLen)
+			if intStringLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + intStringLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Address = string(dAtA[iNdEx:postIndex])
+			iNdEx = postIndex
+		case 7:
+			if wireType != 2 {
+				return wrongWireType("Avoid", wireType)
+			}
+			var byteLen int
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
+			}
+			if byteLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + byteLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Avoid = append(m.Avoid[:0], dAtA[iNdEx:postIndex]...)
+			if m.Avoid == nil {
+				m.Avoid = []byte{}
+			}
+			iNdEx = postIndex
+		case 8:
+			if wireType != 0 {
+				return wrongWireType("Receiving", wireType)
+			}
+			var v int
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
+			}
+			m.Receiving = bool(v != 0)
+		case 9:
+			if wireType != 2 {
+				return wrongWireType("Value", wireType)
+			}
+			var byteLen int
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
+			}
+			if byteLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + byteLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Value = append(m.Value[:0], dAtA[iNdEx:postIndex]...)
+			if m.Value == nil {
+				m.Value = []byte{}
+			}
+			iNdEx = postIndex
+		default:
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
+			if err != nil {
+				return err
+			}
+			iNdEx = next
 		}
 	}
 
@@ -8363,10 +8375,10 @@ func (m *Result) UnmarshalVT(dAtA []byte) error {
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Result: wiretype end group for non-group")
+			return strayEndGroup("Result")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Result: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Result", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -8495,19 +8507,11 @@ func (m *Result) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -8522,27 +8526,19 @@ func (m *Notice) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Notice: wiretype end group for non-group")
+			return strayEndGroup("Notice")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Notice: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Notice", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -8550,57 +8546,33 @@ func (m *Notice) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Kind", wireType)
 			}
 			m.Kind = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Kind |= Notice_Kind(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Kind |= Notice_Kind(varint)
+				iNdEx = next
 			}
 		case 2:
 			if wireType != 0 {
 				return wrongWireType("Pid", wireType)
 			}
 			m.Pid = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Pid |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Pid |= int32(varint)
+				iNdEx = next
 			}
 		case 3:
 			if wireType != 2 {
 				return wrongWireType("Source", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -8620,19 +8592,11 @@ func (m *Notice) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Lines", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -8648,19 +8612,11 @@ func (m *Notice) UnmarshalVT(dAtA []byte) error {
 			m.Lines = append(m.Lines, string(dAtA[iNdEx:postIndex]))
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -8675,27 +8631,19 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Query: wiretype end group for non-group")
+			return strayEndGroup("Query")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Query: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Query", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -8703,38 +8651,22 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Id", wireType)
 			}
 			m.Id = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Id |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Id |= uint64(varint)
+				iNdEx = next
 			}
 		case 2:
 			if wireType != 2 {
 				return wrongWireType("GetActor", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -8763,19 +8695,11 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("KeyValue", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -8804,19 +8728,11 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Resources", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -8845,19 +8761,11 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Explain", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -8886,19 +8794,11 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("State", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -8927,19 +8827,11 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("CreatePlacementGroup", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -8968,19 +8860,11 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("RemovePlacementGroup", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -9009,19 +8893,11 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("ListPlacementGroups", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -9050,19 +8926,11 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("ListNamedActors", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -9091,19 +8959,11 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("ServedModule", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -9127,20 +8987,45 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 				m.Kind = &Query_ServedModule{ServedModule: v}
 			}
 			iNdEx = postIndex
+		case 20:
+			if wireType != 2 {
+				return wrongWireType("OfferCode", wireType)
+			}
+			var msglen int
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
+			}
+			if msglen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + msglen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			if oneof, ok := m.Kind.(*Query_OfferCode); ok {
+				if err := oneof.OfferCode.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+					return err
+				}
+			} else {
+				v := &OfferCode{}
+				if err := v.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+					return err
+				}
+				m.Kind = &Query_OfferCode{OfferCode: v}
+			}
+			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -9155,27 +9040,19 @@ func (m *ServedModule) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: ServedModule: wiretype end group for non-group")
+			return strayEndGroup("ServedModule")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: ServedModule: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("ServedModule", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -9183,19 +9060,11 @@ func (m *ServedModule) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Schema", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -9215,19 +9084,11 @@ func (m *ServedModule) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Contract", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -9247,19 +9108,11 @@ func (m *ServedModule) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("File", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -9275,19 +9128,82 @@ func (m *ServedModule) UnmarshalVT(dAtA []byte) error {
 			m.File = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
+			iNdEx = next
+		}
+	}
+
+	if iNdEx > l {
+		return io.ErrUnexpectedEOF
+	}
+	return nil
+}
+func (m *OfferCode) UnmarshalVT(dAtA []byte) error {
+	l := len(dAtA)
+	iNdEx := 0
+	for iNdEx < l {
+		preIndex := iNdEx
+		var wire uint64
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
+		}
+		fieldNum := int32(wire >> 3)
+		wireType := int(wire & 0x7)
+		if wireType == 4 {
+			return strayEndGroup("OfferCode")
+		}
+		if fieldNum <= 0 {
+			return illegalTag("OfferCode", fieldNum, wire)
+		}
+		switch fieldNum {
+		case 1:
+			if wireType != 2 {
+				return wrongWireType("Path", wireType)
+			}
+			var stringLen uint64
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
+			}
+			intStringLen := int(stringLen)
+			if intStringLen < 0 {
 				return protohelpers.ErrInvalidLength
 			}
-			if (iNdEx + skippy) > l {
+			postIndex := iNdEx + intStringLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
 				return io.ErrUnexpectedEOF
 			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			m.Path = string(dAtA[iNdEx:postIndex])
+			iNdEx = postIndex
+		case 2:
+			if wireType != 0 {
+				return wrongWireType("Directory", wireType)
+			}
+			var v int
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
+			}
+			m.Directory = bool(v != 0)
+		default:
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
+			if err != nil {
+				return err
+			}
+			iNdEx = next
 		}
 	}
 
@@ -9302,27 +9218,19 @@ func (m *StateCall) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: StateCall: wiretype end group for non-group")
+			return strayEndGroup("StateCall")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: StateCall: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("StateCall", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -9330,19 +9238,11 @@ func (m *StateCall) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Method", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -9362,19 +9262,11 @@ func (m *StateCall) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Request", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -9392,19 +9284,11 @@ func (m *StateCall) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -9419,27 +9303,19 @@ func (m *CreatePlacementGroup) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: CreatePlacementGroup: wiretype end group for non-group")
+			return strayEndGroup("CreatePlacementGroup")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: CreatePlacementGroup: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("CreatePlacementGroup", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -9447,19 +9323,11 @@ func (m *CreatePlacementGroup) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("PlacementGroupId", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -9481,19 +9349,11 @@ func (m *CreatePlacementGroup) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Bundles", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -9515,38 +9375,22 @@ func (m *CreatePlacementGroup) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Strategy", wireType)
 			}
 			m.Strategy = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Strategy |= PlacementGroupStrategy(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Strategy |= PlacementGroupStrategy(varint)
+				iNdEx = next
 			}
 		case 4:
 			if wireType != 2 {
 				return wrongWireType("Name", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -9566,35 +9410,19 @@ func (m *CreatePlacementGroup) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Detached", wireType)
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
 			}
 			m.Detached = bool(v != 0)
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -9609,27 +9437,19 @@ func (m *Bundle) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Bundle: wiretype end group for non-group")
+			return strayEndGroup("Bundle")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Bundle: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Bundle", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -9637,19 +9457,11 @@ func (m *Bundle) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Resources", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -9669,36 +9481,20 @@ func (m *Bundle) UnmarshalVT(dAtA []byte) error {
 			for iNdEx < postIndex {
 				entryPreIndex := iNdEx
 				var wire uint64
-				for shift := uint(0); ; shift += 7 {
-					if shift >= 64 {
-						return protohelpers.ErrIntOverflow
-					}
-					if iNdEx >= l {
-						return io.ErrUnexpectedEOF
-					}
-					b := dAtA[iNdEx]
-					iNdEx++
-					wire |= uint64(b&0x7F) << shift
-					if b < 0x80 {
-						break
-					}
+				if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+					return err
+				} else {
+					wire |= uint64(varint)
+					iNdEx = next
 				}
 				fieldNum := int32(wire >> 3)
 				if fieldNum == 1 {
 					var stringLenmapkey uint64
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						stringLenmapkey |= uint64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+						return err
+					} else {
+						stringLenmapkey |= uint64(varint)
+						iNdEx = next
 					}
 					intStringLenmapkey := int(stringLenmapkey)
 					if intStringLenmapkey < 0 {
@@ -9714,19 +9510,11 @@ func (m *Bundle) UnmarshalVT(dAtA []byte) error {
 					mapkey = string(dAtA[iNdEx:postStringIndexmapkey])
 					iNdEx = postStringIndexmapkey
 				} else if fieldNum == 2 {
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						mapvalue |= int64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+						return err
+					} else {
+						mapvalue |= int64(varint)
+						iNdEx = next
 					}
 				} else {
 					iNdEx = entryPreIndex
@@ -9746,19 +9534,11 @@ func (m *Bundle) UnmarshalVT(dAtA []byte) error {
 			m.Resources[mapkey] = mapvalue
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -9773,27 +9553,19 @@ func (m *RemovePlacementGroup) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: RemovePlacementGroup: wiretype end group for non-group")
+			return strayEndGroup("RemovePlacementGroup")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: RemovePlacementGroup: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("RemovePlacementGroup", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -9801,19 +9573,11 @@ func (m *RemovePlacementGroup) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("PlacementGroupId", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -9831,19 +9595,11 @@ func (m *RemovePlacementGroup) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -9858,27 +9614,19 @@ func (m *ListPlacementGroups) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: ListPlacementGroups: wiretype end group for non-group")
+			return strayEndGroup("ListPlacementGroups")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: ListPlacementGroups: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("ListPlacementGroups", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -9886,19 +9634,11 @@ func (m *ListPlacementGroups) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("PlacementGroupId", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -9920,19 +9660,11 @@ func (m *ListPlacementGroups) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Name", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -9948,19 +9680,11 @@ func (m *ListPlacementGroups) UnmarshalVT(dAtA []byte) error {
 			m.Name = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -9975,27 +9699,19 @@ func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: PlacementGroupInfo: wiretype end group for non-group")
+			return strayEndGroup("PlacementGroupInfo")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: PlacementGroupInfo: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("PlacementGroupInfo", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -10003,19 +9719,11 @@ func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("PlacementGroupId", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -10037,19 +9745,11 @@ func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Name", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -10069,57 +9769,33 @@ func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Strategy", wireType)
 			}
 			m.Strategy = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Strategy |= PlacementGroupStrategy(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Strategy |= PlacementGroupStrategy(varint)
+				iNdEx = next
 			}
 		case 4:
 			if wireType != 0 {
 				return wrongWireType("State", wireType)
 			}
 			m.State = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.State |= PlacementGroupInfo_State(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.State |= PlacementGroupInfo_State(varint)
+				iNdEx = next
 			}
 		case 5:
 			if wireType != 2 {
 				return wrongWireType("Bundles", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -10141,19 +9817,11 @@ func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("BundleNodes", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -10173,19 +9841,11 @@ func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Reason", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -10201,19 +9861,11 @@ func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 			m.Reason = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -10228,27 +9880,19 @@ func (m *ListNamedActors) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: ListNamedActors: wiretype end group for non-group")
+			return strayEndGroup("ListNamedActors")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: ListNamedActors: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("ListNamedActors", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -10256,35 +9900,19 @@ func (m *ListNamedActors) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("AllNamespaces", wireType)
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
 			}
 			m.AllNamespaces = bool(v != 0)
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -10299,27 +9927,19 @@ func (m *NamedActor) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: NamedActor: wiretype end group for non-group")
+			return strayEndGroup("NamedActor")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: NamedActor: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("NamedActor", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -10327,19 +9947,11 @@ func (m *NamedActor) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Name", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -10359,19 +9971,11 @@ func (m *NamedActor) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Namespace", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -10387,19 +9991,11 @@ func (m *NamedActor) UnmarshalVT(dAtA []byte) error {
 			m.Namespace = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -10414,27 +10010,19 @@ func (m *GetActor) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: GetActor: wiretype end group for non-group")
+			return strayEndGroup("GetActor")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: GetActor: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("GetActor", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -10442,19 +10030,11 @@ func (m *GetActor) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Name", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -10474,19 +10054,11 @@ func (m *GetActor) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Namespace", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -10501,20 +10073,38 @@ func (m *GetActor) UnmarshalVT(dAtA []byte) error {
 			}
 			m.Namespace = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
+		case 3:
+			if wireType != 2 {
+				return wrongWireType("ActorId", wireType)
+			}
+			var byteLen int
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
+			}
+			if byteLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + byteLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.ActorId = append(m.ActorId[:0], dAtA[iNdEx:postIndex]...)
+			if m.ActorId == nil {
+				m.ActorId = []byte{}
+			}
+			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -10529,27 +10119,19 @@ func (m *KeyValue) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: KeyValue: wiretype end group for non-group")
+			return strayEndGroup("KeyValue")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: KeyValue: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("KeyValue", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -10557,38 +10139,22 @@ func (m *KeyValue) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Op", wireType)
 			}
 			m.Op = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Op |= KeyValue_Op(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Op |= KeyValue_Op(varint)
+				iNdEx = next
 			}
 		case 2:
 			if wireType != 2 {
 				return wrongWireType("Namespace", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -10608,19 +10174,11 @@ func (m *KeyValue) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Key", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -10640,19 +10198,11 @@ func (m *KeyValue) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Value", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -10674,34 +10224,18 @@ func (m *KeyValue) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Version", wireType)
 			}
 			m.Version = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Version |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Version |= uint64(varint)
+				iNdEx = next
 			}
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -10716,43 +10250,27 @@ func (m *ResourcesQuery) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: ResourcesQuery: wiretype end group for non-group")
+			return strayEndGroup("ResourcesQuery")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: ResourcesQuery: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("ResourcesQuery", fieldNum, wire)
 		}
 		switch fieldNum {
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -10767,27 +10285,19 @@ func (m *ExplainTask) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: ExplainTask: wiretype end group for non-group")
+			return strayEndGroup("ExplainTask")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: ExplainTask: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("ExplainTask", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -10795,19 +10305,11 @@ func (m *ExplainTask) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("ObjectId", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -10825,19 +10327,11 @@ func (m *ExplainTask) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -10852,27 +10346,19 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Reply: wiretype end group for non-group")
+			return strayEndGroup("Reply")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Reply: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Reply", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -10880,38 +10366,22 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Id", wireType)
 			}
 			m.Id = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Id |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Id |= uint64(varint)
+				iNdEx = next
 			}
 		case 2:
 			if wireType != 2 {
 				return wrongWireType("Error", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -10935,19 +10405,11 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Actor", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -10971,19 +10433,11 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Entries", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -11005,19 +10459,11 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Total", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -11037,36 +10483,20 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			for iNdEx < postIndex {
 				entryPreIndex := iNdEx
 				var wire uint64
-				for shift := uint(0); ; shift += 7 {
-					if shift >= 64 {
-						return protohelpers.ErrIntOverflow
-					}
-					if iNdEx >= l {
-						return io.ErrUnexpectedEOF
-					}
-					b := dAtA[iNdEx]
-					iNdEx++
-					wire |= uint64(b&0x7F) << shift
-					if b < 0x80 {
-						break
-					}
+				if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+					return err
+				} else {
+					wire |= uint64(varint)
+					iNdEx = next
 				}
 				fieldNum := int32(wire >> 3)
 				if fieldNum == 1 {
 					var stringLenmapkey uint64
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						stringLenmapkey |= uint64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+						return err
+					} else {
+						stringLenmapkey |= uint64(varint)
+						iNdEx = next
 					}
 					intStringLenmapkey := int(stringLenmapkey)
 					if intStringLenmapkey < 0 {
@@ -11082,19 +10512,11 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 					mapkey = string(dAtA[iNdEx:postStringIndexmapkey])
 					iNdEx = postStringIndexmapkey
 				} else if fieldNum == 2 {
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						mapvalue |= int64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+						return err
+					} else {
+						mapvalue |= int64(varint)
+						iNdEx = next
 					}
 				} else {
 					iNdEx = entryPreIndex
@@ -11118,19 +10540,11 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Available", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -11150,36 +10564,20 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			for iNdEx < postIndex {
 				entryPreIndex := iNdEx
 				var wire uint64
-				for shift := uint(0); ; shift += 7 {
-					if shift >= 64 {
-						return protohelpers.ErrIntOverflow
-					}
-					if iNdEx >= l {
-						return io.ErrUnexpectedEOF
-					}
-					b := dAtA[iNdEx]
-					iNdEx++
-					wire |= uint64(b&0x7F) << shift
-					if b < 0x80 {
-						break
-					}
+				if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+					return err
+				} else {
+					wire |= uint64(varint)
+					iNdEx = next
 				}
 				fieldNum := int32(wire >> 3)
 				if fieldNum == 1 {
 					var stringLenmapkey uint64
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						stringLenmapkey |= uint64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+						return err
+					} else {
+						stringLenmapkey |= uint64(varint)
+						iNdEx = next
 					}
 					intStringLenmapkey := int(stringLenmapkey)
 					if intStringLenmapkey < 0 {
@@ -11195,19 +10593,11 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 					mapkey = string(dAtA[iNdEx:postStringIndexmapkey])
 					iNdEx = postStringIndexmapkey
 				} else if fieldNum == 2 {
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						mapvalue |= int64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+						return err
+					} else {
+						mapvalue |= int64(varint)
+						iNdEx = next
 					}
 				} else {
 					iNdEx = entryPreIndex
@@ -11231,19 +10621,11 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Text", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -11263,19 +10645,11 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("State", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -11297,19 +10671,11 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("PlacementGroups", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -11331,19 +10697,11 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("NamedActors", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -11361,19 +10719,11 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -11388,27 +10738,19 @@ func (m *ActorFound) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: ActorFound: wiretype end group for non-group")
+			return strayEndGroup("ActorFound")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: ActorFound: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("ActorFound", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -11416,19 +10758,11 @@ func (m *ActorFound) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("ActorId", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -11450,19 +10784,11 @@ func (m *ActorFound) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Class", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -11482,19 +10808,11 @@ func (m *ActorFound) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Template", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -11514,19 +10832,11 @@ func (m *ActorFound) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -11541,27 +10851,19 @@ func (m *KeyValueEntry) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: KeyValueEntry: wiretype end group for non-group")
+			return strayEndGroup("KeyValueEntry")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: KeyValueEntry: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("KeyValueEntry", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -11569,19 +10871,11 @@ func (m *KeyValueEntry) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Key", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -11601,19 +10895,11 @@ func (m *KeyValueEntry) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Value", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -11635,34 +10921,18 @@ func (m *KeyValueEntry) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Version", wireType)
 			}
 			m.Version = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Version |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Version |= uint64(varint)
+				iNdEx = next
 			}
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -11677,27 +10947,19 @@ func (m *Segment) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Segment: wiretype end group for non-group")
+			return strayEndGroup("Segment")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Segment: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Segment", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -11705,57 +10967,33 @@ func (m *Segment) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Segment", wireType)
 			}
 			m.Segment = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Segment |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Segment |= uint32(varint)
+				iNdEx = next
 			}
 		case 2:
 			if wireType != 0 {
 				return wrongWireType("Size", wireType)
 			}
 			m.Size = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Size |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Size |= uint64(varint)
+				iNdEx = next
 			}
 		case 3:
 			if wireType != 0 {
 				return wrongWireType("File", wireType)
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
 			}
 			m.File = bool(v != 0)
 		case 4:
@@ -11763,34 +11001,18 @@ func (m *Segment) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("NodeFd", wireType)
 			}
 			m.NodeFd = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.NodeFd |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.NodeFd |= uint32(varint)
+				iNdEx = next
 			}
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -11805,27 +11027,19 @@ func (m *GrantRequest) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: GrantRequest: wiretype end group for non-group")
+			return strayEndGroup("GrantRequest")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: GrantRequest: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("GrantRequest", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -11833,95 +11047,55 @@ func (m *GrantRequest) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Id", wireType)
 			}
 			m.Id = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Id |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Id |= uint64(varint)
+				iNdEx = next
 			}
 		case 2:
 			if wireType != 0 {
 				return wrongWireType("Bytes", wireType)
 			}
 			m.Bytes = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Bytes |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Bytes |= uint64(varint)
+				iNdEx = next
 			}
 		case 3:
 			if wireType != 0 {
 				return wrongWireType("CallSite", wireType)
 			}
 			m.CallSite = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.CallSite |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.CallSite |= uint32(varint)
+				iNdEx = next
 			}
 		case 4:
 			if wireType != 0 {
 				return wrongWireType("TimeoutNs", wireType)
 			}
 			m.TimeoutNs = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.TimeoutNs |= int64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.TimeoutNs |= int64(varint)
+				iNdEx = next
 			}
 		case 5:
 			if wireType != 0 {
 				return wrongWireType("Withdraw", wireType)
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
 			}
 			m.Withdraw = bool(v != 0)
 		case 6:
@@ -11929,35 +11103,19 @@ func (m *GrantRequest) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("ByNode", wireType)
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
 			}
 			m.ByNode = bool(v != 0)
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -11972,27 +11130,19 @@ func (m *Grant) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Grant: wiretype end group for non-group")
+			return strayEndGroup("Grant")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Grant: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Grant", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -12000,76 +11150,44 @@ func (m *Grant) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Id", wireType)
 			}
 			m.Id = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Id |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Id |= uint64(varint)
+				iNdEx = next
 			}
 		case 2:
 			if wireType != 0 {
 				return wrongWireType("Bytes", wireType)
 			}
 			m.Bytes = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Bytes |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Bytes |= uint64(varint)
+				iNdEx = next
 			}
 		case 3:
 			if wireType != 0 {
 				return wrongWireType("Segment", wireType)
 			}
 			m.Segment = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Segment |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Segment |= uint32(varint)
+				iNdEx = next
 			}
 		case 4:
 			if wireType != 2 {
 				return wrongWireType("Error", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12093,34 +11211,18 @@ func (m *Grant) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("NodeFd", wireType)
 			}
 			m.NodeFd = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.NodeFd |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.NodeFd |= uint32(varint)
+				iNdEx = next
 			}
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -12135,27 +11237,19 @@ func (m *Freed) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Freed: wiretype end group for non-group")
+			return strayEndGroup("Freed")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Freed: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Freed", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -12163,19 +11257,11 @@ func (m *Freed) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Blocks", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12197,35 +11283,19 @@ func (m *Freed) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("GiveBack", wireType)
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
 			}
 			m.GiveBack = bool(v != 0)
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -12240,27 +11310,19 @@ func (m *Unpin) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Unpin: wiretype end group for non-group")
+			return strayEndGroup("Unpin")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Unpin: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Unpin", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -12268,19 +11330,11 @@ func (m *Unpin) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("ObjectIds", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12298,19 +11352,11 @@ func (m *Unpin) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -12325,27 +11371,19 @@ func (m *SegmentGone) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: SegmentGone: wiretype end group for non-group")
+			return strayEndGroup("SegmentGone")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: SegmentGone: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("SegmentGone", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -12353,34 +11391,18 @@ func (m *SegmentGone) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Segment", wireType)
 			}
 			m.Segment = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Segment |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Segment |= uint32(varint)
+				iNdEx = next
 			}
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -12395,27 +11417,19 @@ func (m *Collect) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Collect: wiretype end group for non-group")
+			return strayEndGroup("Collect")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Collect: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Collect", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -12423,34 +11437,18 @@ func (m *Collect) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("HeldBytes", wireType)
 			}
 			m.HeldBytes = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.HeldBytes |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.HeldBytes |= uint64(varint)
+				iNdEx = next
 			}
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -12482,10 +11480,10 @@ func (m *Execute) UnmarshalVT(dAtA []byte) error {
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Execute: wiretype end group for non-group")
+			return strayEndGroup("Execute")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Execute: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Execute", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -13099,19 +12097,11 @@ func (m *Execute) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -13126,27 +12116,19 @@ func (m *Checkpoint) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Checkpoint: wiretype end group for non-group")
+			return strayEndGroup("Checkpoint")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Checkpoint: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Checkpoint", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -13154,19 +12136,11 @@ func (m *Checkpoint) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("ActorId", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13188,19 +12162,11 @@ func (m *Checkpoint) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("ObjectId", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13222,19 +12188,11 @@ func (m *Checkpoint) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Value", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13252,19 +12210,11 @@ func (m *Checkpoint) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -13296,10 +12246,10 @@ func (m *Done) UnmarshalVT(dAtA []byte) error {
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Done: wiretype end group for non-group")
+			return strayEndGroup("Done")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Done: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Done", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -13465,19 +12415,11 @@ func (m *Done) UnmarshalVT(dAtA []byte) error {
 			}
 			m.ExitWorker = bool(v != 0)
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -13492,27 +12434,19 @@ func (m *Yield) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Yield: wiretype end group for non-group")
+			return strayEndGroup("Yield")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Yield: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Yield", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -13520,57 +12454,33 @@ func (m *Yield) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Handle", wireType)
 			}
 			m.Handle = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Handle |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Handle |= uint64(varint)
+				iNdEx = next
 			}
 		case 2:
 			if wireType != 0 {
 				return wrongWireType("Index", wireType)
 			}
 			m.Index = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Index |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Index |= uint32(varint)
+				iNdEx = next
 			}
 		case 3:
 			if wireType != 2 {
 				return wrongWireType("Value", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13588,19 +12498,11 @@ func (m *Yield) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -13615,27 +12517,19 @@ func (m *Consumed) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Consumed: wiretype end group for non-group")
+			return strayEndGroup("Consumed")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Consumed: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Consumed", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -13643,19 +12537,11 @@ func (m *Consumed) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("ObjectId", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13677,53 +12563,29 @@ func (m *Consumed) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Items", wireType)
 			}
 			m.Items = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Items |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Items |= uint64(varint)
+				iNdEx = next
 			}
 		case 3:
 			if wireType != 0 {
 				return wrongWireType("Handle", wireType)
 			}
 			m.Handle = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Handle |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Handle |= uint64(varint)
+				iNdEx = next
 			}
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -13738,27 +12600,19 @@ func (m *Blocked) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Blocked: wiretype end group for non-group")
+			return strayEndGroup("Blocked")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Blocked: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Blocked", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -13766,53 +12620,29 @@ func (m *Blocked) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Handle", wireType)
 			}
 			m.Handle = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Handle |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Handle |= uint64(varint)
+				iNdEx = next
 			}
 		case 2:
 			if wireType == 0 {
 				var v uint64
-				for shift := uint(0); ; shift += 7 {
-					if shift >= 64 {
-						return protohelpers.ErrIntOverflow
-					}
-					if iNdEx >= l {
-						return io.ErrUnexpectedEOF
-					}
-					b := dAtA[iNdEx]
-					iNdEx++
-					v |= uint64(b&0x7F) << shift
-					if b < 0x80 {
-						break
-					}
+				if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+					return err
+				} else {
+					v |= uint64(varint)
+					iNdEx = next
 				}
 				m.Returned = append(m.Returned, v)
 			} else if wireType == 2 {
 				var packedLen int
-				for shift := uint(0); ; shift += 7 {
-					if shift >= 64 {
-						return protohelpers.ErrIntOverflow
-					}
-					if iNdEx >= l {
-						return io.ErrUnexpectedEOF
-					}
-					b := dAtA[iNdEx]
-					iNdEx++
-					packedLen |= int(b&0x7F) << shift
-					if b < 0x80 {
-						break
-					}
+				if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+					return err
+				} else {
+					packedLen |= int(varint)
+					iNdEx = next
 				}
 				if packedLen < 0 {
 					return protohelpers.ErrInvalidLength
@@ -13837,19 +12667,11 @@ func (m *Blocked) UnmarshalVT(dAtA []byte) error {
 				}
 				for iNdEx < postIndex {
 					var v uint64
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						v |= uint64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+						return err
+					} else {
+						v |= uint64(varint)
+						iNdEx = next
 					}
 					m.Returned = append(m.Returned, v)
 				}
@@ -13861,19 +12683,11 @@ func (m *Blocked) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Awaited", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13895,19 +12709,11 @@ func (m *Blocked) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Asked", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13931,35 +12737,19 @@ func (m *Blocked) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Room", wireType)
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
 			}
 			m.Room = bool(v != 0)
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -13974,27 +12764,19 @@ func (m *Awaited) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Awaited: wiretype end group for non-group")
+			return strayEndGroup("Awaited")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Awaited: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Awaited", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -14002,19 +12784,11 @@ func (m *Awaited) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("ObjectIds", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -14036,34 +12810,18 @@ func (m *Awaited) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Need", wireType)
 			}
 			m.Need = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Need |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Need |= uint32(varint)
+				iNdEx = next
 			}
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -14078,27 +12836,19 @@ func (m *Unblocked) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Unblocked: wiretype end group for non-group")
+			return strayEndGroup("Unblocked")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Unblocked: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Unblocked", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -14106,34 +12856,18 @@ func (m *Unblocked) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Handle", wireType)
 			}
 			m.Handle = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Handle |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Handle |= uint64(varint)
+				iNdEx = next
 			}
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -14148,27 +12882,19 @@ func (m *Revoke) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Revoke: wiretype end group for non-group")
+			return strayEndGroup("Revoke")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Revoke: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Revoke", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -14176,34 +12902,18 @@ func (m *Revoke) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Lane", wireType)
 			}
 			m.Lane = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Lane |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Lane |= uint32(varint)
+				iNdEx = next
 			}
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -14218,27 +12928,19 @@ func (m *Revoked) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Revoked: wiretype end group for non-group")
+			return strayEndGroup("Revoked")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Revoked: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Revoked", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -14246,53 +12948,29 @@ func (m *Revoked) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Lane", wireType)
 			}
 			m.Lane = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Lane |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Lane |= uint32(varint)
+				iNdEx = next
 			}
 		case 2:
 			if wireType == 0 {
 				var v uint64
-				for shift := uint(0); ; shift += 7 {
-					if shift >= 64 {
-						return protohelpers.ErrIntOverflow
-					}
-					if iNdEx >= l {
-						return io.ErrUnexpectedEOF
-					}
-					b := dAtA[iNdEx]
-					iNdEx++
-					v |= uint64(b&0x7F) << shift
-					if b < 0x80 {
-						break
-					}
+				if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+					return err
+				} else {
+					v |= uint64(varint)
+					iNdEx = next
 				}
 				m.Returned = append(m.Returned, v)
 			} else if wireType == 2 {
 				var packedLen int
-				for shift := uint(0); ; shift += 7 {
-					if shift >= 64 {
-						return protohelpers.ErrIntOverflow
-					}
-					if iNdEx >= l {
-						return io.ErrUnexpectedEOF
-					}
-					b := dAtA[iNdEx]
-					iNdEx++
-					packedLen |= int(b&0x7F) << shift
-					if b < 0x80 {
-						break
-					}
+				if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+					return err
+				} else {
+					packedLen |= int(varint)
+					iNdEx = next
 				}
 				if packedLen < 0 {
 					return protohelpers.ErrInvalidLength
@@ -14317,19 +12995,11 @@ func (m *Revoked) UnmarshalVT(dAtA []byte) error {
 				}
 				for iNdEx < postIndex {
 					var v uint64
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						v |= uint64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+						return err
+					} else {
+						v |= uint64(varint)
+						iNdEx = next
 					}
 					m.Returned = append(m.Returned, v)
 				}
@@ -14337,19 +13007,11 @@ func (m *Revoked) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Returned", wireType)
 			}
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -14364,27 +13026,19 @@ func (m *CancelTask) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: CancelTask: wiretype end group for non-group")
+			return strayEndGroup("CancelTask")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: CancelTask: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("CancelTask", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -14392,38 +13046,22 @@ func (m *CancelTask) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Handle", wireType)
 			}
 			m.Handle = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Handle |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Handle |= uint64(varint)
+				iNdEx = next
 			}
 		case 2:
 			if wireType != 2 {
 				return wrongWireType("Reason", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -14439,19 +13077,11 @@ func (m *CancelTask) UnmarshalVT(dAtA []byte) error {
 			m.Reason = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -14466,27 +13096,19 @@ func (m *ActorGone) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: ActorGone: wiretype end group for non-group")
+			return strayEndGroup("ActorGone")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: ActorGone: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("ActorGone", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -14494,19 +13116,11 @@ func (m *ActorGone) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("ActorId", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -14528,38 +13142,22 @@ func (m *ActorGone) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Incarnation", wireType)
 			}
 			m.Incarnation = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Incarnation |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Incarnation |= uint32(varint)
+				iNdEx = next
 			}
 		case 3:
 			if wireType != 2 {
 				return wrongWireType("Death", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -14579,19 +13177,11 @@ func (m *ActorGone) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -14606,27 +13196,19 @@ func (m *Exit) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Exit: wiretype end group for non-group")
+			return strayEndGroup("Exit")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Exit: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Exit", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -14634,19 +13216,11 @@ func (m *Exit) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Reason", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -14662,19 +13236,11 @@ func (m *Exit) UnmarshalVT(dAtA []byte) error {
 			m.Reason = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -14727,10 +13293,10 @@ func (m *Submit) UnmarshalVTUnsafe(dAtA []byte) error {
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Submit: wiretype end group for non-group")
+			return strayEndGroup("Submit")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Submit: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Submit", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -15102,19 +13668,11 @@ func (m *Submit) UnmarshalVTUnsafe(dAtA []byte) error {
 				}
 			}
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -15152,10 +13710,10 @@ func (m *Release) UnmarshalVTUnsafe(dAtA []byte) error {
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Release: wiretype end group for non-group")
+			return strayEndGroup("Release")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Release: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Release", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -15190,19 +13748,11 @@ func (m *Release) UnmarshalVTUnsafe(dAtA []byte) error {
 			m.ObjectIds = dAtA[iNdEx:postIndex]
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -15226,6 +13776,9 @@ func (m *Credit) UnmarshalVTUnsafe(dAtA []byte) error {
 func (m *Vacancy) UnmarshalVTUnsafe(dAtA []byte) error {
 	return m.UnmarshalVT(dAtA)
 }
+func (m *Location) UnmarshalVTUnsafe(dAtA []byte) error {
+	return m.UnmarshalVT(dAtA)
+}
 func (m *Result) UnmarshalVTUnsafe(dAtA []byte) error {
 	return m.UnmarshalVT(dAtA)
 }
@@ -15236,6 +13789,9 @@ func (m *Query) UnmarshalVTUnsafe(dAtA []byte) error {
 	return m.UnmarshalVT(dAtA)
 }
 func (m *ServedModule) UnmarshalVTUnsafe(dAtA []byte) error {
+	return m.UnmarshalVT(dAtA)
+}
+func (m *OfferCode) UnmarshalVTUnsafe(dAtA []byte) error {
 	return m.UnmarshalVT(dAtA)
 }
 func (m *StateCall) UnmarshalVTUnsafe(dAtA []byte) error {

@@ -88,7 +88,7 @@ const (
 	TaskState_TASK_STATE_QUEUED TaskState = 2
 	// A worker has it: it runs, or is next there.
 	TaskState_TASK_STATE_RUNNING TaskState = 3
-	// It runs and waits in a get; its CPUs are lent.
+	// It runs and waits in a get; it has released its CPUs.
 	TaskState_TASK_STATE_BLOCKED TaskState = 4
 	// It returned, and its results are held.
 	TaskState_TASK_STATE_FINISHED TaskState = 5
@@ -677,7 +677,7 @@ type ResourceUse struct {
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// What the node has, units as in Options; memory in bytes.
 	Total int64 `protobuf:"varint,2,opt,name=total,proto3" json:"total,omitempty"`
-	// What nobody has taken; below zero for a while when CPUs that were lent are wanted back.
+	// What nobody has taken; below zero for a while when blocked tasks resume and take their CPUs back.
 	Free          int64 `protobuf:"varint,3,opt,name=free,proto3" json:"free,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -756,7 +756,11 @@ type StoreUse struct {
 	// Bytes that were ever moved to disk.
 	SpilledBytes uint64 `protobuf:"varint,9,opt,name=spilled_bytes,json=spilledBytes,proto3" json:"spilled_bytes,omitempty"`
 	// The directory to which they go; empty when all stays in memory.
-	SpillDir      string `protobuf:"bytes,10,opt,name=spill_dir,json=spillDir,proto3" json:"spill_dir,omitempty"`
+	SpillDir string `protobuf:"bytes,10,opt,name=spill_dir,json=spillDir,proto3" json:"spill_dir,omitempty"`
+	// Bytes of stored values that the node has sent to other nodes since it started.
+	SentBytes uint64 `protobuf:"varint,11,opt,name=sent_bytes,json=sentBytes,proto3" json:"sent_bytes,omitempty"`
+	// Bytes of stored values that the node has received from other nodes since it started.
+	ReceivedBytes uint64 `protobuf:"varint,12,opt,name=received_bytes,json=receivedBytes,proto3" json:"received_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -861,6 +865,20 @@ func (x *StoreUse) GetSpillDir() string {
 	return ""
 }
 
+func (x *StoreUse) GetSentBytes() uint64 {
+	if x != nil {
+		return x.SentBytes
+	}
+	return 0
+}
+
+func (x *StoreUse) GetReceivedBytes() uint64 {
+	if x != nil {
+		return x.ReceivedBytes
+	}
+	return 0
+}
+
 // NodeInfo is a node.
 type NodeInfo struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -872,7 +890,7 @@ type NodeInfo struct {
 	Store *StoreUse `protobuf:"bytes,3,opt,name=store,proto3" json:"store,omitempty"`
 	// Tasks that wait there for resources or a worker.
 	Queued uint32 `protobuf:"varint,4,opt,name=queued,proto3" json:"queued,omitempty"`
-	// How long ago the node was last heard, in nanoseconds; 0 for the node that answers, and where nodes do not beat.
+	// How long ago the node was last heard, in nanoseconds; 0 for the node that answers, and where nodes send no heartbeats.
 	HeardNs int64 `protobuf:"varint,5,opt,name=heard_ns,json=heardNs,proto3" json:"heard_ns,omitempty"`
 	// How far its clock is ahead of that of the node that answers, in nanoseconds, for SCOPE_CLUSTER; 0 when a round trip cannot tell.
 	ClockAheadNs  int64 `protobuf:"varint,6,opt,name=clock_ahead_ns,json=clockAheadNs,proto3" json:"clock_ahead_ns,omitempty"`
@@ -1137,7 +1155,9 @@ type GetStatusResponse struct {
 	// Memory that the node's own process occupies, workers and shared memory not counted; 0 where the system does not say.
 	ResidentBytes uint64 `protobuf:"varint,8,opt,name=resident_bytes,json=residentBytes,proto3" json:"resident_bytes,omitempty"`
 	// Where the control plane keeps its data; empty when it keeps them in memory.
-	ControlDir    string `protobuf:"bytes,9,opt,name=control_dir,json=controlDir,proto3" json:"control_dir,omitempty"`
+	ControlDir string `protobuf:"bytes,9,opt,name=control_dir,json=controlDir,proto3" json:"control_dir,omitempty"`
+	// Id of the cluster, 16 bytes, the same on all its nodes; empty for a node that is alone.
+	ClusterId     []byte `protobuf:"bytes,10,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1233,6 +1253,13 @@ func (x *GetStatusResponse) GetControlDir() string {
 		return x.ControlDir
 	}
 	return ""
+}
+
+func (x *GetStatusResponse) GetClusterId() []byte {
+	if x != nil {
+		return x.ClusterId
+	}
+	return nil
 }
 
 // GetClockRequest asks for the time.
@@ -2335,7 +2362,9 @@ type ObjectInfo struct {
 	// Whether the value lies on disk, because the object store had no room for it.
 	OnDisk bool `protobuf:"varint,11,opt,name=on_disk,json=onDisk,proto3" json:"on_disk,omitempty"`
 	// The node where its value lies, 16 bytes; empty while it is pending.
-	NodeId        []byte `protobuf:"bytes,12,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	NodeId []byte `protobuf:"bytes,12,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// The nodes whose object stores have the value, 16 bytes each. It is set only for a request with `copies`.
+	CopyNodeIds   [][]byte `protobuf:"bytes,13,rep,name=copy_node_ids,json=copyNodeIds,proto3" json:"copy_node_ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2454,6 +2483,13 @@ func (x *ObjectInfo) GetNodeId() []byte {
 	return nil
 }
 
+func (x *ObjectInfo) GetCopyNodeIds() [][]byte {
+	if x != nil {
+		return x.CopyNodeIds
+	}
+	return nil
+}
+
 // ListObjectsRequest asks for objects. Filters that are set must all match.
 type ListObjectsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2470,7 +2506,9 @@ type ListObjectsRequest struct {
 	// Where to go on, of the answer before; empty is the beginning.
 	PageToken []byte `protobuf:"bytes,6,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	// Whose objects.
-	Scope         Scope `protobuf:"varint,7,opt,name=scope,proto3,enum=mobula.v1.Scope" json:"scope,omitempty"`
+	Scope Scope `protobuf:"varint,7,opt,name=scope,proto3,enum=mobula.v1.Scope" json:"scope,omitempty"`
+	// With object_id: asks which nodes in the scope have a copy of the value. The other filters are ignored.
+	Copies        bool `protobuf:"varint,8,opt,name=copies,proto3" json:"copies,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2554,6 +2592,13 @@ func (x *ListObjectsRequest) GetScope() Scope {
 	return Scope_SCOPE_UNSPECIFIED
 }
 
+func (x *ListObjectsRequest) GetCopies() bool {
+	if x != nil {
+		return x.Copies
+	}
+	return false
+}
+
 // ListObjectsResponse has the objects.
 type ListObjectsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2634,8 +2679,10 @@ type ListNodesRequest struct {
 	Limit uint32 `protobuf:"varint,1,opt,name=limit,proto3" json:"limit,omitempty"`
 	// Where to go on, of the answer before; empty is the beginning.
 	PageToken []byte `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
-	// SCOPE_CLUSTER has each node tell of itself; else the others are told of by their last beats.
-	Scope         Scope `protobuf:"varint,3,opt,name=scope,proto3,enum=mobula.v1.Scope" json:"scope,omitempty"`
+	// With SCOPE_CLUSTER, each node reports its own state. Otherwise the other nodes are described by their last heartbeats.
+	Scope Scope `protobuf:"varint,3,opt,name=scope,proto3,enum=mobula.v1.Scope" json:"scope,omitempty"`
+	// With SCOPE_CLUSTER, the clocks of the nodes are not compared, which saves five calls to each node.
+	WithoutClocks bool `protobuf:"varint,4,opt,name=without_clocks,json=withoutClocks,proto3" json:"without_clocks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2689,6 +2736,13 @@ func (x *ListNodesRequest) GetScope() Scope {
 		return x.Scope
 	}
 	return Scope_SCOPE_UNSPECIFIED
+}
+
+func (x *ListNodesRequest) GetWithoutClocks() bool {
+	if x != nil {
+		return x.WithoutClocks
+	}
+	return false
 }
 
 // ListNodesResponse has the nodes.
@@ -3309,7 +3363,9 @@ type PlacementGroupRow struct {
 	// Its job, 16 bytes.
 	JobId []byte `protobuf:"bytes,2,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
 	// Whether it outlives its job.
-	Detached      bool `protobuf:"varint,3,opt,name=detached,proto3" json:"detached,omitempty"`
+	Detached bool `protobuf:"varint,3,opt,name=detached,proto3" json:"detached,omitempty"`
+	// The namespace of its job. Older nodes leave it empty.
+	Namespace     string `protobuf:"bytes,4,opt,name=namespace,proto3" json:"namespace,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3365,6 +3421,13 @@ func (x *PlacementGroupRow) GetDetached() bool {
 	return false
 }
 
+func (x *PlacementGroupRow) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
 // ListPlacementGroupsRequest asks for placement groups. Filters that are set must all match.
 type ListPlacementGroupsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3377,9 +3440,11 @@ type ListPlacementGroupsRequest struct {
 	// Where to go on, of the answer before; empty is the beginning.
 	PageToken []byte `protobuf:"bytes,4,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	// Whose groups.
-	Scope         Scope `protobuf:"varint,5,opt,name=scope,proto3,enum=mobula.v1.Scope" json:"scope,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Scope Scope `protobuf:"varint,5,opt,name=scope,proto3,enum=mobula.v1.Scope" json:"scope,omitempty"`
+	// Only this group, 16 bytes; empty for all. Older nodes ignore it.
+	PlacementGroupId []byte `protobuf:"bytes,6,opt,name=placement_group_id,json=placementGroupId,proto3" json:"placement_group_id,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ListPlacementGroupsRequest) Reset() {
@@ -3445,6 +3510,13 @@ func (x *ListPlacementGroupsRequest) GetScope() Scope {
 		return x.Scope
 	}
 	return Scope_SCOPE_UNSPECIFIED
+}
+
+func (x *ListPlacementGroupsRequest) GetPlacementGroupId() []byte {
+	if x != nil {
+		return x.PlacementGroupId
+	}
+	return nil
 }
 
 // ListPlacementGroupsResponse has the placement groups.
@@ -4749,7 +4821,7 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	"\vResourceUse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05total\x18\x02 \x01(\x03R\x05total\x12\x12\n" +
-	"\x04free\x18\x03 \x01(\x03R\x04free\"\xc7\x02\n" +
+	"\x04free\x18\x03 \x01(\x03R\x04free\"\x8d\x03\n" +
 	"\bStoreUse\x12%\n" +
 	"\x0ecapacity_bytes\x18\x01 \x01(\x04R\rcapacityBytes\x12\x1d\n" +
 	"\n" +
@@ -4763,7 +4835,10 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	"disk_bytes\x18\b \x01(\x04R\tdiskBytes\x12#\n" +
 	"\rspilled_bytes\x18\t \x01(\x04R\fspilledBytes\x12\x1b\n" +
 	"\tspill_dir\x18\n" +
-	" \x01(\tR\bspillDir\"\xf3\x01\n" +
+	" \x01(\tR\bspillDir\x12\x1d\n" +
+	"\n" +
+	"sent_bytes\x18\v \x01(\x04R\tsentBytes\x12%\n" +
+	"\x0ereceived_bytes\x18\f \x01(\x04R\rreceivedBytes\"\xf3\x01\n" +
 	"\bNodeInfo\x12-\n" +
 	"\x06record\x18\x01 \x01(\v2\x15.mobula.v1.NodeRecordR\x06record\x124\n" +
 	"\tresources\x18\x02 \x03(\v2\x16.mobula.v1.ResourceUseR\tresources\x12)\n" +
@@ -4780,7 +4855,7 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	"\bstarting\x18\x01 \x01(\rR\bstarting\x12\x12\n" +
 	"\x04idle\x18\x02 \x01(\rR\x04idle\x12\x12\n" +
 	"\x04busy\x18\x03 \x01(\rR\x04busy\"\x12\n" +
-	"\x10GetStatusRequest\"\xd2\x02\n" +
+	"\x10GetStatusRequest\"\xf1\x02\n" +
 	"\x11GetStatusResponse\x12'\n" +
 	"\x04node\x18\x01 \x01(\v2\x13.mobula.v1.NodeInfoR\x04node\x12&\n" +
 	"\x0fstarted_unix_ns\x18\x02 \x01(\x03R\rstartedUnixNs\x12+\n" +
@@ -4791,7 +4866,10 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	"\aobjects\x18\a \x01(\x04R\aobjects\x12%\n" +
 	"\x0eresident_bytes\x18\b \x01(\x04R\rresidentBytes\x12\x1f\n" +
 	"\vcontrol_dir\x18\t \x01(\tR\n" +
-	"controlDir\"\x11\n" +
+	"controlDir\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\n" +
+	" \x01(\fR\tclusterId\"\x11\n" +
 	"\x0fGetClockRequest\"+\n" +
 	"\x10GetClockResponse\x12\x17\n" +
 	"\aunix_ns\x18\x01 \x01(\x03R\x06unixNs\"\x86\b\n" +
@@ -4891,7 +4969,7 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	"\x03pid\x18\x01 \x01(\x05R\x03pid\x12\x16\n" +
 	"\x06worker\x18\x02 \x01(\bR\x06worker\x12\x14\n" +
 	"\x05holds\x18\x03 \x01(\rR\x05holds\x12\x17\n" +
-	"\anode_id\x18\x04 \x01(\fR\x06nodeId\"\xfe\x02\n" +
+	"\anode_id\x18\x04 \x01(\fR\x06nodeId\"\xa2\x03\n" +
 	"\n" +
 	"ObjectInfo\x12\x1b\n" +
 	"\tobject_id\x18\x01 \x01(\fR\bobjectId\x12\x15\n" +
@@ -4907,7 +4985,8 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	"\bfunction\x18\n" +
 	" \x01(\tR\bfunction\x12\x17\n" +
 	"\aon_disk\x18\v \x01(\bR\x06onDisk\x12\x17\n" +
-	"\anode_id\x18\f \x01(\fR\x06nodeId\"\xf9\x01\n" +
+	"\anode_id\x18\f \x01(\fR\x06nodeId\x12\"\n" +
+	"\rcopy_node_ids\x18\r \x03(\fR\vcopyNodeIds\"\x91\x02\n" +
 	"\x12ListObjectsRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\rR\x05limit\x12,\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x16.mobula.v1.ObjectStateR\x05state\x12\x15\n" +
@@ -4916,17 +4995,19 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	"\tobject_id\x18\x05 \x01(\fR\bobjectId\x12\x1d\n" +
 	"\n" +
 	"page_token\x18\x06 \x01(\fR\tpageToken\x12&\n" +
-	"\x05scope\x18\a \x01(\x0e2\x10.mobula.v1.ScopeR\x05scope\"\xb5\x01\n" +
+	"\x05scope\x18\a \x01(\x0e2\x10.mobula.v1.ScopeR\x05scope\x12\x16\n" +
+	"\x06copies\x18\b \x01(\bR\x06copies\"\xb5\x01\n" +
 	"\x13ListObjectsResponse\x12/\n" +
 	"\aobjects\x18\x01 \x03(\v2\x15.mobula.v1.ObjectInfoR\aobjects\x12\x14\n" +
 	"\x05total\x18\x02 \x01(\x04R\x05total\x12&\n" +
 	"\x0fnext_page_token\x18\x03 \x01(\fR\rnextPageToken\x12/\n" +
-	"\bcoverage\x18\x04 \x01(\v2\x13.mobula.v1.CoverageR\bcoverage\"o\n" +
+	"\bcoverage\x18\x04 \x01(\v2\x13.mobula.v1.CoverageR\bcoverage\"\x96\x01\n" +
 	"\x10ListNodesRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\rR\x05limit\x12\x1d\n" +
 	"\n" +
 	"page_token\x18\x02 \x01(\fR\tpageToken\x12&\n" +
-	"\x05scope\x18\x03 \x01(\x0e2\x10.mobula.v1.ScopeR\x05scope\"\xad\x01\n" +
+	"\x05scope\x18\x03 \x01(\x0e2\x10.mobula.v1.ScopeR\x05scope\x12%\n" +
+	"\x0ewithout_clocks\x18\x04 \x01(\bR\rwithoutClocks\"\xad\x01\n" +
 	"\x11ListNodesResponse\x12)\n" +
 	"\x05nodes\x18\x01 \x03(\v2\x13.mobula.v1.NodeInfoR\x05nodes\x12\x14\n" +
 	"\x05total\x18\x02 \x01(\x04R\x05total\x12&\n" +
@@ -4976,18 +5057,20 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	"\aworkers\x18\x01 \x03(\v2\x15.mobula.v1.WorkerInfoR\aworkers\x12\x14\n" +
 	"\x05total\x18\x02 \x01(\x04R\x05total\x12&\n" +
 	"\x0fnext_page_token\x18\x03 \x01(\fR\rnextPageToken\x12/\n" +
-	"\bcoverage\x18\x04 \x01(\v2\x13.mobula.v1.CoverageR\bcoverage\"y\n" +
+	"\bcoverage\x18\x04 \x01(\v2\x13.mobula.v1.CoverageR\bcoverage\"\x97\x01\n" +
 	"\x11PlacementGroupRow\x121\n" +
 	"\x04info\x18\x01 \x01(\v2\x1d.mobula.v1.PlacementGroupInfoR\x04info\x12\x15\n" +
 	"\x06job_id\x18\x02 \x01(\fR\x05jobId\x12\x1a\n" +
-	"\bdetached\x18\x03 \x01(\bR\bdetached\"\xcb\x01\n" +
+	"\bdetached\x18\x03 \x01(\bR\bdetached\x12\x1c\n" +
+	"\tnamespace\x18\x04 \x01(\tR\tnamespace\"\xf9\x01\n" +
 	"\x1aListPlacementGroupsRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\rR\x05limit\x129\n" +
 	"\x05state\x18\x02 \x01(\x0e2#.mobula.v1.PlacementGroupInfo.StateR\x05state\x12\x15\n" +
 	"\x06job_id\x18\x03 \x01(\fR\x05jobId\x12\x1d\n" +
 	"\n" +
 	"page_token\x18\x04 \x01(\fR\tpageToken\x12&\n" +
-	"\x05scope\x18\x05 \x01(\x0e2\x10.mobula.v1.ScopeR\x05scope\"\xc2\x01\n" +
+	"\x05scope\x18\x05 \x01(\x0e2\x10.mobula.v1.ScopeR\x05scope\x12,\n" +
+	"\x12placement_group_id\x18\x06 \x01(\fR\x10placementGroupId\"\xc2\x01\n" +
 	"\x1bListPlacementGroupsResponse\x124\n" +
 	"\x06groups\x18\x01 \x03(\v2\x1c.mobula.v1.PlacementGroupRowR\x06groups\x12\x14\n" +
 	"\x05total\x18\x02 \x01(\x04R\x05total\x12&\n" +

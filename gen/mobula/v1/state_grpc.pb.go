@@ -59,7 +59,7 @@ type NodeServiceClient interface {
 	ListTasks(ctx context.Context, in *ListTasksRequest, opts ...grpc.CallOption) (*ListTasksResponse, error)
 	// SummarizeTasks counts the tasks that ListTasks would list, however many.
 	SummarizeTasks(ctx context.Context, in *SummarizeTasksRequest, opts ...grpc.CallOption) (*SummarizeTasksResponse, error)
-	// ListActors lists actors, those of former lives of the node too, oldest first.
+	// ListActors lists actors, including those of earlier epochs of the node, oldest first.
 	ListActors(ctx context.Context, in *ListActorsRequest, opts ...grpc.CallOption) (*ListActorsResponse, error)
 	// ListObjects lists objects, the largest first.
 	ListObjects(ctx context.Context, in *ListObjectsRequest, opts ...grpc.CallOption) (*ListObjectsResponse, error)
@@ -287,7 +287,7 @@ type NodeServiceServer interface {
 	ListTasks(context.Context, *ListTasksRequest) (*ListTasksResponse, error)
 	// SummarizeTasks counts the tasks that ListTasks would list, however many.
 	SummarizeTasks(context.Context, *SummarizeTasksRequest) (*SummarizeTasksResponse, error)
-	// ListActors lists actors, those of former lives of the node too, oldest first.
+	// ListActors lists actors, including those of earlier epochs of the node, oldest first.
 	ListActors(context.Context, *ListActorsRequest) (*ListActorsResponse, error)
 	// ListObjects lists objects, the largest first.
 	ListObjects(context.Context, *ListObjectsRequest) (*ListObjectsResponse, error)

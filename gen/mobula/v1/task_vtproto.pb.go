@@ -5,7 +5,6 @@
 package mobulav1
 
 import (
-	fmt "fmt"
 	protohelpers "github.com/planetscale/vtprotobuf/protohelpers"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	io "io"
@@ -61,7 +60,7 @@ func (m *SchedulingStrategy_NodeAffinity) MarshalToSizedBufferVT(dAtA []byte) (i
 	if len(m.NodeId) > 0 {
 		i -= len(m.NodeId)
 		copy(dAtA[i:], m.NodeId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.NodeId)))
+		i = writeVarint(dAtA, i, uint64(len(m.NodeId)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -109,14 +108,14 @@ func (m *SchedulingStrategy_PlacementGroup) MarshalToSizedBufferVT(dAtA []byte) 
 		dAtA[i] = 0x18
 	}
 	if m.BundleIndex != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.BundleIndex))
+		i = writeVarint(dAtA, i, uint64(m.BundleIndex))
 		i--
 		dAtA[i] = 0x10
 	}
 	if len(m.PlacementGroupId) > 0 {
 		i -= len(m.PlacementGroupId)
 		copy(dAtA[i:], m.PlacementGroupId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.PlacementGroupId)))
+		i = writeVarint(dAtA, i, uint64(len(m.PlacementGroupId)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -159,15 +158,15 @@ func (m *SchedulingStrategy_NodeLabels) MarshalToSizedBufferVT(dAtA []byte) (int
 			baseI := i
 			i -= len(v)
 			copy(dAtA[i:], v)
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(v)))
+			i = writeVarint(dAtA, i, uint64(len(v)))
 			i--
 			dAtA[i] = 0x12
 			i -= len(k)
 			copy(dAtA[i:], k)
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(k)))
+			i = writeVarint(dAtA, i, uint64(len(k)))
 			i--
 			dAtA[i] = 0xa
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(baseI-i))
+			i = writeVarint(dAtA, i, uint64(baseI-i))
 			i--
 			dAtA[i] = 0x12
 		}
@@ -178,15 +177,15 @@ func (m *SchedulingStrategy_NodeLabels) MarshalToSizedBufferVT(dAtA []byte) (int
 			baseI := i
 			i -= len(v)
 			copy(dAtA[i:], v)
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(v)))
+			i = writeVarint(dAtA, i, uint64(len(v)))
 			i--
 			dAtA[i] = 0x12
 			i -= len(k)
 			copy(dAtA[i:], k)
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(k)))
+			i = writeVarint(dAtA, i, uint64(len(k)))
 			i--
 			dAtA[i] = 0xa
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(baseI-i))
+			i = writeVarint(dAtA, i, uint64(baseI-i))
 			i--
 			dAtA[i] = 0xa
 		}
@@ -266,11 +265,11 @@ func (m *SchedulingStrategy_NodeAffinity_) MarshalToSizedBufferVT(dAtA []byte) (
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x12
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x12
 	}
@@ -289,11 +288,11 @@ func (m *SchedulingStrategy_PlacementGroup_) MarshalToSizedBufferVT(dAtA []byte)
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x1a
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x1a
 	}
@@ -312,11 +311,11 @@ func (m *SchedulingStrategy_NodeLabels_) MarshalToSizedBufferVT(dAtA []byte) (in
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x22
 	} else {
-		i = protohelpers.EncodeVarint(dAtA, i, 0)
+		i = writeVarint(dAtA, i, 0)
 		i--
 		dAtA[i] = 0x22
 	}
@@ -353,7 +352,7 @@ func (m *Options) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if m.ObjectStoreMemory != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.ObjectStoreMemory))
+		i = writeVarint(dAtA, i, uint64(m.ObjectStoreMemory))
 		i--
 		dAtA[i] = 0x2
 		i--
@@ -389,15 +388,15 @@ func (m *Options) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			baseI := i
 			i -= len(v)
 			copy(dAtA[i:], v)
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(v)))
+			i = writeVarint(dAtA, i, uint64(len(v)))
 			i--
 			dAtA[i] = 0x12
 			i -= len(k)
 			copy(dAtA[i:], k)
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(k)))
+			i = writeVarint(dAtA, i, uint64(len(k)))
 			i--
 			dAtA[i] = 0xa
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(baseI-i))
+			i = writeVarint(dAtA, i, uint64(baseI-i))
 			i--
 			dAtA[i] = 0x1
 			i--
@@ -405,7 +404,7 @@ func (m *Options) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		}
 	}
 	if m.Isolation != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Isolation))
+		i = writeVarint(dAtA, i, uint64(m.Isolation))
 		i--
 		dAtA[i] = 0x1
 		i--
@@ -414,7 +413,7 @@ func (m *Options) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.RuntimeEnv) > 0 {
 		i -= len(m.RuntimeEnv)
 		copy(dAtA[i:], m.RuntimeEnv)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.RuntimeEnv)))
+		i = writeVarint(dAtA, i, uint64(len(m.RuntimeEnv)))
 		i--
 		dAtA[i] = 0x1
 		i--
@@ -426,15 +425,15 @@ func (m *Options) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			baseI := i
 			i -= len(v)
 			copy(dAtA[i:], v)
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(v)))
+			i = writeVarint(dAtA, i, uint64(len(v)))
 			i--
 			dAtA[i] = 0x12
 			i -= len(k)
 			copy(dAtA[i:], k)
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(k)))
+			i = writeVarint(dAtA, i, uint64(len(k)))
 			i--
 			dAtA[i] = 0xa
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(baseI-i))
+			i = writeVarint(dAtA, i, uint64(baseI-i))
 			i--
 			dAtA[i] = 0x1
 			i--
@@ -456,7 +455,7 @@ func (m *Options) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.Namespace) > 0 {
 		i -= len(m.Namespace)
 		copy(dAtA[i:], m.Namespace)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Namespace)))
+		i = writeVarint(dAtA, i, uint64(len(m.Namespace)))
 		i--
 		dAtA[i] = 0x1
 		i--
@@ -465,14 +464,14 @@ func (m *Options) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.Name) > 0 {
 		i -= len(m.Name)
 		copy(dAtA[i:], m.Name)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Name)))
+		i = writeVarint(dAtA, i, uint64(len(m.Name)))
 		i--
 		dAtA[i] = 0x1
 		i--
 		dAtA[i] = 0xc2
 	}
 	if m.Lifetime != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Lifetime))
+		i = writeVarint(dAtA, i, uint64(m.Lifetime))
 		i--
 		dAtA[i] = 0x1
 		i--
@@ -493,7 +492,7 @@ func (m *Options) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.ConcurrencyGroup) > 0 {
 		i -= len(m.ConcurrencyGroup)
 		copy(dAtA[i:], m.ConcurrencyGroup)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.ConcurrencyGroup)))
+		i = writeVarint(dAtA, i, uint64(len(m.ConcurrencyGroup)))
 		i--
 		dAtA[i] = 0x1
 		i--
@@ -503,15 +502,15 @@ func (m *Options) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		for k := range m.ConcurrencyGroups {
 			v := m.ConcurrencyGroups[k]
 			baseI := i
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(v))
+			i = writeVarint(dAtA, i, uint64(v))
 			i--
 			dAtA[i] = 0x10
 			i -= len(k)
 			copy(dAtA[i:], k)
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(k)))
+			i = writeVarint(dAtA, i, uint64(len(k)))
 			i--
 			dAtA[i] = 0xa
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(baseI-i))
+			i = writeVarint(dAtA, i, uint64(baseI-i))
 			i--
 			dAtA[i] = 0x1
 			i--
@@ -519,35 +518,35 @@ func (m *Options) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		}
 	}
 	if m.MaxConcurrency != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.MaxConcurrency))
+		i = writeVarint(dAtA, i, uint64(m.MaxConcurrency))
 		i--
 		dAtA[i] = 0x1
 		i--
 		dAtA[i] = 0x98
 	}
 	if m.MaxPendingCalls != nil {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(*m.MaxPendingCalls))
+		i = writeVarint(dAtA, i, uint64(*m.MaxPendingCalls))
 		i--
 		dAtA[i] = 0x1
 		i--
 		dAtA[i] = 0x90
 	}
 	if m.MaxTaskRetries != nil {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(*m.MaxTaskRetries))
+		i = writeVarint(dAtA, i, uint64(*m.MaxTaskRetries))
 		i--
 		dAtA[i] = 0x1
 		i--
 		dAtA[i] = 0x88
 	}
 	if m.MaxRestarts != nil {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(*m.MaxRestarts))
+		i = writeVarint(dAtA, i, uint64(*m.MaxRestarts))
 		i--
 		dAtA[i] = 0x1
 		i--
 		dAtA[i] = 0x80
 	}
 	if m.MaxCalls != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.MaxCalls))
+		i = writeVarint(dAtA, i, uint64(m.MaxCalls))
 		i--
 		dAtA[i] = 0x78
 	}
@@ -555,7 +554,7 @@ func (m *Options) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		for iNdEx := len(m.RetryExceptionNames) - 1; iNdEx >= 0; iNdEx-- {
 			i -= len(m.RetryExceptionNames[iNdEx])
 			copy(dAtA[i:], m.RetryExceptionNames[iNdEx])
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.RetryExceptionNames[iNdEx])))
+			i = writeVarint(dAtA, i, uint64(len(m.RetryExceptionNames[iNdEx])))
 			i--
 			dAtA[i] = 0x72
 		}
@@ -571,12 +570,12 @@ func (m *Options) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x68
 	}
 	if m.MaxRetries != nil {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(*m.MaxRetries))
+		i = writeVarint(dAtA, i, uint64(*m.MaxRetries))
 		i--
 		dAtA[i] = 0x60
 	}
 	if m.GeneratorBackpressure != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.GeneratorBackpressure))
+		i = writeVarint(dAtA, i, uint64(m.GeneratorBackpressure))
 		i--
 		dAtA[i] = 0x58
 	}
@@ -591,7 +590,7 @@ func (m *Options) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x50
 	}
 	if m.NumReturns != nil {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(*m.NumReturns))
+		i = writeVarint(dAtA, i, uint64(*m.NumReturns))
 		i--
 		dAtA[i] = 0x48
 	}
@@ -601,7 +600,7 @@ func (m *Options) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x42
 	}
@@ -609,7 +608,7 @@ func (m *Options) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		for iNdEx := len(m.FallbackStrategy) - 1; iNdEx >= 0; iNdEx-- {
 			i -= len(m.FallbackStrategy[iNdEx])
 			copy(dAtA[i:], m.FallbackStrategy[iNdEx])
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.FallbackStrategy[iNdEx])))
+			i = writeVarint(dAtA, i, uint64(len(m.FallbackStrategy[iNdEx])))
 			i--
 			dAtA[i] = 0x3a
 		}
@@ -620,15 +619,15 @@ func (m *Options) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			baseI := i
 			i -= len(v)
 			copy(dAtA[i:], v)
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(v)))
+			i = writeVarint(dAtA, i, uint64(len(v)))
 			i--
 			dAtA[i] = 0x12
 			i -= len(k)
 			copy(dAtA[i:], k)
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(k)))
+			i = writeVarint(dAtA, i, uint64(len(k)))
 			i--
 			dAtA[i] = 0xa
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(baseI-i))
+			i = writeVarint(dAtA, i, uint64(baseI-i))
 			i--
 			dAtA[i] = 0x32
 		}
@@ -636,7 +635,7 @@ func (m *Options) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.AcceleratorType) > 0 {
 		i -= len(m.AcceleratorType)
 		copy(dAtA[i:], m.AcceleratorType)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.AcceleratorType)))
+		i = writeVarint(dAtA, i, uint64(len(m.AcceleratorType)))
 		i--
 		dAtA[i] = 0x2a
 	}
@@ -644,31 +643,31 @@ func (m *Options) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		for k := range m.Resources {
 			v := m.Resources[k]
 			baseI := i
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(v))
+			i = writeVarint(dAtA, i, uint64(v))
 			i--
 			dAtA[i] = 0x10
 			i -= len(k)
 			copy(dAtA[i:], k)
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(k)))
+			i = writeVarint(dAtA, i, uint64(len(k)))
 			i--
 			dAtA[i] = 0xa
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(baseI-i))
+			i = writeVarint(dAtA, i, uint64(baseI-i))
 			i--
 			dAtA[i] = 0x22
 		}
 	}
 	if m.Memory != nil {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(*m.Memory))
+		i = writeVarint(dAtA, i, uint64(*m.Memory))
 		i--
 		dAtA[i] = 0x18
 	}
 	if m.NumGpus != nil {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(*m.NumGpus))
+		i = writeVarint(dAtA, i, uint64(*m.NumGpus))
 		i--
 		dAtA[i] = 0x10
 	}
 	if m.NumCpus != nil {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(*m.NumCpus))
+		i = writeVarint(dAtA, i, uint64(*m.NumCpus))
 		i--
 		dAtA[i] = 0x8
 	}
@@ -708,21 +707,21 @@ func (m *Template) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.Contract) > 0 {
 		i -= len(m.Contract)
 		copy(dAtA[i:], m.Contract)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Contract)))
+		i = writeVarint(dAtA, i, uint64(len(m.Contract)))
 		i--
 		dAtA[i] = 0x6a
 	}
 	if len(m.Executable) > 0 {
 		i -= len(m.Executable)
 		copy(dAtA[i:], m.Executable)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Executable)))
+		i = writeVarint(dAtA, i, uint64(len(m.Executable)))
 		i--
 		dAtA[i] = 0x62
 	}
 	if len(m.Description) > 0 {
 		i -= len(m.Description)
 		copy(dAtA[i:], m.Description)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Description)))
+		i = writeVarint(dAtA, i, uint64(len(m.Description)))
 		i--
 		dAtA[i] = 0x5a
 	}
@@ -739,14 +738,14 @@ func (m *Template) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.Definition) > 0 {
 		i -= len(m.Definition)
 		copy(dAtA[i:], m.Definition)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Definition)))
+		i = writeVarint(dAtA, i, uint64(len(m.Definition)))
 		i--
 		dAtA[i] = 0x4a
 	}
 	if len(m.Class) > 0 {
 		i -= len(m.Class)
 		copy(dAtA[i:], m.Class)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Class)))
+		i = writeVarint(dAtA, i, uint64(len(m.Class)))
 		i--
 		dAtA[i] = 0x42
 	}
@@ -756,39 +755,39 @@ func (m *Template) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x3a
 	}
 	if m.NumReturns != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.NumReturns))
+		i = writeVarint(dAtA, i, uint64(m.NumReturns))
 		i--
 		dAtA[i] = 0x30
 	}
 	if m.Fingerprint != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Fingerprint))
+		i = writeVarint(dAtA, i, uint64(m.Fingerprint))
 		i--
 		dAtA[i] = 0x28
 	}
 	if m.Language != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Language))
+		i = writeVarint(dAtA, i, uint64(m.Language))
 		i--
 		dAtA[i] = 0x20
 	}
 	if len(m.Name) > 0 {
 		i -= len(m.Name)
 		copy(dAtA[i:], m.Name)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Name)))
+		i = writeVarint(dAtA, i, uint64(len(m.Name)))
 		i--
 		dAtA[i] = 0x1a
 	}
 	if m.Kind != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Kind))
+		i = writeVarint(dAtA, i, uint64(m.Kind))
 		i--
 		dAtA[i] = 0x10
 	}
 	if m.Id != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Id))
+		i = writeVarint(dAtA, i, uint64(m.Id))
 		i--
 		dAtA[i] = 0x8
 	}
@@ -910,7 +909,7 @@ func (m *SchedulingStrategy_NodeAffinity) SizeVT() (n int) {
 	_ = l
 	l = len(m.NodeId)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Soft {
 		n += 2
@@ -927,10 +926,10 @@ func (m *SchedulingStrategy_PlacementGroup) SizeVT() (n int) {
 	_ = l
 	l = len(m.PlacementGroupId)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.BundleIndex != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.BundleIndex))
+		n += 1 + varintSize(uint64(m.BundleIndex))
 	}
 	if m.CaptureChildTasks {
 		n += 2
@@ -949,16 +948,16 @@ func (m *SchedulingStrategy_NodeLabels) SizeVT() (n int) {
 		for k, v := range m.Hard {
 			_ = k
 			_ = v
-			mapEntrySize := 1 + len(k) + protohelpers.SizeOfVarint(uint64(len(k))) + 1 + len(v) + protohelpers.SizeOfVarint(uint64(len(v)))
-			n += mapEntrySize + 1 + protohelpers.SizeOfVarint(uint64(mapEntrySize))
+			mapEntrySize := 1 + len(k) + varintSize(uint64(len(k))) + 1 + len(v) + varintSize(uint64(len(v)))
+			n += mapEntrySize + 1 + varintSize(uint64(mapEntrySize))
 		}
 	}
 	if len(m.Soft) > 0 {
 		for k, v := range m.Soft {
 			_ = k
 			_ = v
-			mapEntrySize := 1 + len(k) + protohelpers.SizeOfVarint(uint64(len(k))) + 1 + len(v) + protohelpers.SizeOfVarint(uint64(len(v)))
-			n += mapEntrySize + 1 + protohelpers.SizeOfVarint(uint64(mapEntrySize))
+			mapEntrySize := 1 + len(k) + varintSize(uint64(len(k))) + 1 + len(v) + varintSize(uint64(len(v)))
+			n += mapEntrySize + 1 + varintSize(uint64(mapEntrySize))
 		}
 	}
 	n += len(m.unknownFields)
@@ -995,7 +994,7 @@ func (m *SchedulingStrategy_NodeAffinity_) SizeVT() (n int) {
 	_ = l
 	if m.NodeAffinity != nil {
 		l = m.NodeAffinity.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -1009,7 +1008,7 @@ func (m *SchedulingStrategy_PlacementGroup_) SizeVT() (n int) {
 	_ = l
 	if m.PlacementGroup != nil {
 		l = m.PlacementGroup.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -1023,7 +1022,7 @@ func (m *SchedulingStrategy_NodeLabels_) SizeVT() (n int) {
 	_ = l
 	if m.NodeLabels != nil {
 		l = m.NodeLabels.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	} else {
 		n += 3
 	}
@@ -1036,55 +1035,55 @@ func (m *Options) SizeVT() (n int) {
 	var l int
 	_ = l
 	if m.NumCpus != nil {
-		n += 1 + protohelpers.SizeOfVarint(uint64(*m.NumCpus))
+		n += 1 + varintSize(uint64(*m.NumCpus))
 	}
 	if m.NumGpus != nil {
-		n += 1 + protohelpers.SizeOfVarint(uint64(*m.NumGpus))
+		n += 1 + varintSize(uint64(*m.NumGpus))
 	}
 	if m.Memory != nil {
-		n += 1 + protohelpers.SizeOfVarint(uint64(*m.Memory))
+		n += 1 + varintSize(uint64(*m.Memory))
 	}
 	if len(m.Resources) > 0 {
 		for k, v := range m.Resources {
 			_ = k
 			_ = v
-			mapEntrySize := 1 + len(k) + protohelpers.SizeOfVarint(uint64(len(k))) + 1 + protohelpers.SizeOfVarint(uint64(v))
-			n += mapEntrySize + 1 + protohelpers.SizeOfVarint(uint64(mapEntrySize))
+			mapEntrySize := 1 + len(k) + varintSize(uint64(len(k))) + 1 + varintSize(uint64(v))
+			n += mapEntrySize + 1 + varintSize(uint64(mapEntrySize))
 		}
 	}
 	l = len(m.AcceleratorType)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if len(m.LabelSelector) > 0 {
 		for k, v := range m.LabelSelector {
 			_ = k
 			_ = v
-			mapEntrySize := 1 + len(k) + protohelpers.SizeOfVarint(uint64(len(k))) + 1 + len(v) + protohelpers.SizeOfVarint(uint64(len(v)))
-			n += mapEntrySize + 1 + protohelpers.SizeOfVarint(uint64(mapEntrySize))
+			mapEntrySize := 1 + len(k) + varintSize(uint64(len(k))) + 1 + len(v) + varintSize(uint64(len(v)))
+			n += mapEntrySize + 1 + varintSize(uint64(mapEntrySize))
 		}
 	}
 	if len(m.FallbackStrategy) > 0 {
 		for _, s := range m.FallbackStrategy {
 			l = len(s)
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	if m.SchedulingStrategy != nil {
 		l = m.SchedulingStrategy.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.NumReturns != nil {
-		n += 1 + protohelpers.SizeOfVarint(uint64(*m.NumReturns))
+		n += 1 + varintSize(uint64(*m.NumReturns))
 	}
 	if m.Streaming {
 		n += 2
 	}
 	if m.GeneratorBackpressure != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.GeneratorBackpressure))
+		n += 1 + varintSize(uint64(m.GeneratorBackpressure))
 	}
 	if m.MaxRetries != nil {
-		n += 1 + protohelpers.SizeOfVarint(uint64(*m.MaxRetries))
+		n += 1 + varintSize(uint64(*m.MaxRetries))
 	}
 	if m.RetryExceptions {
 		n += 2
@@ -1092,49 +1091,49 @@ func (m *Options) SizeVT() (n int) {
 	if len(m.RetryExceptionNames) > 0 {
 		for _, s := range m.RetryExceptionNames {
 			l = len(s)
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	if m.MaxCalls != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.MaxCalls))
+		n += 1 + varintSize(uint64(m.MaxCalls))
 	}
 	if m.MaxRestarts != nil {
-		n += 2 + protohelpers.SizeOfVarint(uint64(*m.MaxRestarts))
+		n += 2 + varintSize(uint64(*m.MaxRestarts))
 	}
 	if m.MaxTaskRetries != nil {
-		n += 2 + protohelpers.SizeOfVarint(uint64(*m.MaxTaskRetries))
+		n += 2 + varintSize(uint64(*m.MaxTaskRetries))
 	}
 	if m.MaxPendingCalls != nil {
-		n += 2 + protohelpers.SizeOfVarint(uint64(*m.MaxPendingCalls))
+		n += 2 + varintSize(uint64(*m.MaxPendingCalls))
 	}
 	if m.MaxConcurrency != 0 {
-		n += 2 + protohelpers.SizeOfVarint(uint64(m.MaxConcurrency))
+		n += 2 + varintSize(uint64(m.MaxConcurrency))
 	}
 	if len(m.ConcurrencyGroups) > 0 {
 		for k, v := range m.ConcurrencyGroups {
 			_ = k
 			_ = v
-			mapEntrySize := 1 + len(k) + protohelpers.SizeOfVarint(uint64(len(k))) + 1 + protohelpers.SizeOfVarint(uint64(v))
-			n += mapEntrySize + 2 + protohelpers.SizeOfVarint(uint64(mapEntrySize))
+			mapEntrySize := 1 + len(k) + varintSize(uint64(len(k))) + 1 + varintSize(uint64(v))
+			n += mapEntrySize + 2 + varintSize(uint64(mapEntrySize))
 		}
 	}
 	l = len(m.ConcurrencyGroup)
 	if l > 0 {
-		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 2 + l + varintSize(uint64(l))
 	}
 	if m.AllowOutOfOrderExecution {
 		n += 3
 	}
 	if m.Lifetime != 0 {
-		n += 2 + protohelpers.SizeOfVarint(uint64(m.Lifetime))
+		n += 2 + varintSize(uint64(m.Lifetime))
 	}
 	l = len(m.Name)
 	if l > 0 {
-		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 2 + l + varintSize(uint64(l))
 	}
 	l = len(m.Namespace)
 	if l > 0 {
-		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 2 + l + varintSize(uint64(l))
 	}
 	if m.GetIfExists {
 		n += 3
@@ -1143,23 +1142,23 @@ func (m *Options) SizeVT() (n int) {
 		for k, v := range m.Env {
 			_ = k
 			_ = v
-			mapEntrySize := 1 + len(k) + protohelpers.SizeOfVarint(uint64(len(k))) + 1 + len(v) + protohelpers.SizeOfVarint(uint64(len(v)))
-			n += mapEntrySize + 2 + protohelpers.SizeOfVarint(uint64(mapEntrySize))
+			mapEntrySize := 1 + len(k) + varintSize(uint64(len(k))) + 1 + len(v) + varintSize(uint64(len(v)))
+			n += mapEntrySize + 2 + varintSize(uint64(mapEntrySize))
 		}
 	}
 	l = len(m.RuntimeEnv)
 	if l > 0 {
-		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 2 + l + varintSize(uint64(l))
 	}
 	if m.Isolation != 0 {
-		n += 2 + protohelpers.SizeOfVarint(uint64(m.Isolation))
+		n += 2 + varintSize(uint64(m.Isolation))
 	}
 	if len(m.Labels) > 0 {
 		for k, v := range m.Labels {
 			_ = k
 			_ = v
-			mapEntrySize := 1 + len(k) + protohelpers.SizeOfVarint(uint64(len(k))) + 1 + len(v) + protohelpers.SizeOfVarint(uint64(len(v)))
-			n += mapEntrySize + 2 + protohelpers.SizeOfVarint(uint64(mapEntrySize))
+			mapEntrySize := 1 + len(k) + varintSize(uint64(len(k))) + 1 + len(v) + varintSize(uint64(len(v)))
+			n += mapEntrySize + 2 + varintSize(uint64(mapEntrySize))
 		}
 	}
 	if m.NoTaskEvents {
@@ -1169,7 +1168,7 @@ func (m *Options) SizeVT() (n int) {
 		n += 3
 	}
 	if m.ObjectStoreMemory != 0 {
-		n += 2 + protohelpers.SizeOfVarint(uint64(m.ObjectStoreMemory))
+		n += 2 + varintSize(uint64(m.ObjectStoreMemory))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -1182,50 +1181,50 @@ func (m *Template) SizeVT() (n int) {
 	var l int
 	_ = l
 	if m.Id != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Id))
+		n += 1 + varintSize(uint64(m.Id))
 	}
 	if m.Kind != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Kind))
+		n += 1 + varintSize(uint64(m.Kind))
 	}
 	l = len(m.Name)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Language != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Language))
+		n += 1 + varintSize(uint64(m.Language))
 	}
 	if m.Fingerprint != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Fingerprint))
+		n += 1 + varintSize(uint64(m.Fingerprint))
 	}
 	if m.NumReturns != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.NumReturns))
+		n += 1 + varintSize(uint64(m.NumReturns))
 	}
 	if m.Options != nil {
 		l = m.Options.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Class)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Definition)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Portable {
 		n += 2
 	}
 	l = len(m.Description)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Executable)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Contract)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -1278,27 +1277,19 @@ func (m *SchedulingStrategy_NodeAffinity) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: SchedulingStrategy_NodeAffinity: wiretype end group for non-group")
+			return strayEndGroup("SchedulingStrategy_NodeAffinity")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: SchedulingStrategy_NodeAffinity: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("SchedulingStrategy_NodeAffinity", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -1306,19 +1297,11 @@ func (m *SchedulingStrategy_NodeAffinity) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("NodeId", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -1340,35 +1323,19 @@ func (m *SchedulingStrategy_NodeAffinity) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Soft", wireType)
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
 			}
 			m.Soft = bool(v != 0)
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -1383,27 +1350,19 @@ func (m *SchedulingStrategy_PlacementGroup) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: SchedulingStrategy_PlacementGroup: wiretype end group for non-group")
+			return strayEndGroup("SchedulingStrategy_PlacementGroup")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: SchedulingStrategy_PlacementGroup: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("SchedulingStrategy_PlacementGroup", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -1411,19 +1370,11 @@ func (m *SchedulingStrategy_PlacementGroup) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("PlacementGroupId", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -1445,54 +1396,30 @@ func (m *SchedulingStrategy_PlacementGroup) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("BundleIndex", wireType)
 			}
 			m.BundleIndex = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.BundleIndex |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.BundleIndex |= int32(varint)
+				iNdEx = next
 			}
 		case 3:
 			if wireType != 0 {
 				return wrongWireType("CaptureChildTasks", wireType)
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
 			}
 			m.CaptureChildTasks = bool(v != 0)
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -1507,27 +1434,19 @@ func (m *SchedulingStrategy_NodeLabels) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: SchedulingStrategy_NodeLabels: wiretype end group for non-group")
+			return strayEndGroup("SchedulingStrategy_NodeLabels")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: SchedulingStrategy_NodeLabels: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("SchedulingStrategy_NodeLabels", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -1535,19 +1454,11 @@ func (m *SchedulingStrategy_NodeLabels) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Hard", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -1567,36 +1478,20 @@ func (m *SchedulingStrategy_NodeLabels) UnmarshalVT(dAtA []byte) error {
 			for iNdEx < postIndex {
 				entryPreIndex := iNdEx
 				var wire uint64
-				for shift := uint(0); ; shift += 7 {
-					if shift >= 64 {
-						return protohelpers.ErrIntOverflow
-					}
-					if iNdEx >= l {
-						return io.ErrUnexpectedEOF
-					}
-					b := dAtA[iNdEx]
-					iNdEx++
-					wire |= uint64(b&0x7F) << shift
-					if b < 0x80 {
-						break
-					}
+				if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+					return err
+				} else {
+					wire |= uint64(varint)
+					iNdEx = next
 				}
 				fieldNum := int32(wire >> 3)
 				if fieldNum == 1 {
 					var stringLenmapkey uint64
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						stringLenmapkey |= uint64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+						return err
+					} else {
+						stringLenmapkey |= uint64(varint)
+						iNdEx = next
 					}
 					intStringLenmapkey := int(stringLenmapkey)
 					if intStringLenmapkey < 0 {
@@ -1613,19 +1508,11 @@ func (m *SchedulingStrategy_NodeLabels) UnmarshalVT(dAtA []byte) error {
 					iNdEx = postStringIndexmapkey
 				} else if fieldNum == 2 {
 					var stringLenmapvalue uint64
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						stringLenmapvalue |= uint64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+						return err
+					} else {
+						stringLenmapvalue |= uint64(varint)
+						iNdEx = next
 					}
 					intStringLenmapvalue := int(stringLenmapvalue)
 					if intStringLenmapvalue < 0 {
@@ -1662,19 +1549,11 @@ func (m *SchedulingStrategy_NodeLabels) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Soft", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -1694,36 +1573,20 @@ func (m *SchedulingStrategy_NodeLabels) UnmarshalVT(dAtA []byte) error {
 			for iNdEx < postIndex {
 				entryPreIndex := iNdEx
 				var wire uint64
-				for shift := uint(0); ; shift += 7 {
-					if shift >= 64 {
-						return protohelpers.ErrIntOverflow
-					}
-					if iNdEx >= l {
-						return io.ErrUnexpectedEOF
-					}
-					b := dAtA[iNdEx]
-					iNdEx++
-					wire |= uint64(b&0x7F) << shift
-					if b < 0x80 {
-						break
-					}
+				if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+					return err
+				} else {
+					wire |= uint64(varint)
+					iNdEx = next
 				}
 				fieldNum := int32(wire >> 3)
 				if fieldNum == 1 {
 					var stringLenmapkey uint64
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						stringLenmapkey |= uint64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+						return err
+					} else {
+						stringLenmapkey |= uint64(varint)
+						iNdEx = next
 					}
 					intStringLenmapkey := int(stringLenmapkey)
 					if intStringLenmapkey < 0 {
@@ -1740,19 +1603,11 @@ func (m *SchedulingStrategy_NodeLabels) UnmarshalVT(dAtA []byte) error {
 					iNdEx = postStringIndexmapkey
 				} else if fieldNum == 2 {
 					var stringLenmapvalue uint64
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						stringLenmapvalue |= uint64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+						return err
+					} else {
+						stringLenmapvalue |= uint64(varint)
+						iNdEx = next
 					}
 					intStringLenmapvalue := int(stringLenmapvalue)
 					if intStringLenmapvalue < 0 {
@@ -1785,19 +1640,11 @@ func (m *SchedulingStrategy_NodeLabels) UnmarshalVT(dAtA []byte) error {
 			m.Soft[mapkey] = mapvalue
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -1812,27 +1659,19 @@ func (m *SchedulingStrategy) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: SchedulingStrategy: wiretype end group for non-group")
+			return strayEndGroup("SchedulingStrategy")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: SchedulingStrategy: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("SchedulingStrategy", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -1840,19 +1679,11 @@ func (m *SchedulingStrategy) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Spread", wireType)
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
 			}
 			b := bool(v != 0)
 			m.Kind = &SchedulingStrategy_Spread{Spread: b}
@@ -1861,19 +1692,11 @@ func (m *SchedulingStrategy) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("NodeAffinity", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -1902,19 +1725,11 @@ func (m *SchedulingStrategy) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("PlacementGroup", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -1943,19 +1758,11 @@ func (m *SchedulingStrategy) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("NodeLabels", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -1980,19 +1787,11 @@ func (m *SchedulingStrategy) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -2007,27 +1806,19 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Options: wiretype end group for non-group")
+			return strayEndGroup("Options")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Options: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Options", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -2035,19 +1826,11 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("NumCpus", wireType)
 			}
 			var v int64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int64(varint)
+				iNdEx = next
 			}
 			m.NumCpus = &v
 		case 2:
@@ -2055,19 +1838,11 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("NumGpus", wireType)
 			}
 			var v int64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int64(varint)
+				iNdEx = next
 			}
 			m.NumGpus = &v
 		case 3:
@@ -2075,19 +1850,11 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Memory", wireType)
 			}
 			var v int64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int64(varint)
+				iNdEx = next
 			}
 			m.Memory = &v
 		case 4:
@@ -2095,19 +1862,11 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Resources", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -2127,36 +1886,20 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			for iNdEx < postIndex {
 				entryPreIndex := iNdEx
 				var wire uint64
-				for shift := uint(0); ; shift += 7 {
-					if shift >= 64 {
-						return protohelpers.ErrIntOverflow
-					}
-					if iNdEx >= l {
-						return io.ErrUnexpectedEOF
-					}
-					b := dAtA[iNdEx]
-					iNdEx++
-					wire |= uint64(b&0x7F) << shift
-					if b < 0x80 {
-						break
-					}
+				if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+					return err
+				} else {
+					wire |= uint64(varint)
+					iNdEx = next
 				}
 				fieldNum := int32(wire >> 3)
 				if fieldNum == 1 {
 					var stringLenmapkey uint64
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						stringLenmapkey |= uint64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+						return err
+					} else {
+						stringLenmapkey |= uint64(varint)
+						iNdEx = next
 					}
 					intStringLenmapkey := int(stringLenmapkey)
 					if intStringLenmapkey < 0 {
@@ -2172,19 +1915,11 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 					mapkey = string(dAtA[iNdEx:postStringIndexmapkey])
 					iNdEx = postStringIndexmapkey
 				} else if fieldNum == 2 {
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						mapvalue |= int64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+						return err
+					} else {
+						mapvalue |= int64(varint)
+						iNdEx = next
 					}
 				} else {
 					iNdEx = entryPreIndex
@@ -2208,19 +1943,11 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("AcceleratorType", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -2240,19 +1967,11 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("LabelSelector", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -2272,36 +1991,20 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			for iNdEx < postIndex {
 				entryPreIndex := iNdEx
 				var wire uint64
-				for shift := uint(0); ; shift += 7 {
-					if shift >= 64 {
-						return protohelpers.ErrIntOverflow
-					}
-					if iNdEx >= l {
-						return io.ErrUnexpectedEOF
-					}
-					b := dAtA[iNdEx]
-					iNdEx++
-					wire |= uint64(b&0x7F) << shift
-					if b < 0x80 {
-						break
-					}
+				if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+					return err
+				} else {
+					wire |= uint64(varint)
+					iNdEx = next
 				}
 				fieldNum := int32(wire >> 3)
 				if fieldNum == 1 {
 					var stringLenmapkey uint64
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						stringLenmapkey |= uint64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+						return err
+					} else {
+						stringLenmapkey |= uint64(varint)
+						iNdEx = next
 					}
 					intStringLenmapkey := int(stringLenmapkey)
 					if intStringLenmapkey < 0 {
@@ -2318,19 +2021,11 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 					iNdEx = postStringIndexmapkey
 				} else if fieldNum == 2 {
 					var stringLenmapvalue uint64
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						stringLenmapvalue |= uint64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+						return err
+					} else {
+						stringLenmapvalue |= uint64(varint)
+						iNdEx = next
 					}
 					intStringLenmapvalue := int(stringLenmapvalue)
 					if intStringLenmapvalue < 0 {
@@ -2367,19 +2062,11 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("FallbackStrategy", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -2399,19 +2086,11 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("SchedulingStrategy", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -2435,19 +2114,11 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("NumReturns", wireType)
 			}
 			var v int32
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int32(varint)
+				iNdEx = next
 			}
 			m.NumReturns = &v
 		case 10:
@@ -2455,19 +2126,11 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Streaming", wireType)
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
 			}
 			m.Streaming = bool(v != 0)
 		case 11:
@@ -2475,38 +2138,22 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("GeneratorBackpressure", wireType)
 			}
 			m.GeneratorBackpressure = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.GeneratorBackpressure |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.GeneratorBackpressure |= int32(varint)
+				iNdEx = next
 			}
 		case 12:
 			if wireType != 0 {
 				return wrongWireType("MaxRetries", wireType)
 			}
 			var v int32
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int32(varint)
+				iNdEx = next
 			}
 			m.MaxRetries = &v
 		case 13:
@@ -2514,19 +2161,11 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("RetryExceptions", wireType)
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
 			}
 			m.RetryExceptions = bool(v != 0)
 		case 14:
@@ -2534,19 +2173,11 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("RetryExceptionNames", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -2566,38 +2197,22 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("MaxCalls", wireType)
 			}
 			m.MaxCalls = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.MaxCalls |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.MaxCalls |= int32(varint)
+				iNdEx = next
 			}
 		case 16:
 			if wireType != 0 {
 				return wrongWireType("MaxRestarts", wireType)
 			}
 			var v int32
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int32(varint)
+				iNdEx = next
 			}
 			m.MaxRestarts = &v
 		case 17:
@@ -2605,19 +2220,11 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("MaxTaskRetries", wireType)
 			}
 			var v int32
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int32(varint)
+				iNdEx = next
 			}
 			m.MaxTaskRetries = &v
 		case 18:
@@ -2625,19 +2232,11 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("MaxPendingCalls", wireType)
 			}
 			var v int32
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int32(varint)
+				iNdEx = next
 			}
 			m.MaxPendingCalls = &v
 		case 19:
@@ -2645,38 +2244,22 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("MaxConcurrency", wireType)
 			}
 			m.MaxConcurrency = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.MaxConcurrency |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.MaxConcurrency |= int32(varint)
+				iNdEx = next
 			}
 		case 20:
 			if wireType != 2 {
 				return wrongWireType("ConcurrencyGroups", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -2696,36 +2279,20 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			for iNdEx < postIndex {
 				entryPreIndex := iNdEx
 				var wire uint64
-				for shift := uint(0); ; shift += 7 {
-					if shift >= 64 {
-						return protohelpers.ErrIntOverflow
-					}
-					if iNdEx >= l {
-						return io.ErrUnexpectedEOF
-					}
-					b := dAtA[iNdEx]
-					iNdEx++
-					wire |= uint64(b&0x7F) << shift
-					if b < 0x80 {
-						break
-					}
+				if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+					return err
+				} else {
+					wire |= uint64(varint)
+					iNdEx = next
 				}
 				fieldNum := int32(wire >> 3)
 				if fieldNum == 1 {
 					var stringLenmapkey uint64
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						stringLenmapkey |= uint64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+						return err
+					} else {
+						stringLenmapkey |= uint64(varint)
+						iNdEx = next
 					}
 					intStringLenmapkey := int(stringLenmapkey)
 					if intStringLenmapkey < 0 {
@@ -2741,19 +2308,11 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 					mapkey = string(dAtA[iNdEx:postStringIndexmapkey])
 					iNdEx = postStringIndexmapkey
 				} else if fieldNum == 2 {
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						mapvalue |= int32(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+						return err
+					} else {
+						mapvalue |= int32(varint)
+						iNdEx = next
 					}
 				} else {
 					iNdEx = entryPreIndex
@@ -2777,19 +2336,11 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("ConcurrencyGroup", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -2809,19 +2360,11 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("AllowOutOfOrderExecution", wireType)
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
 			}
 			m.AllowOutOfOrderExecution = bool(v != 0)
 		case 23:
@@ -2829,38 +2372,22 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Lifetime", wireType)
 			}
 			m.Lifetime = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Lifetime |= Lifetime(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Lifetime |= Lifetime(varint)
+				iNdEx = next
 			}
 		case 24:
 			if wireType != 2 {
 				return wrongWireType("Name", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -2880,19 +2407,11 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Namespace", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -2912,19 +2431,11 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("GetIfExists", wireType)
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
 			}
 			m.GetIfExists = bool(v != 0)
 		case 27:
@@ -2932,19 +2443,11 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Env", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -2964,36 +2467,20 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			for iNdEx < postIndex {
 				entryPreIndex := iNdEx
 				var wire uint64
-				for shift := uint(0); ; shift += 7 {
-					if shift >= 64 {
-						return protohelpers.ErrIntOverflow
-					}
-					if iNdEx >= l {
-						return io.ErrUnexpectedEOF
-					}
-					b := dAtA[iNdEx]
-					iNdEx++
-					wire |= uint64(b&0x7F) << shift
-					if b < 0x80 {
-						break
-					}
+				if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+					return err
+				} else {
+					wire |= uint64(varint)
+					iNdEx = next
 				}
 				fieldNum := int32(wire >> 3)
 				if fieldNum == 1 {
 					var stringLenmapkey uint64
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						stringLenmapkey |= uint64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+						return err
+					} else {
+						stringLenmapkey |= uint64(varint)
+						iNdEx = next
 					}
 					intStringLenmapkey := int(stringLenmapkey)
 					if intStringLenmapkey < 0 {
@@ -3010,19 +2497,11 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 					iNdEx = postStringIndexmapkey
 				} else if fieldNum == 2 {
 					var stringLenmapvalue uint64
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						stringLenmapvalue |= uint64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+						return err
+					} else {
+						stringLenmapvalue |= uint64(varint)
+						iNdEx = next
 					}
 					intStringLenmapvalue := int(stringLenmapvalue)
 					if intStringLenmapvalue < 0 {
@@ -3059,19 +2538,11 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("RuntimeEnv", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -3091,38 +2562,22 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Isolation", wireType)
 			}
 			m.Isolation = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Isolation |= Isolation(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Isolation |= Isolation(varint)
+				iNdEx = next
 			}
 		case 30:
 			if wireType != 2 {
 				return wrongWireType("Labels", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -3142,36 +2597,20 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			for iNdEx < postIndex {
 				entryPreIndex := iNdEx
 				var wire uint64
-				for shift := uint(0); ; shift += 7 {
-					if shift >= 64 {
-						return protohelpers.ErrIntOverflow
-					}
-					if iNdEx >= l {
-						return io.ErrUnexpectedEOF
-					}
-					b := dAtA[iNdEx]
-					iNdEx++
-					wire |= uint64(b&0x7F) << shift
-					if b < 0x80 {
-						break
-					}
+				if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+					return err
+				} else {
+					wire |= uint64(varint)
+					iNdEx = next
 				}
 				fieldNum := int32(wire >> 3)
 				if fieldNum == 1 {
 					var stringLenmapkey uint64
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						stringLenmapkey |= uint64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+						return err
+					} else {
+						stringLenmapkey |= uint64(varint)
+						iNdEx = next
 					}
 					intStringLenmapkey := int(stringLenmapkey)
 					if intStringLenmapkey < 0 {
@@ -3188,19 +2627,11 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 					iNdEx = postStringIndexmapkey
 				} else if fieldNum == 2 {
 					var stringLenmapvalue uint64
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						stringLenmapvalue |= uint64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+						return err
+					} else {
+						stringLenmapvalue |= uint64(varint)
+						iNdEx = next
 					}
 					intStringLenmapvalue := int(stringLenmapvalue)
 					if intStringLenmapvalue < 0 {
@@ -3237,19 +2668,11 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("NoTaskEvents", wireType)
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
 			}
 			m.NoTaskEvents = bool(v != 0)
 		case 32:
@@ -3257,19 +2680,11 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("TensorTransport", wireType)
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
 			}
 			m.TensorTransport = bool(v != 0)
 		case 33:
@@ -3277,34 +2692,18 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("ObjectStoreMemory", wireType)
 			}
 			m.ObjectStoreMemory = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.ObjectStoreMemory |= int64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.ObjectStoreMemory |= int64(varint)
+				iNdEx = next
 			}
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -3319,27 +2718,19 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Template: wiretype end group for non-group")
+			return strayEndGroup("Template")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Template: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Template", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -3347,57 +2738,33 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Id", wireType)
 			}
 			m.Id = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Id |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Id |= uint32(varint)
+				iNdEx = next
 			}
 		case 2:
 			if wireType != 0 {
 				return wrongWireType("Kind", wireType)
 			}
 			m.Kind = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Kind |= TemplateKind(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Kind |= TemplateKind(varint)
+				iNdEx = next
 			}
 		case 3:
 			if wireType != 2 {
 				return wrongWireType("Name", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -3417,76 +2784,44 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Language", wireType)
 			}
 			m.Language = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Language |= Language(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Language |= Language(varint)
+				iNdEx = next
 			}
 		case 5:
 			if wireType != 0 {
 				return wrongWireType("Fingerprint", wireType)
 			}
 			m.Fingerprint = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Fingerprint |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Fingerprint |= uint64(varint)
+				iNdEx = next
 			}
 		case 6:
 			if wireType != 0 {
 				return wrongWireType("NumReturns", wireType)
 			}
 			m.NumReturns = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.NumReturns |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.NumReturns |= uint32(varint)
+				iNdEx = next
 			}
 		case 7:
 			if wireType != 2 {
 				return wrongWireType("Options", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -3510,19 +2845,11 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Class", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -3542,19 +2869,11 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Definition", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -3576,19 +2895,11 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Portable", wireType)
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
 			}
 			m.Portable = bool(v != 0)
 		case 11:
@@ -3596,19 +2907,11 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Description", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -3630,19 +2933,11 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Executable", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -3662,19 +2957,11 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Contract", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -3690,19 +2977,11 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			m.Contract = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -3734,10 +3013,10 @@ func (m *RefArg) UnmarshalVT(dAtA []byte) error {
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: RefArg: wiretype end group for non-group")
+			return strayEndGroup("RefArg")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: RefArg: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("RefArg", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -3814,19 +3093,11 @@ func (m *RefArg) UnmarshalVT(dAtA []byte) error {
 			}
 			m.Checkpoint = bool(v != 0)
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -3858,10 +3129,10 @@ func (m *ResolvedArg) UnmarshalVT(dAtA []byte) error {
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: ResolvedArg: wiretype end group for non-group")
+			return strayEndGroup("ResolvedArg")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: ResolvedArg: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("ResolvedArg", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -3952,19 +3223,11 @@ func (m *ResolvedArg) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -4014,10 +3277,10 @@ func (m *RefArg) UnmarshalVTUnsafe(dAtA []byte) error {
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: RefArg: wiretype end group for non-group")
+			return strayEndGroup("RefArg")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: RefArg: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("RefArg", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -4091,19 +3354,11 @@ func (m *RefArg) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 			m.Checkpoint = bool(v != 0)
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 

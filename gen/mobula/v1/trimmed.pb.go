@@ -4,7 +4,9 @@ package mobulav1
 
 import (
 	"fmt"
+	"io"
 
+	"github.com/planetscale/vtprotobuf/protohelpers"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -16,3 +18,54 @@ func byReflection(data []byte, m proto.Message) error {
 func wrongWireType(field string, wireType int) error {
 	return fmt.Errorf("proto: wrong wireType = %d for field %s", wireType, field)
 }
+
+//go:noinline
+func strayEndGroup(message string) error {
+	return fmt.Errorf("proto: %s: wiretype end group for non-group", message)
+}
+
+//go:noinline
+func illegalTag(message string, field int32, tag uint64) error {
+	return fmt.Errorf("proto: %s: illegal tag %d (wire type %d)", message, field, tag)
+}
+
+// readVarint returns the varint at data[i:] and the index after it.
+//
+//go:noinline
+func readVarint(data []byte, i int) (value uint64, next int, err error) {
+	for shift := uint(0); shift < 64; shift += 7 {
+		if i >= len(data) {
+			return 0, 0, io.ErrUnexpectedEOF
+		}
+		b := data[i]
+		i++
+		value |= uint64(b&0x7F) << shift
+		if b < 0x80 {
+			return value, i, nil
+		}
+	}
+	return 0, 0, protohelpers.ErrIntOverflow
+}
+
+// keepUnknown appends the field at data[i:] to unknown, and returns the index after it.
+//
+//go:noinline
+func keepUnknown(unknown *[]byte, data []byte, i int) (next int, err error) {
+	size, err := protohelpers.Skip(data[i:])
+	switch {
+	case err != nil:
+		return 0, err
+	case size < 0 || i+size < 0:
+		return 0, protohelpers.ErrInvalidLength
+	case i+size > len(data):
+		return 0, io.ErrUnexpectedEOF
+	}
+	*unknown = append(*unknown, data[i:i+size]...)
+	return i + size, nil
+}
+
+//go:noinline
+func writeVarint(data []byte, end int, v uint64) int { return protohelpers.EncodeVarint(data, end, v) }
+
+//go:noinline
+func varintSize(v uint64) int { return protohelpers.SizeOfVarint(v) }

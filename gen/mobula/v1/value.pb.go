@@ -104,7 +104,7 @@ const (
 	ErrorKind_ERROR_KIND_QUEUE_FULL ErrorKind = 8
 	// The object store cannot hold the object, now or ever, as the message says.
 	ErrorKind_ERROR_KIND_STORE_FULL ErrorKind = 9
-	// The value was lost and cannot be made again.
+	// The value was lost and cannot be reconstructed.
 	ErrorKind_ERROR_KIND_OBJECT_LOST ErrorKind = 10
 	// The node that owned the work is gone.
 	ErrorKind_ERROR_KIND_NODE_LOST ErrorKind = 11
@@ -229,6 +229,91 @@ func (ErrorKind) EnumDescriptor() ([]byte, []int) {
 	return file_mobula_v1_value_proto_rawDescGZIP(), []int{1}
 }
 
+// ErrorReason says why an error happened, where its kind leaves that open. Programs branch on it instead of on the message.
+type ErrorReason int32
+
+const (
+	// Not set: there is no more to say than the kind, or the sender is older than this field.
+	ErrorReason_ERROR_REASON_UNSPECIFIED ErrorReason = 0
+	// The task did not run because an argument failed. The argument's error is the cause, and gives this error its kind.
+	ErrorReason_ERROR_REASON_ARGUMENT_FAILED ErrorReason = 1
+	// A lost object is not reconstructed because its task has no retries left.
+	ErrorReason_ERROR_REASON_RETRIES_EXHAUSTED ErrorReason = 2
+	// A lost object is not reconstructed because its job had no room to keep the lineage.
+	ErrorReason_ERROR_REASON_LINEAGE_EVICTED ErrorReason = 3
+	// The actor could not be created: its constructor or an argument failed, or it could not be scheduled or started.
+	ErrorReason_ERROR_REASON_ACTOR_CREATION_FAILED ErrorReason = 4
+	// The actor's process or node died.
+	ErrorReason_ERROR_REASON_ACTOR_PROCESS_DIED ErrorReason = 5
+	// A program killed the actor.
+	ErrorReason_ERROR_REASON_ACTOR_KILLED ErrorReason = 6
+	// The actor asked to exit.
+	ErrorReason_ERROR_REASON_ACTOR_EXITED ErrorReason = 7
+	// The last handle of the actor was released.
+	ErrorReason_ERROR_REASON_ACTOR_OUT_OF_SCOPE ErrorReason = 8
+	// The cluster stopped the actor, for example at an operator's request.
+	ErrorReason_ERROR_REASON_ACTOR_STOPPED ErrorReason = 9
+	// The actor was stopped because its owner node was declared dead.
+	ErrorReason_ERROR_REASON_ACTOR_OWNER_DIED ErrorReason = 10
+)
+
+// Enum value maps for ErrorReason.
+var (
+	ErrorReason_name = map[int32]string{
+		0:  "ERROR_REASON_UNSPECIFIED",
+		1:  "ERROR_REASON_ARGUMENT_FAILED",
+		2:  "ERROR_REASON_RETRIES_EXHAUSTED",
+		3:  "ERROR_REASON_LINEAGE_EVICTED",
+		4:  "ERROR_REASON_ACTOR_CREATION_FAILED",
+		5:  "ERROR_REASON_ACTOR_PROCESS_DIED",
+		6:  "ERROR_REASON_ACTOR_KILLED",
+		7:  "ERROR_REASON_ACTOR_EXITED",
+		8:  "ERROR_REASON_ACTOR_OUT_OF_SCOPE",
+		9:  "ERROR_REASON_ACTOR_STOPPED",
+		10: "ERROR_REASON_ACTOR_OWNER_DIED",
+	}
+	ErrorReason_value = map[string]int32{
+		"ERROR_REASON_UNSPECIFIED":           0,
+		"ERROR_REASON_ARGUMENT_FAILED":       1,
+		"ERROR_REASON_RETRIES_EXHAUSTED":     2,
+		"ERROR_REASON_LINEAGE_EVICTED":       3,
+		"ERROR_REASON_ACTOR_CREATION_FAILED": 4,
+		"ERROR_REASON_ACTOR_PROCESS_DIED":    5,
+		"ERROR_REASON_ACTOR_KILLED":          6,
+		"ERROR_REASON_ACTOR_EXITED":          7,
+		"ERROR_REASON_ACTOR_OUT_OF_SCOPE":    8,
+		"ERROR_REASON_ACTOR_STOPPED":         9,
+		"ERROR_REASON_ACTOR_OWNER_DIED":      10,
+	}
+)
+
+func (x ErrorReason) Enum() *ErrorReason {
+	p := new(ErrorReason)
+	*p = x
+	return p
+}
+
+func (x ErrorReason) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ErrorReason) Descriptor() protoreflect.EnumDescriptor {
+	return file_mobula_v1_value_proto_enumTypes[2].Descriptor()
+}
+
+func (ErrorReason) Type() protoreflect.EnumType {
+	return &file_mobula_v1_value_proto_enumTypes[2]
+}
+
+func (x ErrorReason) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ErrorReason.Descriptor instead.
+func (ErrorReason) EnumDescriptor() ([]byte, []int) {
+	return file_mobula_v1_value_proto_rawDescGZIP(), []int{2}
+}
+
 // Execution says whether the work may have happened.
 type Execution int32
 
@@ -270,11 +355,11 @@ func (x Execution) String() string {
 }
 
 func (Execution) Descriptor() protoreflect.EnumDescriptor {
-	return file_mobula_v1_value_proto_enumTypes[2].Descriptor()
+	return file_mobula_v1_value_proto_enumTypes[3].Descriptor()
 }
 
 func (Execution) Type() protoreflect.EnumType {
-	return &file_mobula_v1_value_proto_enumTypes[2]
+	return &file_mobula_v1_value_proto_enumTypes[3]
 }
 
 func (x Execution) Number() protoreflect.EnumNumber {
@@ -283,13 +368,13 @@ func (x Execution) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Execution.Descriptor instead.
 func (Execution) EnumDescriptor() ([]byte, []int) {
-	return file_mobula_v1_value_proto_rawDescGZIP(), []int{2}
+	return file_mobula_v1_value_proto_rawDescGZIP(), []int{3}
 }
 
 // Block is a place in a shared-memory segment.
 type Block struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Id of the segment on its node; never used twice in the life of a node.
+	// Id of the segment on its node; never used twice within an epoch of a node.
 	Segment uint32 `protobuf:"varint,1,opt,name=segment,proto3" json:"segment,omitempty"`
 	// First byte, counted from the start of the segment; a multiple of 64.
 	Offset uint64 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
@@ -363,8 +448,13 @@ type Value struct {
 	Refs []byte `protobuf:"bytes,4,opt,name=refs,proto3" json:"refs,omitempty"`
 	// Where the value lies when it is not inline: the stored layout of docs/values.md.
 	Block *Block `protobuf:"bytes,5,opt,name=block,proto3" json:"block,omitempty"`
-	// Between nodes: the length of the stored layout, which the receiver fetches from the sender by the object's id.
-	AwayBytes     uint64 `protobuf:"varint,6,opt,name=away_bytes,json=awayBytes,proto3" json:"away_bytes,omitempty"`
+	// Between nodes: the length of the stored layout, which the receiver fetches by the object's id.
+	AwayBytes uint64 `protobuf:"varint,6,opt,name=away_bytes,json=awayBytes,proto3" json:"away_bytes,omitempty"`
+	// With away_bytes, between nodes that have both set `locates`: a number that is not 0 and identifies the bytes. A reconstructed value has
+	// another stamp than the lost one.
+	AwayStamp uint32 `protobuf:"varint,7,opt,name=away_stamp,json=awayStamp,proto3" json:"away_stamp,omitempty"`
+	// With away_stamp: whether the bytes are in the sender's object store.
+	AwayAtSender  bool `protobuf:"varint,8,opt,name=away_at_sender,json=awayAtSender,proto3" json:"away_at_sender,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -439,6 +529,20 @@ func (x *Value) GetAwayBytes() uint64 {
 		return x.AwayBytes
 	}
 	return 0
+}
+
+func (x *Value) GetAwayStamp() uint32 {
+	if x != nil {
+		return x.AwayStamp
+	}
+	return 0
+}
+
+func (x *Value) GetAwayAtSender() bool {
+	if x != nil {
+		return x.AwayAtSender
+	}
+	return false
 }
 
 // ErrorLink is one error of a chain of causes, outermost first.
@@ -569,7 +673,19 @@ type ErrorValue struct {
 	// Where the work was submitted, "file:line".
 	CallSite string `protobuf:"bytes,12,opt,name=call_site,json=callSite,proto3" json:"call_site,omitempty"`
 	// The error that led to this one (an argument's failure, the death of an actor's constructor).
-	Cause         *ErrorValue `protobuf:"bytes,13,opt,name=cause,proto3" json:"cause,omitempty"`
+	Cause *ErrorValue `protobuf:"bytes,13,opt,name=cause,proto3" json:"cause,omitempty"`
+	// Why it happened. A client treats a reason that it does not know as not set.
+	Reason ErrorReason `protobuf:"varint,14,opt,name=reason,proto3,enum=mobula.v1.ErrorReason" json:"reason,omitempty"`
+	// The actor that is dead or unavailable, 16 bytes; empty for other errors.
+	ActorId []byte `protobuf:"bytes,15,opt,name=actor_id,json=actorId,proto3" json:"actor_id,omitempty"`
+	// The full name of that actor's class; empty if it is not known.
+	ActorClass string `protobuf:"bytes,16,opt,name=actor_class,json=actorClass,proto3" json:"actor_class,omitempty"`
+	// The name of that actor, if it is a named actor.
+	ActorName string `protobuf:"bytes,17,opt,name=actor_name,json=actorName,proto3" json:"actor_name,omitempty"`
+	// The object that is lost, 20 bytes; empty for other errors.
+	ObjectId []byte `protobuf:"bytes,18,opt,name=object_id,json=objectId,proto3" json:"object_id,omitempty"`
+	// The end of the message, which says how the actor's process died or why the actor was stopped. It is for clients that word the reason themselves.
+	Detail        string `protobuf:"bytes,19,opt,name=detail,proto3" json:"detail,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -695,6 +811,48 @@ func (x *ErrorValue) GetCause() *ErrorValue {
 	return nil
 }
 
+func (x *ErrorValue) GetReason() ErrorReason {
+	if x != nil {
+		return x.Reason
+	}
+	return ErrorReason_ERROR_REASON_UNSPECIFIED
+}
+
+func (x *ErrorValue) GetActorId() []byte {
+	if x != nil {
+		return x.ActorId
+	}
+	return nil
+}
+
+func (x *ErrorValue) GetActorClass() string {
+	if x != nil {
+		return x.ActorClass
+	}
+	return ""
+}
+
+func (x *ErrorValue) GetActorName() string {
+	if x != nil {
+		return x.ActorName
+	}
+	return ""
+}
+
+func (x *ErrorValue) GetObjectId() []byte {
+	if x != nil {
+		return x.ObjectId
+	}
+	return nil
+}
+
+func (x *ErrorValue) GetDetail() string {
+	if x != nil {
+		return x.Detail
+	}
+	return ""
+}
+
 var File_mobula_v1_value_proto protoreflect.FileDescriptor
 
 const file_mobula_v1_value_proto_rawDesc = "" +
@@ -703,7 +861,7 @@ const file_mobula_v1_value_proto_rawDesc = "" +
 	"\x05Block\x12\x18\n" +
 	"\asegment\x18\x01 \x01(\rR\asegment\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x12\n" +
-	"\x04size\x18\x03 \x01(\x04R\x04size\"\xc0\x01\n" +
+	"\x04size\x18\x03 \x01(\x04R\x04size\"\x85\x02\n" +
 	"\x05Value\x12.\n" +
 	"\x06format\x18\x01 \x01(\x0e2\x16.mobula.v1.ValueFormatR\x06format\x12\x12\n" +
 	"\x04meta\x18\x02 \x01(\fR\x04meta\x12\x18\n" +
@@ -711,7 +869,10 @@ const file_mobula_v1_value_proto_rawDesc = "" +
 	"\x04refs\x18\x04 \x01(\fR\x04refs\x12&\n" +
 	"\x05block\x18\x05 \x01(\v2\x10.mobula.v1.BlockR\x05block\x12\x1d\n" +
 	"\n" +
-	"away_bytes\x18\x06 \x01(\x04R\tawayBytes\"\xd9\x01\n" +
+	"away_bytes\x18\x06 \x01(\x04R\tawayBytes\x12\x1d\n" +
+	"\n" +
+	"away_stamp\x18\a \x01(\rR\tawayStamp\x12$\n" +
+	"\x0eaway_at_sender\x18\b \x01(\bR\fawayAtSender\"\xd9\x01\n" +
 	"\tErrorLink\x12\x18\n" +
 	"\amessage\x18\x01 \x01(\tR\amessage\x12\x1b\n" +
 	"\ttype_name\x18\x02 \x01(\tR\btypeName\x12\x1e\n" +
@@ -721,7 +882,7 @@ const file_mobula_v1_value_proto_rawDesc = "" +
 	"\apayload\x18\x04 \x01(\v2\x10.mobula.v1.ValueR\apayload\x12\x16\n" +
 	"\x06causes\x18\x05 \x01(\rR\x06causes\x12\x1b\n" +
 	"\ttype_path\x18\x06 \x01(\tR\btypePath\x12\x14\n" +
-	"\x05place\x18\a \x01(\x12R\x05place\"\x99\x03\n" +
+	"\x05place\x18\a \x01(\x12R\x05place\"\xd9\x04\n" +
 	"\n" +
 	"ErrorValue\x12(\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x14.mobula.v1.ErrorKindR\x04kind\x12\x18\n" +
@@ -737,7 +898,15 @@ const file_mobula_v1_value_proto_rawDesc = "" +
 	" \x03(\v2\x14.mobula.v1.ErrorLinkR\x05chain\x12\x12\n" +
 	"\x04hint\x18\v \x01(\tR\x04hint\x12\x1b\n" +
 	"\tcall_site\x18\f \x01(\tR\bcallSite\x12+\n" +
-	"\x05cause\x18\r \x01(\v2\x15.mobula.v1.ErrorValueR\x05cause*w\n" +
+	"\x05cause\x18\r \x01(\v2\x15.mobula.v1.ErrorValueR\x05cause\x12.\n" +
+	"\x06reason\x18\x0e \x01(\x0e2\x16.mobula.v1.ErrorReasonR\x06reason\x12\x19\n" +
+	"\bactor_id\x18\x0f \x01(\fR\aactorId\x12\x1f\n" +
+	"\vactor_class\x18\x10 \x01(\tR\n" +
+	"actorClass\x12\x1d\n" +
+	"\n" +
+	"actor_name\x18\x11 \x01(\tR\tactorName\x12\x1b\n" +
+	"\tobject_id\x18\x12 \x01(\fR\bobjectId\x12\x16\n" +
+	"\x06detail\x18\x13 \x01(\tR\x06detail*w\n" +
 	"\vValueFormat\x12\x1c\n" +
 	"\x18VALUE_FORMAT_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14VALUE_FORMAT_MSGPACK\x10\x01\x12\x18\n" +
@@ -771,7 +940,20 @@ const file_mobula_v1_value_proto_rawDesc = "" +
 	"\x19ERROR_KIND_SESSION_CLOSED\x10\x17\x12\x1c\n" +
 	"\x18ERROR_KIND_OUT_OF_MEMORY\x10\x18\x12\x1a\n" +
 	"\x16ERROR_KIND_RUNTIME_ENV\x10\x19\x12&\n" +
-	"\"ERROR_KIND_PLACEMENT_GROUP_REMOVED\x10\x1a*y\n" +
+	"\"ERROR_KIND_PLACEMENT_GROUP_REMOVED\x10\x1a*\x86\x03\n" +
+	"\vErrorReason\x12\x1c\n" +
+	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12 \n" +
+	"\x1cERROR_REASON_ARGUMENT_FAILED\x10\x01\x12\"\n" +
+	"\x1eERROR_REASON_RETRIES_EXHAUSTED\x10\x02\x12 \n" +
+	"\x1cERROR_REASON_LINEAGE_EVICTED\x10\x03\x12&\n" +
+	"\"ERROR_REASON_ACTOR_CREATION_FAILED\x10\x04\x12#\n" +
+	"\x1fERROR_REASON_ACTOR_PROCESS_DIED\x10\x05\x12\x1d\n" +
+	"\x19ERROR_REASON_ACTOR_KILLED\x10\x06\x12\x1d\n" +
+	"\x19ERROR_REASON_ACTOR_EXITED\x10\a\x12#\n" +
+	"\x1fERROR_REASON_ACTOR_OUT_OF_SCOPE\x10\b\x12\x1e\n" +
+	"\x1aERROR_REASON_ACTOR_STOPPED\x10\t\x12!\n" +
+	"\x1dERROR_REASON_ACTOR_OWNER_DIED\x10\n" +
+	"*y\n" +
 	"\tExecution\x12\x19\n" +
 	"\x15EXECUTION_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16EXECUTION_NOT_EXECUTED\x10\x01\x12\x1f\n" +
@@ -790,30 +972,32 @@ func file_mobula_v1_value_proto_rawDescGZIP() []byte {
 	return file_mobula_v1_value_proto_rawDescData
 }
 
-var file_mobula_v1_value_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_mobula_v1_value_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
 var file_mobula_v1_value_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
 var file_mobula_v1_value_proto_goTypes = []any{
 	(ValueFormat)(0),   // 0: mobula.v1.ValueFormat
 	(ErrorKind)(0),     // 1: mobula.v1.ErrorKind
-	(Execution)(0),     // 2: mobula.v1.Execution
-	(*Block)(nil),      // 3: mobula.v1.Block
-	(*Value)(nil),      // 4: mobula.v1.Value
-	(*ErrorLink)(nil),  // 5: mobula.v1.ErrorLink
-	(*ErrorValue)(nil), // 6: mobula.v1.ErrorValue
+	(ErrorReason)(0),   // 2: mobula.v1.ErrorReason
+	(Execution)(0),     // 3: mobula.v1.Execution
+	(*Block)(nil),      // 4: mobula.v1.Block
+	(*Value)(nil),      // 5: mobula.v1.Value
+	(*ErrorLink)(nil),  // 6: mobula.v1.ErrorLink
+	(*ErrorValue)(nil), // 7: mobula.v1.ErrorValue
 }
 var file_mobula_v1_value_proto_depIdxs = []int32{
 	0, // 0: mobula.v1.Value.format:type_name -> mobula.v1.ValueFormat
-	3, // 1: mobula.v1.Value.block:type_name -> mobula.v1.Block
-	4, // 2: mobula.v1.ErrorLink.payload:type_name -> mobula.v1.Value
+	4, // 1: mobula.v1.Value.block:type_name -> mobula.v1.Block
+	5, // 2: mobula.v1.ErrorLink.payload:type_name -> mobula.v1.Value
 	1, // 3: mobula.v1.ErrorValue.kind:type_name -> mobula.v1.ErrorKind
-	2, // 4: mobula.v1.ErrorValue.execution:type_name -> mobula.v1.Execution
-	5, // 5: mobula.v1.ErrorValue.chain:type_name -> mobula.v1.ErrorLink
-	6, // 6: mobula.v1.ErrorValue.cause:type_name -> mobula.v1.ErrorValue
-	7, // [7:7] is the sub-list for method output_type
-	7, // [7:7] is the sub-list for method input_type
-	7, // [7:7] is the sub-list for extension type_name
-	7, // [7:7] is the sub-list for extension extendee
-	0, // [0:7] is the sub-list for field type_name
+	3, // 4: mobula.v1.ErrorValue.execution:type_name -> mobula.v1.Execution
+	6, // 5: mobula.v1.ErrorValue.chain:type_name -> mobula.v1.ErrorLink
+	7, // 6: mobula.v1.ErrorValue.cause:type_name -> mobula.v1.ErrorValue
+	2, // 7: mobula.v1.ErrorValue.reason:type_name -> mobula.v1.ErrorReason
+	8, // [8:8] is the sub-list for method output_type
+	8, // [8:8] is the sub-list for method input_type
+	8, // [8:8] is the sub-list for extension type_name
+	8, // [8:8] is the sub-list for extension extendee
+	0, // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_mobula_v1_value_proto_init() }
@@ -826,7 +1010,7 @@ func file_mobula_v1_value_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mobula_v1_value_proto_rawDesc), len(file_mobula_v1_value_proto_rawDesc)),
-			NumEnums:      3,
+			NumEnums:      4,
 			NumMessages:   4,
 			NumExtensions: 0,
 			NumServices:   0,

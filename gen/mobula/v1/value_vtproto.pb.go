@@ -5,7 +5,6 @@
 package mobulav1
 
 import (
-	fmt "fmt"
 	protohelpers "github.com/planetscale/vtprotobuf/protohelpers"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	io "io"
@@ -96,6 +95,21 @@ func (m *Value) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.AwayAtSender {
+		i--
+		if m.AwayAtSender {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x40
+	}
+	if m.AwayStamp != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.AwayStamp))
+		i--
+		dAtA[i] = 0x38
+	}
 	if m.AwayBytes != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.AwayBytes))
 		i--
@@ -173,19 +187,19 @@ func (m *ErrorLink) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if m.Place != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64((uint64(m.Place)<<1)^uint64((m.Place>>63))))
+		i = writeVarint(dAtA, i, uint64((uint64(m.Place)<<1)^uint64((m.Place>>63))))
 		i--
 		dAtA[i] = 0x38
 	}
 	if len(m.TypePath) > 0 {
 		i -= len(m.TypePath)
 		copy(dAtA[i:], m.TypePath)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.TypePath)))
+		i = writeVarint(dAtA, i, uint64(len(m.TypePath)))
 		i--
 		dAtA[i] = 0x32
 	}
 	if m.Causes != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Causes))
+		i = writeVarint(dAtA, i, uint64(m.Causes))
 		i--
 		dAtA[i] = 0x28
 	}
@@ -195,28 +209,28 @@ func (m *ErrorLink) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x22
 	}
 	if len(m.Registered) > 0 {
 		i -= len(m.Registered)
 		copy(dAtA[i:], m.Registered)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Registered)))
+		i = writeVarint(dAtA, i, uint64(len(m.Registered)))
 		i--
 		dAtA[i] = 0x1a
 	}
 	if len(m.TypeName) > 0 {
 		i -= len(m.TypeName)
 		copy(dAtA[i:], m.TypeName)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.TypeName)))
+		i = writeVarint(dAtA, i, uint64(len(m.TypeName)))
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.Message) > 0 {
 		i -= len(m.Message)
 		copy(dAtA[i:], m.Message)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Message)))
+		i = writeVarint(dAtA, i, uint64(len(m.Message)))
 		i--
 		dAtA[i] = 0xa
 	}
@@ -253,27 +267,75 @@ func (m *ErrorValue) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if len(m.Detail) > 0 {
+		i -= len(m.Detail)
+		copy(dAtA[i:], m.Detail)
+		i = writeVarint(dAtA, i, uint64(len(m.Detail)))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0x9a
+	}
+	if len(m.ObjectId) > 0 {
+		i -= len(m.ObjectId)
+		copy(dAtA[i:], m.ObjectId)
+		i = writeVarint(dAtA, i, uint64(len(m.ObjectId)))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0x92
+	}
+	if len(m.ActorName) > 0 {
+		i -= len(m.ActorName)
+		copy(dAtA[i:], m.ActorName)
+		i = writeVarint(dAtA, i, uint64(len(m.ActorName)))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0x8a
+	}
+	if len(m.ActorClass) > 0 {
+		i -= len(m.ActorClass)
+		copy(dAtA[i:], m.ActorClass)
+		i = writeVarint(dAtA, i, uint64(len(m.ActorClass)))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0x82
+	}
+	if len(m.ActorId) > 0 {
+		i -= len(m.ActorId)
+		copy(dAtA[i:], m.ActorId)
+		i = writeVarint(dAtA, i, uint64(len(m.ActorId)))
+		i--
+		dAtA[i] = 0x7a
+	}
+	if m.Reason != 0 {
+		i = writeVarint(dAtA, i, uint64(m.Reason))
+		i--
+		dAtA[i] = 0x70
+	}
 	if m.Cause != nil {
 		size, err := m.Cause.MarshalToSizedBufferVT(dAtA[:i])
 		if err != nil {
 			return 0, err
 		}
 		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i = writeVarint(dAtA, i, uint64(size))
 		i--
 		dAtA[i] = 0x6a
 	}
 	if len(m.CallSite) > 0 {
 		i -= len(m.CallSite)
 		copy(dAtA[i:], m.CallSite)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.CallSite)))
+		i = writeVarint(dAtA, i, uint64(len(m.CallSite)))
 		i--
 		dAtA[i] = 0x62
 	}
 	if len(m.Hint) > 0 {
 		i -= len(m.Hint)
 		copy(dAtA[i:], m.Hint)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Hint)))
+		i = writeVarint(dAtA, i, uint64(len(m.Hint)))
 		i--
 		dAtA[i] = 0x5a
 	}
@@ -284,7 +346,7 @@ func (m *ErrorValue) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 				return 0, err
 			}
 			i -= size
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			i = writeVarint(dAtA, i, uint64(size))
 			i--
 			dAtA[i] = 0x52
 		}
@@ -292,55 +354,55 @@ func (m *ErrorValue) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if len(m.Stack) > 0 {
 		i -= len(m.Stack)
 		copy(dAtA[i:], m.Stack)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Stack)))
+		i = writeVarint(dAtA, i, uint64(len(m.Stack)))
 		i--
 		dAtA[i] = 0x4a
 	}
 	if len(m.Node) > 0 {
 		i -= len(m.Node)
 		copy(dAtA[i:], m.Node)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Node)))
+		i = writeVarint(dAtA, i, uint64(len(m.Node)))
 		i--
 		dAtA[i] = 0x42
 	}
 	if m.Pid != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Pid))
+		i = writeVarint(dAtA, i, uint64(m.Pid))
 		i--
 		dAtA[i] = 0x38
 	}
 	if m.Attempt != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Attempt))
+		i = writeVarint(dAtA, i, uint64(m.Attempt))
 		i--
 		dAtA[i] = 0x30
 	}
 	if len(m.TaskId) > 0 {
 		i -= len(m.TaskId)
 		copy(dAtA[i:], m.TaskId)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.TaskId)))
+		i = writeVarint(dAtA, i, uint64(len(m.TaskId)))
 		i--
 		dAtA[i] = 0x2a
 	}
 	if len(m.Function) > 0 {
 		i -= len(m.Function)
 		copy(dAtA[i:], m.Function)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Function)))
+		i = writeVarint(dAtA, i, uint64(len(m.Function)))
 		i--
 		dAtA[i] = 0x22
 	}
 	if m.Execution != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Execution))
+		i = writeVarint(dAtA, i, uint64(m.Execution))
 		i--
 		dAtA[i] = 0x18
 	}
 	if len(m.Message) > 0 {
 		i -= len(m.Message)
 		copy(dAtA[i:], m.Message)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Message)))
+		i = writeVarint(dAtA, i, uint64(len(m.Message)))
 		i--
 		dAtA[i] = 0x12
 	}
 	if m.Kind != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Kind))
+		i = writeVarint(dAtA, i, uint64(m.Kind))
 		i--
 		dAtA[i] = 0x8
 	}
@@ -396,6 +458,12 @@ func (m *Value) SizeVT() (n int) {
 	if m.AwayBytes != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.AwayBytes))
 	}
+	if m.AwayStamp != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.AwayStamp))
+	}
+	if m.AwayAtSender {
+		n += 2
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -408,26 +476,26 @@ func (m *ErrorLink) SizeVT() (n int) {
 	_ = l
 	l = len(m.Message)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.TypeName)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Registered)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Payload != nil {
 		l = m.Payload.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Causes != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Causes))
+		n += 1 + varintSize(uint64(m.Causes))
 	}
 	l = len(m.TypePath)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Place != 0 {
 		n += 1 + protohelpers.SizeOfZigzag(uint64(m.Place))
@@ -443,54 +511,77 @@ func (m *ErrorValue) SizeVT() (n int) {
 	var l int
 	_ = l
 	if m.Kind != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Kind))
+		n += 1 + varintSize(uint64(m.Kind))
 	}
 	l = len(m.Message)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Execution != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Execution))
+		n += 1 + varintSize(uint64(m.Execution))
 	}
 	l = len(m.Function)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.TaskId)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Attempt != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Attempt))
+		n += 1 + varintSize(uint64(m.Attempt))
 	}
 	if m.Pid != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Pid))
+		n += 1 + varintSize(uint64(m.Pid))
 	}
 	l = len(m.Node)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.Stack)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if len(m.Chain) > 0 {
 		for _, e := range m.Chain {
 			l = e.SizeVT()
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+			n += 1 + l + varintSize(uint64(l))
 		}
 	}
 	l = len(m.Hint)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	l = len(m.CallSite)
 	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
 	}
 	if m.Cause != nil {
 		l = m.Cause.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		n += 1 + l + varintSize(uint64(l))
+	}
+	if m.Reason != 0 {
+		n += 1 + varintSize(uint64(m.Reason))
+	}
+	l = len(m.ActorId)
+	if l > 0 {
+		n += 1 + l + varintSize(uint64(l))
+	}
+	l = len(m.ActorClass)
+	if l > 0 {
+		n += 2 + l + varintSize(uint64(l))
+	}
+	l = len(m.ActorName)
+	if l > 0 {
+		n += 2 + l + varintSize(uint64(l))
+	}
+	l = len(m.ObjectId)
+	if l > 0 {
+		n += 2 + l + varintSize(uint64(l))
+	}
+	l = len(m.Detail)
+	if l > 0 {
+		n += 2 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -519,10 +610,10 @@ func (m *Block) UnmarshalVT(dAtA []byte) error {
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Block: wiretype end group for non-group")
+			return strayEndGroup("Block")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Block: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Block", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -583,19 +674,11 @@ func (m *Block) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -627,10 +710,10 @@ func (m *Value) UnmarshalVT(dAtA []byte) error {
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Value: wiretype end group for non-group")
+			return strayEndGroup("Value")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Value: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Value", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -807,20 +890,51 @@ func (m *Value) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 7:
+			if wireType != 0 {
+				return wrongWireType("AwayStamp", wireType)
+			}
+			m.AwayStamp = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.AwayStamp |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 8:
+			if wireType != 0 {
+				return wrongWireType("AwayAtSender", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.AwayAtSender = bool(v != 0)
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -835,27 +949,19 @@ func (m *ErrorLink) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: ErrorLink: wiretype end group for non-group")
+			return strayEndGroup("ErrorLink")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: ErrorLink: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("ErrorLink", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -863,19 +969,11 @@ func (m *ErrorLink) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Message", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -895,19 +993,11 @@ func (m *ErrorLink) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("TypeName", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -927,19 +1017,11 @@ func (m *ErrorLink) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Registered", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -959,19 +1041,11 @@ func (m *ErrorLink) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Payload", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -995,38 +1069,22 @@ func (m *ErrorLink) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Causes", wireType)
 			}
 			m.Causes = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Causes |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Causes |= uint32(varint)
+				iNdEx = next
 			}
 		case 6:
 			if wireType != 2 {
 				return wrongWireType("TypePath", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -1046,36 +1104,20 @@ func (m *ErrorLink) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Place", wireType)
 			}
 			var v uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= uint64(varint)
+				iNdEx = next
 			}
 			v = (v >> 1) ^ uint64((int64(v&1)<<63)>>63)
 			m.Place = int64(v)
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -1090,27 +1132,19 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: ErrorValue: wiretype end group for non-group")
+			return strayEndGroup("ErrorValue")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: ErrorValue: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("ErrorValue", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -1118,38 +1152,22 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Kind", wireType)
 			}
 			m.Kind = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Kind |= ErrorKind(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Kind |= ErrorKind(varint)
+				iNdEx = next
 			}
 		case 2:
 			if wireType != 2 {
 				return wrongWireType("Message", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -1169,38 +1187,22 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Execution", wireType)
 			}
 			m.Execution = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Execution |= Execution(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Execution |= Execution(varint)
+				iNdEx = next
 			}
 		case 4:
 			if wireType != 2 {
 				return wrongWireType("Function", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -1220,19 +1222,11 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("TaskId", wireType)
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -1254,57 +1248,33 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Attempt", wireType)
 			}
 			m.Attempt = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Attempt |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Attempt |= uint32(varint)
+				iNdEx = next
 			}
 		case 7:
 			if wireType != 0 {
 				return wrongWireType("Pid", wireType)
 			}
 			m.Pid = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Pid |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Pid |= int32(varint)
+				iNdEx = next
 			}
 		case 8:
 			if wireType != 2 {
 				return wrongWireType("Node", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -1324,19 +1294,11 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Stack", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -1356,19 +1318,11 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Chain", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -1390,19 +1344,11 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Hint", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -1422,19 +1368,11 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("CallSite", wireType)
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -1454,19 +1392,11 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 				return wrongWireType("Cause", wireType)
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
+				iNdEx = next
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -1485,20 +1415,147 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 14:
+			if wireType != 0 {
+				return wrongWireType("Reason", wireType)
+			}
+			m.Reason = 0
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				m.Reason |= ErrorReason(varint)
+				iNdEx = next
+			}
+		case 15:
+			if wireType != 2 {
+				return wrongWireType("ActorId", wireType)
+			}
+			var byteLen int
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
+			}
+			if byteLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + byteLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.ActorId = append(m.ActorId[:0], dAtA[iNdEx:postIndex]...)
+			if m.ActorId == nil {
+				m.ActorId = []byte{}
+			}
+			iNdEx = postIndex
+		case 16:
+			if wireType != 2 {
+				return wrongWireType("ActorClass", wireType)
+			}
+			var stringLen uint64
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
+			}
+			intStringLen := int(stringLen)
+			if intStringLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + intStringLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.ActorClass = string(dAtA[iNdEx:postIndex])
+			iNdEx = postIndex
+		case 17:
+			if wireType != 2 {
+				return wrongWireType("ActorName", wireType)
+			}
+			var stringLen uint64
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
+			}
+			intStringLen := int(stringLen)
+			if intStringLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + intStringLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.ActorName = string(dAtA[iNdEx:postIndex])
+			iNdEx = postIndex
+		case 18:
+			if wireType != 2 {
+				return wrongWireType("ObjectId", wireType)
+			}
+			var byteLen int
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
+				iNdEx = next
+			}
+			if byteLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + byteLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.ObjectId = append(m.ObjectId[:0], dAtA[iNdEx:postIndex]...)
+			if m.ObjectId == nil {
+				m.ObjectId = []byte{}
+			}
+			iNdEx = postIndex
+		case 19:
+			if wireType != 2 {
+				return wrongWireType("Detail", wireType)
+			}
+			var stringLen uint64
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
+				iNdEx = next
+			}
+			intStringLen := int(stringLen)
+			if intStringLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + intStringLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Detail = string(dAtA[iNdEx:postIndex])
+			iNdEx = postIndex
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 
@@ -1533,10 +1590,10 @@ func (m *Value) UnmarshalVTUnsafe(dAtA []byte) error {
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: Value: wiretype end group for non-group")
+			return strayEndGroup("Value")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Value: illegal tag %d (wire type %d)", fieldNum, wire)
+			return illegalTag("Value", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -1706,20 +1763,51 @@ func (m *Value) UnmarshalVTUnsafe(dAtA []byte) error {
 					break
 				}
 			}
+		case 7:
+			if wireType != 0 {
+				return wrongWireType("AwayStamp", wireType)
+			}
+			m.AwayStamp = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.AwayStamp |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 8:
+			if wireType != 0 {
+				return wrongWireType("AwayAtSender", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.AwayAtSender = bool(v != 0)
 		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
 				return err
 			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
+			iNdEx = next
 		}
 	}
 

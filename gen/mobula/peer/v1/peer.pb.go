@@ -34,7 +34,7 @@ const (
 	FailureKind_FAILURE_KIND_REMOVED FailureKind = 1
 	// The caller's log is shorter than it was.
 	FailureKind_FAILURE_KIND_OLD_DIRECTORY FailureKind = 2
-	// Another process has the caller's id.
+	// A duplicate server: another process has the caller's id.
 	FailureKind_FAILURE_KIND_TWIN FailureKind = 3
 	// The caller belongs to another cluster.
 	FailureKind_FAILURE_KIND_OTHER_CLUSTER FailureKind = 4
