@@ -1,9 +1,12 @@
-// Package controlplane is the part of Mobula that remembers: which nodes, jobs, actors, names, functions and keys there are, and how
-// lost tasks are run again. It is what survives when everything else restarts.
+// Package controlplane stores the cluster's metadata: nodes, jobs, actors, names, functions, keys, and the lineage from which lost tasks
+// are run again. This data survives when everything else restarts.
 //
-// The package wires its layers. Package state decides, as a pure state machine; package shard makes its decisions durable and agreed upon,
-// with Raft; package members watches the nodes and, with placement, finds room on them; package service speaks gRPC.
-// What this package opens is alone: one server with one shard, as a program embeds it. Package replica opens one that can have more of both.
+// The package wires the layers together. Package state is the pure state machine. Package shard makes it durable and replicates it with
+// Raft. Package members tracks the nodes' heartbeats and, with package placement, selects nodes for work. Package service provides the gRPC
+// API.
+//
+// Open starts a standalone control plane with one server and one shard, which is what a program embeds. Package replica supports several
+// servers and shards.
 package controlplane
 
 import (
@@ -24,17 +27,19 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// Config says how to run the control plane. The zero value needs a Dir.
+// Config says how to run the control plane. The zero value needs a Dir and a Disk, or InMemory.
 type Config struct {
-	// Dir is where the control plane keeps what it knows; it is created, and one process may use it at a time. Required unless
-	// InMemory.
+	// Dir is where the control plane stores its data. It is created if necessary, and only one process may use it at a time. It is required
+	// unless InMemory is set.
 	Dir string
-	// InMemory keeps everything in memory, for tests.
+	// Disk reads and writes Dir. Open requires it unless InMemory is set. Package replica provides its own.
+	Disk *shard.Disk
+	// InMemory keeps everything in memory.
 	InMemory bool
-	// Logger gets what a person should know; nil discards it.
+	// Logger receives the log; nil discards it.
 	Logger *slog.Logger
-	// Limits bound what is remembered. They are kept with the state: nil leaves those that are there, which are
-	// state.DefaultLimits at first. Fields that are zero are the defaults.
+	// Limits bound the stored data. They are part of the state: nil keeps the stored limits, which start as state.DefaultLimits. Zero
+	// fields take their defaults.
 	Limits *mobulav1.StateLimits
 	// QueueBytes bounds the writes that wait for the disk; beyond it they are refused. 0 is 64 MiB.
 	QueueBytes int
@@ -42,17 +47,17 @@ type Config struct {
 	HistoryBytes int
 	// SnapshotBytes is how much log is written before a snapshot replaces it. 0 is 64 MiB.
 	SnapshotBytes int
-	// DiskReserve is the room on the disk below which writes are refused. 0 is 32 MiB.
+	// DiskReserve is the free disk space below which writes are refused. 0 is 32 MiB.
 	DiskReserve uint64
-	// DiskTimeout is how long a caller waits for a disk that does not answer; then writes are refused until it does. 0 is 3 s.
+	// DiskTimeout is how long a caller waits for a stalled disk. After that, writes are refused until the disk responds. 0 is 3 s.
 	DiskTimeout time.Duration
 	// MaxStreams bounds the watches that are open at a time. 0 is 4,096.
 	MaxStreams int
-	// Lease is how long a node may be silent before it is marked dead; 0 is for ever, for a node that is alone.
+	// Lease is how long a node may miss heartbeats before it is marked dead. 0 means forever, for a standalone node.
 	Lease time.Duration
 }
 
-// Validate says what is wrong with the configuration.
+// Validate returns an error if the configuration is invalid.
 func (c Config) Validate() error {
 	if !c.InMemory && c.Dir == "" {
 		return errors.New("control plane config: Dir is empty")
@@ -63,7 +68,7 @@ func (c Config) Validate() error {
 	return nil
 }
 
-// limits returns the limits with their defaults, or nil if those of the state shall stay.
+// limits returns the limits with their defaults filled in, or nil to keep the stored limits.
 func (c Config) limits() *mobulav1.StateLimits {
 	if c.Limits == nil {
 		return nil
@@ -73,10 +78,11 @@ func (c Config) limits() *mobulav1.StateLimits {
 	return limits
 }
 
-// Shard returns how to run the shard of a number.
+// Shard returns the configuration of the shard with the given number.
 func (c Config) Shard(number int) shard.Config {
 	return shard.Config{
 		Dir:           filepath.Join(c.Dir, fmt.Sprint("shard-", number)),
+		Disk:          c.Disk,
 		InMemory:      c.InMemory,
 		Number:        uint32(number),
 		Logger:        c.Logger,
@@ -96,8 +102,8 @@ type Server struct {
 	handler *service.Handler
 }
 
-// Open starts the control plane and returns when it serves. A directory that another process uses is a shard.LockedError, one that
-// is damaged a shard.CorruptError, and a disk that takes nothing shard.ErrDiskFull or shard.ErrDiskStalled.
+// Open starts the control plane and returns when it is serving. It fails with a shard.LockedError if another process uses the directory,
+// with a shard.CorruptError if the directory is damaged, and with shard.ErrDiskFull or shard.ErrDiskStalled if it cannot write.
 func Open(ctx context.Context, cfg Config) (*Server, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -118,8 +124,8 @@ func (s *Server) Register(r grpc.ServiceRegistrar) {
 	mobulav1.RegisterControlPlaneServiceServer(r, s.handler)
 }
 
-// Close stops the control plane: streams end, writes under way are answered. It may be called more than once and gives up after
-// five seconds if the disk hangs. Stop the gRPC server as well; which of the two comes first does not matter.
+// Close stops the control plane. It closes the streams and answers the writes in progress. It may be called more than once, and gives up
+// after five seconds if the disk hangs. The caller must also stop the gRPC server, before or after Close.
 func (s *Server) Close() error {
 	s.members.Close()
 	return s.shard.Close()

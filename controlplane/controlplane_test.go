@@ -13,10 +13,13 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/mobula-dev/mobula/controlplane"
+	"github.com/mobula-dev/mobula/controlplane/boltlog"
 	"github.com/mobula-dev/mobula/controlplane/shard"
 	"github.com/mobula-dev/mobula/controlplane/state"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
+
+var disk = shard.NewDisk(boltlog.Open)
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
@@ -78,7 +81,7 @@ func register() *mobulav1.Command {
 func TestNodeThatStartsAgainOnItsDirectory(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	client, stop := serve(t, controlplane.Config{Dir: dir})
+	client, stop := serve(t, controlplane.Config{Disk: disk, Dir: dir})
 	node := &mobulav1.NodeRef{NodeId: id16(1), Epoch: 1}
 	apply(t, client, 1, register(),
 		&mobulav1.Command{Kind: &mobulav1.Command_StartJob{StartJob: &mobulav1.StartJob{JobId: id16(2), Namespace: "ns", Program: "p", Node: node}}},
@@ -89,7 +92,7 @@ func TestNodeThatStartsAgainOnItsDirectory(t *testing.T) {
 	)
 	stop()
 
-	client, stop = serve(t, controlplane.Config{Dir: dir})
+	client, stop = serve(t, controlplane.Config{Disk: disk, Dir: dir})
 	defer stop()
 	if got := apply(t, client, 2, register())[0].GetEpoch(); got != 2 {
 		t.Errorf("epoch %d after a restart", got)
@@ -117,17 +120,17 @@ func TestNodeThatStartsAgainOnItsDirectory(t *testing.T) {
 func TestSecondControlPlaneOnADirectoryIsRefused(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	_, stop := serve(t, controlplane.Config{Dir: dir})
+	_, stop := serve(t, controlplane.Config{Disk: disk, Dir: dir})
 	defer stop()
 	var locked *shard.LockedError
-	if _, err := controlplane.Open(t.Context(), controlplane.Config{Dir: dir}); !errors.As(err, &locked) {
+	if _, err := controlplane.Open(t.Context(), controlplane.Config{Disk: disk, Dir: dir}); !errors.As(err, &locked) {
 		t.Errorf("second: %v", err)
 	}
 }
 
 func TestConfigIsChecked(t *testing.T) {
 	t.Parallel()
-	for _, cfg := range []controlplane.Config{{}, {InMemory: true, MaxStreams: -1}, {InMemory: true, Limits: &mobulav1.StateLimits{ResultsPerClient: 1}}} {
+	for _, cfg := range []controlplane.Config{{}, {Dir: t.TempDir()}, {InMemory: true, MaxStreams: -1}, {InMemory: true, Limits: &mobulav1.StateLimits{ResultsPerClient: 1}}} {
 		if s, err := controlplane.Open(t.Context(), cfg); err == nil {
 			t.Errorf("%+v was taken: %v", cfg, s.Close())
 		}
@@ -151,7 +154,7 @@ func TestOpenEndsWithItsContext(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if s, err := controlplane.Open(ctx, controlplane.Config{Dir: t.TempDir()}); err == nil {
+	if s, err := controlplane.Open(ctx, controlplane.Config{Disk: disk, Dir: t.TempDir()}); err == nil {
 		t.Errorf("opened: %v", s.Close())
 	} else if !errors.Is(err, context.Canceled) {
 		t.Errorf("error: %v", err)

@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// roundBytes is the weight from which a round takes no more callers.
+	// roundBytes is the weight at which a round accepts no more callers.
 	roundBytes = 1 << 20
 	// maxRounds bounds the rounds that wait; beyond it callers get shard.ErrBusy.
 	maxRounds = 64
@@ -17,12 +17,13 @@ const (
 	readWeight = 64
 )
 
-// gatherer lets callers share a round trip: one round is under way while the next gathers. A round begins after all its callers have come.
+// gatherer batches callers into shared round trips. One round runs while the next collects callers. A round always starts after all its
+// callers have joined it.
 type gatherer[In, Out any] struct {
 	ready chan *round[In, Out]
 
 	mu   sync.Mutex
-	open *round[In, Out] // guarded by mu; nil if no round takes callers.
+	open *round[In, Out] // guarded by mu; nil if no round accepts callers.
 }
 
 type round[In, Out any] struct {
@@ -51,7 +52,7 @@ func gather[In, Out any](g *Group, run func([]In) ([]Out, error)) *gatherer[In, 
 	return q
 }
 
-// shared makes a round in which all callers get the same answer.
+// shared returns a round function that gives all callers the same answer.
 func shared[Out any](run func() (Out, error)) func([]struct{}) ([]Out, error) {
 	return func(in []struct{}) ([]Out, error) {
 		out, err := run()
@@ -67,7 +68,7 @@ func (q *gatherer[In, Out]) seal(r *round[In, Out]) {
 	}
 }
 
-// do joins the next round and waits for it. The context must end when the group closes.
+// do joins the next round and waits for its result. ctx must be canceled when the group closes.
 func (q *gatherer[In, Out]) do(ctx context.Context, in In, weight int) (out Out, err error) {
 	r, place := q.join(in, weight)
 	if r == nil {

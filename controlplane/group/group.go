@@ -1,10 +1,11 @@
-// Package group makes the replicas of a shard one: at any server, a write goes to the leader and a read sees all that was acknowledged.
+// Package group makes the replicas of a shard behave as one. On any server, a write goes to the leader, and a read sees every acknowledged
+// write.
 //
-// A call that finds no leader waits for the next. Writes are repeated across elections, which is safe because the state machine knows
-// requests that it has applied. After eight election timeouts without a leader, calls fail at once with a [NoMajorityError].
+// A call that finds no leader waits for the next one. Writes are retried across elections, which is safe because the state machine
+// deduplicates requests. After eight election timeouts without a leader, calls fail at once with a [NoMajorityError].
 //
-// The package is also the transport of the Raft library (send.go, receive.go), and makes up there for what the library lacks: deadlines, checks
-// of what arrives, and a way to depose a leader whose disk hangs.
+// The package is also the transport of the Raft library (send.go, receive.go). There it adds what the library lacks: deadlines, validation
+// of incoming messages, and a way to depose a leader whose disk hangs.
 package group
 
 import (
@@ -20,59 +21,61 @@ import (
 	"github.com/mobula-dev/mobula/controlplane/peer"
 	"github.com/mobula-dev/mobula/controlplane/shard"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/backoff"
 )
 
 // Times, in election timeouts.
 const (
-	// patience is how long a call waits for a leader. Followers notice a silence within three, and a split vote costs up to two more.
-	patience = 8
+	// leaderWait is how long a call waits for a leader. Followers notice a silent leader within three timeouts, and a split vote costs up
+	// to two more.
+	leaderWait = 8
 	// stallAfter is how long a write takes before the disk counts as hanging.
 	stallAfter = 2
 )
 
 // Config of a group.
 type Config struct {
-	// Shard is this server's replica; its Replica is filled in.
+	// Shard configures this server's replica. Open fills in its Replica field.
 	Shard shard.Config
 	// Mesh reaches the other servers. It is stopped before the group is closed.
 	Mesh *peer.Mesh
 	// Founders and ElectionTimeout are those of shard.Replica.
 	Founders        []string
 	ElectionTimeout time.Duration
-	// Silent says for people which servers do not answer.
+	// Silent describes the servers that do not answer, for error messages.
 	Silent func() string
 }
 
-// Group is a shard as one of its servers has it. Its methods may be called from any goroutine.
+// Group is one server's access to a replicated shard. Its methods may be called from any goroutine.
 type Group struct {
 	cfg       Config
 	self      string
 	local     *shard.Shard
 	opened    chan struct{} // Closed when local is set.
 	inbox     chan raft.RPC
-	extending chan struct{} // Holds a token while a leader's entries or snapshot are taken.
+	extending chan struct{} // Holds a token while entries or a snapshot from the leader are processed.
 
-	writes    *gatherer[*mobulav1.Batch, *mobulav1.BatchResult] // On their way to the leader.
-	reads     *gatherer[struct{}, struct{}]
-	confirms  *gatherer[struct{}, position]
-	appended  shard.Signal  // Fires when a leader's entries have been stored.
-	caughtUp  atomic.Bool   // All that was ever committed is applied here, or was proposed here.
-	abdicated atomic.Uint64 // The last term that this server gave up because of its disk.
+	writes       *gatherer[*mobulav1.Batch, *mobulav1.BatchResult] // Writes that are forwarded to the leader.
+	reads        *gatherer[struct{}, struct{}]
+	confirms     *gatherer[struct{}, position]
+	appended     shard.Signal  // Fires when a leader's entries have been stored.
+	caughtUp     atomic.Bool   // Every committed entry is applied here, or was proposed here.
+	resignedTerm atomic.Uint64 // The last term in which this server resigned because its disk hung.
 
 	closing context.Context
 	close   context.CancelCauseFunc
 	wg      sync.WaitGroup
 
-	mu        sync.Mutex
-	reign     reign // guarded by mu, as is followers.
-	followers map[string]*follower
+	mu           sync.Mutex
+	leaderTenure leaderTenure // guarded by mu, as is followers.
+	followers    map[string]*follower
 }
 
-// reign is the time during which this server knows one leader, or none.
-type reign struct {
+// leaderTenure is a period in which this server knows the same leader, or no leader.
+type leaderTenure struct {
 	leader string
 	since  time.Time
-	ctx    context.Context // Ends with it.
+	ctx    context.Context // Canceled when the tenure ends.
 	end    context.CancelCauseFunc
 }
 
@@ -84,7 +87,7 @@ type NoMajorityError struct {
 
 // Error says what still works, and what to do.
 func (e *NoMajorityError) Error() string {
-	return fmt.Sprintf("control plane has no leader for shard %d: no majority of its servers answers%s. Running tasks, known actors and objects go on; "+
+	return fmt.Sprintf("control plane has no leader for shard %d: no majority of its servers answers%s. Running tasks, known actors and objects keep working; "+
 		"names, keys, placement and new nodes wait. Start the missing servers, or if they are lost, run \"mobula controlplane recover\"", e.shard, e.silent)
 }
 
@@ -124,28 +127,28 @@ func (g *Group) Close() error {
 // Local returns this server's replica.
 func (g *Group) Local() *shard.Shard { return g.local }
 
-// noteLeader begins a reign.
+// noteLeader starts a new tenure.
 func (g *Group) noteLeader() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.reign.end != nil {
-		g.reign.end(shard.ErrNoLeader)
+	if g.leaderTenure.end != nil {
+		g.leaderTenure.end(shard.ErrNoLeader)
 	}
 	_, leader := g.local.Raft().LeaderWithID()
 	ctx, end := context.WithCancelCause(g.closing)
-	g.reign, g.followers = reign{string(leader), time.Now(), ctx, end}, make(map[string]*follower)
+	g.leaderTenure, g.followers = leaderTenure{string(leader), time.Now(), ctx, end}, make(map[string]*follower)
 }
 
-func (g *Group) current() reign {
+func (g *Group) current() leaderTenure {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.reign
+	return g.leaderTenure
 }
 
-// Leader returns the server that leads as far as this one knows; empty if none does.
+// Leader returns the leader that this server knows, or "" if it knows none.
 func (g *Group) Leader() string { return g.current().leader }
 
-// Leads reports whether this server takes itself for the leader.
+// Leads reports whether this server believes that it is the leader.
 func (g *Group) Leads() bool { return g.Leader() == g.self }
 
 // leadsIn reports whether this server leads in a term. A leader steps down before its term changes.
@@ -165,17 +168,17 @@ func (g *Group) Stalled() bool { return g.local.Writing() > g.timeouts(stallAfte
 
 func (g *Group) timeouts(n int) time.Duration { return time.Duration(n) * g.cfg.ElectionTimeout }
 
-// Patience returns how long a call waits for a leader.
-func (g *Group) Patience() time.Duration { return g.timeouts(patience) }
+// LeaderWait returns how long a call waits for a leader.
+func (g *Group) LeaderWait() time.Duration { return g.timeouts(leaderWait) }
 
-// Err says why callers had better turn to another server; it is nil while this one serves, or may soon.
+// Err returns an error if callers should use another server. It is nil while this server is serving, or may soon.
 func (g *Group) Err() error {
 	switch r := g.current(); {
 	case g.closing.Err() != nil:
 		return shard.ErrClosed
 	case g.Stalled() && !g.Alone():
 		return shard.ErrDiskStalled
-	case r.leader == "" && time.Since(r.since) > g.Patience() && !g.Alone():
+	case r.leader == "" && time.Since(r.since) > g.LeaderWait() && !g.Alone():
 		return g.noMajority()
 	}
 	return nil
@@ -183,12 +186,13 @@ func (g *Group) Err() error {
 
 func (g *Group) noMajority() error { return &NoMajorityError{g.cfg.Shard.Number, g.cfg.Silent()} }
 
-// WithLeader calls try with the leader, again and again for as long as it returns shard.ErrNoLeader and there is hope. The context of a
-// try ends, with that cause, when the leader changes.
+// WithLeader calls try with the leader, and retries for up to LeaderWait while try returns shard.ErrNoLeader. When the leader changes, the
+// context of the current attempt is canceled with that error as its cause.
 func (g *Group) WithLeader(ctx context.Context, try func(ctx context.Context, leader string) error) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, g.Patience(), shard.ErrNoLeader)
+	ctx, cancel := context.WithTimeoutCause(ctx, g.LeaderWait(), shard.ErrNoLeader)
 	defer cancel()
-	for pause := time.Millisecond; ctx.Err() == nil; pause = min(2*pause, g.cfg.ElectionTimeout/5) {
+	retry := backoff.New(time.Millisecond, g.cfg.ElectionTimeout/5)
+	for ctx.Err() == nil {
 		if err := g.Err(); err != nil {
 			return err
 		}
@@ -199,7 +203,7 @@ func (g *Group) WithLeader(ctx context.Context, try func(ctx context.Context, le
 			}
 		}
 		select {
-		case <-time.After(pause):
+		case <-time.After(retry.Next()):
 		case <-r.ctx.Done():
 		case <-ctx.Done():
 		}
@@ -210,7 +214,7 @@ func (g *Group) WithLeader(ctx context.Context, try func(ctx context.Context, le
 	return g.noMajority()
 }
 
-func (r reign) during(ctx context.Context, try func(context.Context, string) error) error {
+func (r leaderTenure) during(ctx context.Context, try func(context.Context, string) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(r.ctx, func() { cancel(shard.ErrNoLeader) })()

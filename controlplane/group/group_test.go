@@ -92,6 +92,45 @@ func TestLateSnapshotDropsNothing(t *testing.T) {
 	}
 }
 
+// entriesAfter returns entries of term 2 that a leader of the given term sends.
+func entriesAfter(term, previous, last uint64) *peerv1.Request {
+	r := &peerv1.Request{Method: peerv1.Method_METHOD_APPEND, Term: term, Index: previous, LogTerm: min(term, 2)}
+	for index := previous + 1; index <= last; index++ {
+		r.Entries = append(r.Entries, &peerv1.Entry{Index: index, Term: min(term, 2), Type: uint32(raft.LogNoop)})
+	}
+	return r
+}
+
+func TestEntriesThatOverlapASnapshotAreAccepted(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name                   string
+		request                *peerv1.Request
+		granted                bool
+		lastIndex, commitIndex uint64
+	}{
+		{"the same entries again", entriesAfter(2, 10, 12), true, 12, 12},
+		{"more entries", entriesAfter(2, 10, 14), true, 14, 14},
+		{"no entries", entriesAfter(2, 10, 10), true, 12, 10},
+		{"entries across the end of the snapshot", entriesAfter(3, 7, 13), true, 13, 13},
+		{"entries within the snapshot", entriesAfter(2, 3, 6), true, 12, 6},
+		{"the whole log", entriesAfter(2, 0, 13), true, 13, 13},
+		{"a leader of an earlier term", entriesAfter(1, 10, 14), false, 12, 0},
+		{"a gap", entriesAfter(2, 13, 14), false, 12, 0},
+		{"a conflict after the snapshot", &peerv1.Request{Method: peerv1.Method_METHOD_APPEND, Term: 3, Index: 11, LogTerm: 3}, false, 12, 0},
+	} {
+		g := newFollower(t)
+		snapshot, body := snapshotAt(10)
+		mustGrant(t, g, snapshot, body)
+		mustGrant(t, g, entriesAfter(2, 10, 12), nil)
+		c.request.Commit = 100
+		answer, err := g.Handle(t.Context(), "leader", c.request, nil)
+		if r := g.local.Raft(); err != nil || answer.GetGranted() != c.granted || r.LastIndex() != c.lastIndex || r.CommitIndex() != c.commitIndex {
+			t.Errorf("%s: the answer is %v, %v; the last index is %d and the commit index %d", c.name, answer, err, r.LastIndex(), r.CommitIndex())
+		}
+	}
+}
+
 func TestMalformedMessagesAreRefused(t *testing.T) {
 	t.Parallel()
 	g := newFollower(t)

@@ -12,9 +12,9 @@ import (
 	peerv1 "github.com/mobula-dev/mobula/gen/mobula/peer/v1"
 )
 
-// A read follows the Raft thesis (6.4), and depends on no clock. The leader notes its commit index, which must be an entry of its own term,
-// and then asks the voters for their terms: if a majority knows no later one, nobody else had committed anything when the read began. The server
-// that reads waits until it has applied that index.
+// Reads use the read index algorithm of the Raft thesis (6.4), which depends on no clock. The leader notes its commit index, which must be
+// an entry of its own term. It then asks the voters for their terms. If a majority knows no later term, no other leader had committed
+// anything when the read began. The reading server waits until it has applied that index.
 //
 // The library's VerifyLeader is not used: it counts answers to heartbeats that were sent before it was called, and hangs with the disk.
 
@@ -53,7 +53,7 @@ func (g *Group) Confirm(ctx context.Context) error {
 	return g.awaitApplied(ctx, at.index)
 }
 
-// catchUp is one round of reads: it ends when all that was committed at its start is applied here.
+// catchUp runs one round of reads. It returns when this server has applied everything that was committed at the start of the round.
 func (g *Group) catchUp() (none struct{}, err error) {
 	r := g.current()
 	if r.leader == g.self {
@@ -71,8 +71,8 @@ func (g *Group) catchUp() (none struct{}, err error) {
 	return none, g.awaitApplied(ctx, answer.GetIndex())
 }
 
-// commit waits until this follower has an entry, and tells Raft that it is committed. The leader would say so only with its next entries, or after
-// a pause; this is the very message that it would send.
+// commit waits until this follower has an entry, and tells Raft that the entry is committed. The leader would say so only with its next
+// entries, or after a delay. commit delivers the same message that the leader would send.
 func (g *Group) commit(ctx context.Context, leader string, at position) error {
 	for r := g.local.Raft(); ; {
 		appended := g.appended.Wait()
@@ -119,14 +119,14 @@ func (g *Group) awaitApplied(ctx context.Context, index uint64) error {
 	}
 }
 
-// confirm is one round of the leader's: it returns the commit index, if a majority then confirms the term.
+// confirm runs one round of leadership confirmation. It returns the commit index if a majority then confirms the term.
 func (g *Group) confirm() (position, error) {
 	at := position{g.local.Raft().CurrentTerm(), g.local.Raft().CommitIndex()}
 	if l, err := g.local.Entry(at.index); err != nil || l.Term != at.term || !g.leadsIn(at.term) {
 		return at, shard.ErrNoLeader
 	}
 	voters, _ := g.local.Members()
-	lacking := len(voters) / 2 // Beside this server.
+	lacking := len(voters) / 2 // Not counting this server.
 	others := slices.DeleteFunc(voters, func(server string) bool { return server == g.self })
 	round, over := context.WithTimeout(g.closing, g.timeouts(1))
 	defer over()
@@ -145,8 +145,8 @@ func (g *Group) confirm() (position, error) {
 	return at, nil
 }
 
-// follows reports whether a server knows no later term. It is asked one question at a time, so that a silent one costs one connection.
-// A question outlives its round, because giving it up would cost that connection.
+// follows reports whether a server knows no later term. Only one request per server is in flight, so that a silent server costs only one
+// connection. A request outlives its round, because canceling it would close that connection.
 func (g *Group) follows(round context.Context, server string, term uint64) bool {
 	asking := g.follower(server).asking
 	select {

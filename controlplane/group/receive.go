@@ -14,7 +14,7 @@ import (
 
 var errOccupied = errors.New("the server is occupied with its disk")
 
-// Handle answers what the replica at another server asks of this one.
+// Handle answers a request from the replica on another server.
 func (g *Group) Handle(ctx context.Context, from string, r *peerv1.Request, body io.Reader) (*peerv1.Response, error) {
 	switch r.GetMethod() {
 	case peerv1.Method_METHOD_TERM:
@@ -40,7 +40,7 @@ func (g *Group) handleRaft(ctx context.Context, from string, r *peerv1.Request, 
 	present := r.GetTerm() == g.local.Raft().CurrentTerm()
 	switch message.(type) {
 	case *raft.TimeoutNowRequest:
-		if !present || from != g.Leader() { // The library obeys anybody, at any time.
+		if !present || from != g.Leader() { // The library would accept this from any server, at any time.
 			return nil, errors.New("only the leader can hand over")
 		}
 	case *raft.InstallSnapshotRequest:
@@ -54,8 +54,8 @@ func (g *Group) handleRaft(ctx context.Context, from string, r *peerv1.Request, 
 	return g.deliver(ctx, message, nil)
 }
 
-// heartbeat answers a heartbeat of the present term in Raft's place if that is occupied, so that a slow write does not cost the leader its
-// majority. Nothing is committed or read on the strength of a heartbeat.
+// heartbeat answers a heartbeat of the current term itself if Raft is busy, so that a slow write does not cost the leader its majority.
+// This is safe because no commit and no read depends on a heartbeat.
 func (g *Group) heartbeat(ctx context.Context, term uint64, message any) (*peerv1.Response, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, g.cfg.ElectionTimeout/5, errOccupied)
 	defer cancel()
@@ -66,8 +66,8 @@ func (g *Group) heartbeat(ctx context.Context, term uint64, message any) (*peerv
 	return answer, err
 }
 
-// extend takes a leader's entries or snapshot, one message at a time. A snapshot is passed over if this replica has come as far: the library would
-// take one that arrives late or twice, and drop entries after it that it has acknowledged.
+// extend processes a leader's entries or snapshot, one message at a time. It skips a snapshot that this replica has already reached. The
+// library would install a late or duplicate snapshot, and drop later entries that it has acknowledged.
 func (g *Group) extend(ctx context.Context, r *peerv1.Request, message any, body io.Reader) (*peerv1.Response, error) {
 	select {
 	case g.extending <- struct{}{}:
@@ -79,9 +79,30 @@ func (g *Group) extend(ctx context.Context, r *peerv1.Request, message any, body
 		term := g.local.Raft().CurrentTerm()
 		return &peerv1.Response{Term: term, Granted: term == r.GetTerm()}, nil
 	}
+	if entries, ok := message.(*raft.AppendEntriesRequest); ok {
+		g.skipApplied(entries)
+	}
 	g.caughtUp.Store(false)
 	defer g.appended.Fire()
 	return g.deliver(ctx, message, body)
+}
+
+// skipApplied removes from a request the entries that this replica has applied, if a snapshot has replaced the beginning of the request.
+// The library looks for the previous entry only in its log, and rejects the request if the entry is missing. The leader then sends the snapshot
+// and the same entries again, without end.
+//
+// The comparison is not needed here. An applied entry is committed, so every leader of this replica's term or a later term has the same log up
+// to that entry. The library still rejects a leader of an earlier term, and still compares each remaining entry with its log.
+func (g *Group) skipApplied(r *raft.AppendEntriesRequest) {
+	applied := g.local.Raft().AppliedIndex()
+	if r.PrevLogEntry > applied || r.PrevLogEntry == g.local.Raft().LastIndex() {
+		return
+	}
+	if _, err := g.local.Entry(max(r.PrevLogEntry, 1)); !errors.Is(err, raft.ErrLogNotFound) {
+		return
+	}
+	r.Entries = r.Entries[min(applied-r.PrevLogEntry, uint64(len(r.Entries))):]
+	r.PrevLogEntry, r.PrevLogTerm = 0, 0
 }
 
 // has reports whether a committed entry is in this replica's state or log.
@@ -90,7 +111,7 @@ func (g *Group) has(at position) bool {
 	return g.local.Raft().AppliedIndex() >= at.index || (err == nil && l.Term == at.term)
 }
 
-// deliver hands a message to Raft, and returns its answer.
+// deliver passes a message to Raft, and returns the response.
 func (g *Group) deliver(ctx context.Context, message any, body io.Reader) (*peerv1.Response, error) {
 	answered := make(chan raft.RPCResponse, 1)
 	select {

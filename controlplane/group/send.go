@@ -12,15 +12,15 @@ import (
 	peerv1 "github.com/mobula-dev/mobula/gen/mobula/peer/v1"
 )
 
-// perByte is the time that a call gets for each byte that it carries: that of a network, or a disk, of 1 MB/s.
+// perByte is the extra time that a call gets for each byte, which allows for a network or disk of 1 MB/s.
 const perByte = time.Microsecond
 
-// transport is the group as the Raft library sees it.
+// transport implements the Raft library's transport for a group.
 type transport struct{ g *Group }
 
 var _ raft.WithPreVote = transport{}
 
-// call asks the replica at another server.
+// call sends a request to the replica on another server.
 func (g *Group) call(ctx context.Context, server string, timeout time.Duration, r *peerv1.Request) (*peerv1.Response, error) {
 	size := len(r.GetPayload())
 	for _, e := range r.GetEntries() {
@@ -32,7 +32,7 @@ func (g *Group) call(ctx context.Context, server string, timeout time.Duration, 
 	return g.cfg.Mesh.Call(ctx, server, r, nil)
 }
 
-// maySend says why this server may not speak as the leader of a term. The library goes on sending for a moment after it has stepped down,
+// maySend returns an error if this server may not act as the leader of a term. After stepping down, the library keeps sending for a moment
 // from a log that is being overwritten.
 func (g *Group) maySend(term uint64) error {
 	select {
@@ -46,8 +46,9 @@ func (g *Group) maySend(term uint64) error {
 	return nil
 }
 
-// AppendEntries sends entries, or a heartbeat. Entries are tried for as long as this server leads and the other is a member: after failures
-// the library would pause for up to ten seconds, during which a server that has come back counts for no majority.
+// AppendEntries sends entries or a heartbeat. It retries entries for as long as this server leads and the target is a member. After
+// failures the library would back off for up to ten seconds, and a server that has returned would not count towards a majority during that
+// time.
 func (t transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, in *raft.AppendEntriesRequest, out *raft.AppendEntriesResponse) error {
 	g, server := t.g, string(id)
 	r := &peerv1.Request{Method: peerv1.Method_METHOD_APPEND, Term: in.Term, Index: in.PrevLogEntry, LogTerm: in.PrevLogTerm, Commit: in.LeaderCommitIndex}
@@ -76,7 +77,7 @@ func (t transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, in *raf
 	}
 }
 
-// append is one try, of whose success the leader takes note.
+// append makes one attempt, and records the follower's progress.
 func (g *Group) append(server string, r *peerv1.Request) (*peerv1.Response, error) {
 	f, timeout := g.follower(server), g.timeouts(2)
 	if isHeartbeat(r) {
@@ -100,7 +101,7 @@ func (t transport) InstallSnapshot(id raft.ServerID, _ raft.ServerAddress, in *r
 	if err := g.maySend(in.Term); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(g.current().ctx, g.Patience()+time.Duration(in.Size)*perByte)
+	ctx, cancel := context.WithTimeout(g.current().ctx, g.LeaderWait()+time.Duration(in.Size)*perByte)
 	defer cancel()
 	answer, err := g.cfg.Mesh.Call(ctx, string(id), &peerv1.Request{
 		Method: peerv1.Method_METHOD_SNAPSHOT, Shard: g.cfg.Shard.Number, Term: in.Term, Index: in.LastLogIndex, LogTerm: in.LastLogTerm, BodyBytes: uint64(in.Size),
@@ -128,7 +129,7 @@ func (t transport) RequestPreVote(id raft.ServerID, _ raft.ServerAddress, in *ra
 	return err
 }
 
-// TimeoutNow tells a server to stand for election. An only voter tells itself so while it is being opened.
+// TimeoutNow tells a server to start an election. A sole voter sends this to itself while it opens.
 func (t transport) TimeoutNow(id raft.ServerID, _ raft.ServerAddress, in *raft.TimeoutNowRequest, _ *raft.TimeoutNowResponse) (err error) {
 	if g := t.g; string(id) == g.self {
 		_, err = g.deliver(g.closing, in, nil)
@@ -143,10 +144,10 @@ func (transport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.
 	return nil, raft.ErrPipelineReplicationNotSupported
 }
 
-// SetHeartbeatHandler ignores the handler, which would change the term beside Raft's main goroutine. See Group.heartbeat.
+// SetHeartbeatHandler ignores the handler, which would change the term concurrently with Raft's main goroutine. See Group.heartbeat.
 func (transport) SetHeartbeatHandler(func(raft.RPC)) {}
 
-// Consumer returns what has arrived.
+// Consumer returns the channel of incoming requests.
 func (t transport) Consumer() <-chan raft.RPC { return t.g.inbox }
 
 // LocalAddr returns the id of this server: the mesh knows addresses, so that they can change without a majority.

@@ -11,10 +11,10 @@ import (
 	peerv1 "github.com/mobula-dev/mobula/gen/mobula/peer/v1"
 )
 
-// maxNumber bounds terms and indexes, so that counting on from them never wraps.
+// maxNumber bounds terms and indexes, so that incrementing them never overflows.
 const maxNumber = 1 << 62
 
-// header names the sender of a message: the server that the mesh has let in, whatever the message says.
+// header names the sender of a message. That is always the server that the mesh has authenticated, whatever the message claims.
 func header(server string) raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(server), Addr: []byte(server)}
 }
@@ -31,7 +31,7 @@ func encodeEntry(l *raft.Log) *peerv1.Entry {
 	return e
 }
 
-// decodeEntry lets nothing through on which the library would panic, or the state machine halt for damage.
+// decodeEntry rejects any entry that would make the library panic or the state machine halt.
 func decodeEntry(e *peerv1.Entry) (l *raft.Log, err error) {
 	l = &raft.Log{Index: e.GetIndex(), Term: e.GetTerm(), Type: raft.LogType(e.GetType())}
 	switch e.GetType() {
@@ -113,7 +113,7 @@ func decodeAppend(from string, r *peerv1.Request) (*raft.AppendEntriesRequest, e
 	return in, nil
 }
 
-// encodeResponse returns what the library has answered.
+// encodeResponse encodes the library's response.
 func encodeResponse(answer any) *peerv1.Response {
 	switch a := answer.(type) {
 	case *raft.AppendEntriesResponse:

@@ -12,15 +12,15 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// commandWeight is the least that a command weighs in a round, which so bounds the results as well.
+// commandWeight is the minimum weight of a command in a round. It also bounds the number of results.
 const commandWeight = roundBytes / state.MaxBatch
 
-// Apply is shard.Shard.Apply at the leader, wherever that is. The batch must not be changed afterwards.
+// Apply calls shard.Shard.Apply on the leader. The batch must not be changed afterwards.
 func (g *Group) Apply(ctx context.Context, batch *mobulav1.Batch) (*mobulav1.BatchResult, error) {
 	if g.Alone() {
 		return g.local.Apply(ctx, batch)
 	}
-	if err := state.ValidateBatch(batch); err != nil { // It would spoil the round of others.
+	if err := state.ValidateBatch(batch); err != nil { // An invalid batch would fail the whole round.
 		return nil, err
 	}
 	var result *mobulav1.BatchResult
@@ -44,7 +44,7 @@ func (g *Group) Apply(ctx context.Context, batch *mobulav1.Batch) (*mobulav1.Bat
 	return result, err
 }
 
-// forward has the leader apply batches.
+// forward sends batches to the leader and returns their results.
 func (g *Group) forward(batches []*mobulav1.Batch) ([]*mobulav1.BatchResult, error) {
 	payload, err := (&mobulav1.LogEntry{Batches: batches}).MarshalVT()
 	if err != nil {
@@ -77,7 +77,7 @@ func splitResults(payload []byte, batches []*mobulav1.Batch) ([]*mobulav1.BatchR
 	return results, nil
 }
 
-// applyForwarded applies what another server has forwarded, if this one leads.
+// applyForwarded applies batches that another server has forwarded, if this server is the leader.
 func (g *Group) applyForwarded(ctx context.Context, payload []byte) (*peerv1.Response, error) {
 	if most := roundBytes + 2*state.MaxBatchBytes; len(payload) > most {
 		return nil, fmt.Errorf("forwarded batches have %d bytes, the most is %d", len(payload), most)

@@ -11,13 +11,13 @@ import (
 )
 
 const (
-	// bundlesMax is the most bundles of a group, and the most nodes in a list of a request.
+	// bundlesMax is the maximum number of bundles in a group, and of nodes in each list of a request.
 	bundlesMax = 1000
-	// resourcesMax is the most different resources that the bundles of a group need.
+	// resourcesMax is the maximum number of different resources that the bundles of a group may need.
 	resourcesMax = 1024
 )
 
-// PlaceBundles says to which nodes the bundles of a placement group should go.
+// PlaceBundles selects nodes for the bundles of a placement group.
 func (m *Members) PlaceBundles(r *mobulav1.PlaceBundlesRequest) (*mobulav1.PlaceBundlesResponse, error) {
 	g, err := groupOf(r)
 	if err != nil {
@@ -26,8 +26,8 @@ func (m *Members) PlaceBundles(r *mobulav1.PlaceBundlesRequest) (*mobulav1.Place
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	places := m.cluster.Place(g)
-	if places.Never { // one that has just joined may not have beaten yet
-		m.meet()
+	if places.Never { // A node that has just joined may not have sent a heartbeat yet.
+		m.syncNodes()
 		places = m.cluster.Place(g)
 	}
 	resp := &mobulav1.PlaceBundlesResponse{Never: places.Never, Reason: places.Reason}
@@ -38,7 +38,7 @@ func (m *Members) PlaceBundles(r *mobulav1.PlaceBundlesRequest) (*mobulav1.Place
 	return resp, nil
 }
 
-// groupOf checks a request.
+// groupOf validates a request and converts it.
 func groupOf(r *mobulav1.PlaceBundlesRequest) (*placement.Group, error) {
 	if n := len(r.GetBundles()); n == 0 || n > bundlesMax {
 		return nil, status.Errorf(codes.InvalidArgument, "%d bundles, there are 1 to %d", n, bundlesMax)

@@ -28,7 +28,7 @@ func TestBundlesArePlacedOnNodesThatTakeWork(t *testing.T) {
 	r := newRig(t)
 	for n := 1; n <= 3; n++ {
 		r.register(n, 1)
-		r.mustBeat(n)
+		r.mustHeartbeat(n)
 	}
 	place := func(q *mobulav1.PlaceBundlesRequest) string {
 		t.Helper()
@@ -50,12 +50,12 @@ func TestBundlesArePlacedOnNodesThatTakeWork(t *testing.T) {
 		t.Errorf("while their room is promised: %q", got)
 	}
 	r.apply(&mobulav1.Command{Kind: &mobulav1.Command_DrainNode{DrainNode: &mobulav1.DrainNode{Ref: ref(3, 1)}}})
-	r.mustBeat(3)
+	r.mustHeartbeat(3)
 	if got := place(three); !strings.HasPrefix(got, "true each of its 3 bundles needs a node of its own") {
 		t.Errorf("when a node is drained: %q", got)
 	}
-	r.mustBeat(1)
-	r.mustBeat(2)
+	r.mustHeartbeat(1)
+	r.mustHeartbeat(2)
 	again := &mobulav1.PlaceBundlesRequest{Bundles: bundles(4), Strategy: strictSpread, Taken: [][]byte{ref(2, 1).GetNodeId()}}
 	if got, want := place(again), "false address-1:1 "; got != want {
 		t.Errorf("a bundle that was lost: %q, want %q", got, want)

@@ -1,5 +1,5 @@
-// Package members watches the nodes of a cluster: they beat, and one that has stopped is marked dead. What beats say lives in the memory of the
-// control plane's leader and is never written down; only a death is.
+// Package members tracks the heartbeats of a cluster's nodes, and marks a node dead when its heartbeats stop. The content of heartbeats is
+// kept only in the memory of the control plane's leader. Only deaths are written to the log.
 package members
 
 import (
@@ -23,41 +23,42 @@ import (
 )
 
 const (
-	// looks is how often within a lease the members are looked at.
-	looks = 10
-	// deathTimeout bounds one try of recording deaths.
+	// checksPerLease is how often the members are checked within one lease.
+	checksPerLease = 10
+	// deathTimeout limits one attempt to record deaths.
 	deathTimeout = 5 * time.Second
 )
 
-// Members is what is known of the nodes that live. Its methods may be called from any goroutine.
+// Members holds the state of the live nodes. Its methods may be called from any goroutine.
 type Members struct {
 	shard *shard.Shard
 	lease time.Duration
 	log   *slog.Logger
 	stop  context.CancelFunc
 	done  sync.WaitGroup
-	// clientID and sequence number what the judging goroutine writes.
+	// clientID and sequence identify the commands that the watch goroutine writes.
 	clientID [16]byte
 	sequence uint64
 
 	mu      sync.Mutex // guards everything below
 	members map[id.Node]*member
 	cluster *placement.Cluster
-	leading time.Time // since when this server may judge; zero while it does not lead
-	term    uint64    // in which it leads: another may have led between two looks
-	looked  time.Time
+	leading time.Time // when this server began to lead; zero while it does not lead
+	term    uint64    // the term in which it leads; another server may have led between two checks
+	checked time.Time
 }
 
-// member is one life of a node that has not ended.
+// member is one epoch of a live node.
 type member struct {
-	record *mobulav1.NodeRecord
-	seen   time.Time // when it was found in the records; zero if it has beaten before
-	heard  time.Time // the last beat; zero before the first
-	free   []*mobulav1.Quantity
-	queued uint32
+	record        *mobulav1.NodeRecord
+	seen          time.Time // when its record was first seen; zero if a heartbeat came first
+	lastHeartbeat time.Time // zero before the first heartbeat
+	free          []*mobulav1.Quantity
+	queued        uint32
 }
 
-// Open watches the nodes of a shard. One that does not beat for a lease is marked dead; 0 is never, for a node that is alone.
+// Open starts watching the nodes of a shard. A node that sends no heartbeat for a lease is marked dead. A lease of 0 turns that off, for a
+// standalone node.
 func Open(s *shard.Shard, lease time.Duration, log *slog.Logger) *Members {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
@@ -71,14 +72,14 @@ func Open(s *shard.Shard, lease time.Duration, log *slog.Logger) *Members {
 	return m
 }
 
-// Close ends the watch.
+// Close stops watching the nodes.
 func (m *Members) Close() {
 	m.stop()
 	m.done.Wait()
 }
 
-// Beat takes the beat of a node.
-func (m *Members) Beat(_ context.Context, r *mobulav1.BeatRequest) (*mobulav1.BeatResponse, error) {
+// Heartbeat handles a node's heartbeat.
+func (m *Members) Heartbeat(_ context.Context, r *mobulav1.BeatRequest) (*mobulav1.BeatResponse, error) {
 	who, err := id.FromBytes[id.Node](r.GetRef().GetNodeId())
 	if err != nil {
 		return nil, status.Errorf(codes.InvalidArgument, "node: %v", err)
@@ -98,19 +99,19 @@ func (m *Members) Beat(_ context.Context, r *mobulav1.BeatRequest) (*mobulav1.Be
 	case epoch > record.GetRef().GetEpoch():
 		return nil, status.Errorf(codes.NotFound, "node %v, epoch %d, is not registered yet", who, epoch)
 	case epoch < record.GetRef().GetEpoch():
-		return nil, status.Errorf(codes.FailedPrecondition, "the node has started again elsewhere, with epoch %d", record.GetRef().GetEpoch())
+		return nil, status.Errorf(codes.FailedPrecondition, "the node has restarted elsewhere, with epoch %d", record.GetRef().GetEpoch())
 	case record.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DEAD:
-		return nil, status.Errorf(codes.FailedPrecondition, "the cluster has given the node up: %s", record.GetCause().GetMessage())
+		return nil, status.Errorf(codes.FailedPrecondition, "the cluster has declared the node dead: %s", record.GetCause().GetMessage())
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	at := m.enter(who, record)
-	at.heard, at.free, at.queued = time.Now(), r.GetFree(), r.GetQueued()
-	m.cluster.Beat(who, at.free, at.queued)
+	at.lastHeartbeat, at.free, at.queued = time.Now(), r.GetFree(), r.GetQueued()
+	m.cluster.Heartbeat(who, at.free, at.queued)
 	return &mobulav1.BeatResponse{LeaseNs: m.lease.Nanoseconds()}, nil
 }
 
-// enter makes sure that a node is known as its record says. It needs mu.
+// enter adds or updates a member from its record. The caller holds mu.
 func (m *Members) enter(who id.Node, record *mobulav1.NodeRecord) *member {
 	at := m.members[who]
 	if at != nil && at.record == record {
@@ -122,33 +123,33 @@ func (m *Members) enter(who id.Node, record *mobulav1.NodeRecord) *member {
 	}
 	at.record = record
 	m.cluster.Drop(who)
-	if record.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_ALIVE { // one that is drained takes no more
+	if record.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_ALIVE { // A draining node accepts no new work.
 		labels := make(map[string]string, len(record.GetLabels()))
 		for _, l := range record.GetLabels() {
 			labels[l.GetName()] = l.GetValue()
 		}
 		m.cluster.Put(who, record.GetResources(), labels)
-		m.cluster.Beat(who, at.free, at.queued)
+		m.cluster.Heartbeat(who, at.free, at.queued)
 	}
 	return at
 }
 
-// Loads tells what the nodes have said with their last beats.
+// Loads returns the load that each node reported in its last heartbeat.
 func (m *Members) Loads() *mobulav1.GetLoadsResponse {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	r := &mobulav1.GetLoadsResponse{}
 	for _, at := range m.members {
-		if !at.heard.IsZero() {
-			r.Loads = append(r.Loads, &mobulav1.NodeLoad{Ref: at.record.GetRef(), Free: at.free, Queued: at.queued, AgeNs: int64(time.Since(at.heard))})
+		if !at.lastHeartbeat.IsZero() {
+			r.Loads = append(r.Loads, &mobulav1.NodeLoad{Ref: at.record.GetRef(), Free: at.free, Queued: at.queued, AgeNs: int64(time.Since(at.lastHeartbeat))})
 		}
 	}
 	return r
 }
 
-// watch looks at the members until the context ends.
+// watch checks the members periodically until ctx is done.
 func (m *Members) watch(ctx context.Context) {
-	tick := time.NewTicker(m.lease / looks)
+	tick := time.NewTicker(m.lease / checksPerLease)
 	defer tick.Stop()
 	for {
 		select {
@@ -156,32 +157,32 @@ func (m *Members) watch(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		if lost := m.look(time.Now()); len(lost) > 0 {
-			m.bury(ctx, lost)
+		if lost := m.check(time.Now()); len(lost) > 0 {
+			m.markDead(ctx, lost)
 		}
 	}
 }
 
-// look brings the members up to date and returns those that have been silent for a lease. A server that has begun to lead, or that was stopped
-// itself, waits a whole lease: the nodes had nobody to beat to.
-func (m *Members) look(now time.Time) (lost []*mobulav1.MarkNodeDead) {
+// check updates the members and returns those that have sent no heartbeat for a lease. A server that has just become the leader, or that
+// was paused, first waits a whole lease, because the nodes could not reach it.
+func (m *Members) check(now time.Time) (lost []*mobulav1.MarkNodeDead) {
 	group := m.shard.Status()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.meet()
+	m.syncNodes()
 	if !group.Leader {
 		m.leading = time.Time{}
 		return nil
 	}
-	if m.leading.IsZero() || group.Term != m.term || now.Sub(m.looked) > m.lease/2 {
+	if m.leading.IsZero() || group.Term != m.term || now.Sub(m.checked) > m.lease/2 {
 		m.leading, m.term = now, group.Term
 	}
-	m.looked = now
+	m.checked = now
 	for _, at := range m.members {
-		if at.heard.IsZero() && at.seen.IsZero() { // it has registered, and may be about to beat
+		if at.lastHeartbeat.IsZero() && at.seen.IsZero() { // It has registered, and its first heartbeat may be on its way.
 			at.seen = now
 		}
-		since := latest(at.heard, at.seen, m.leading)
+		since := latest(at.lastHeartbeat, at.seen, m.leading)
 		if silent := now.Sub(since); silent > m.lease {
 			lost = append(lost, &mobulav1.MarkNodeDead{Ref: at.record.GetRef(), Cause: &mobulav1.Cause{
 				Kind: mobulav1.CauseKind_CAUSE_KIND_CRASHED, Message: fmt.Sprintf("nothing was heard of it for %v", silent.Round(100*time.Millisecond)), Node: at.record.GetRef(),
@@ -194,8 +195,8 @@ func (m *Members) look(now time.Time) (lost []*mobulav1.MarkNodeDead) {
 	return lost
 }
 
-// meet takes note of the nodes that have registered, before they beat, and forgets those that are dead. It needs mu.
-func (m *Members) meet() {
+// syncNodes adds the nodes that have registered but sent no heartbeat yet, and forgets the dead ones. The caller holds mu.
+func (m *Members) syncNodes() {
 	nodes, err := m.shard.Stale().Records(&mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NODES})
 	if err != nil {
 		panic("invariant: the table of nodes has a prefix: " + err.Error())
@@ -214,8 +215,8 @@ func (m *Members) meet() {
 
 func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
 
-// bury records deaths. What fails is found again by the next look.
-func (m *Members) bury(ctx context.Context, lost []*mobulav1.MarkNodeDead) {
+// markDead records the deaths of nodes. If that fails, the next check finds them again.
+func (m *Members) markDead(ctx context.Context, lost []*mobulav1.MarkNodeDead) {
 	ctx, cancel := context.WithTimeout(ctx, deathTimeout)
 	defer cancel()
 	b := &mobulav1.Batch{ClientId: m.clientID[:], Acked: m.sequence}

@@ -65,14 +65,14 @@ func (r *rig) register(n int, epoch uint64) {
 	}}})
 }
 
-func (r *rig) beat(n int, epoch uint64, free int64) error {
-	_, err := r.Beat(r.t.Context(), &mobulav1.BeatRequest{Ref: ref(n, epoch), Free: cpus(free)})
+func (r *rig) heartbeat(n int, epoch uint64, free int64) error {
+	_, err := r.Heartbeat(r.t.Context(), &mobulav1.BeatRequest{Ref: ref(n, epoch), Free: cpus(free)})
 	return err
 }
 
-func (r *rig) mustBeat(n int) {
+func (r *rig) mustHeartbeat(n int) {
 	r.t.Helper()
-	if err := r.beat(n, 1, 4); err != nil {
+	if err := r.heartbeat(n, 1, 4); err != nil {
 		r.t.Fatal(err)
 	}
 }
@@ -82,30 +82,30 @@ func TestNodeThatIsSilentForALeaseIsLost(t *testing.T) {
 	r := newRig(t)
 	r.register(1, 1)
 	r.register(2, 1)
-	r.mustBeat(1)
-	r.mustBeat(2)
+	r.mustHeartbeat(1)
+	r.mustHeartbeat(2)
 	start := time.Now()
-	for at := time.Duration(0); at <= lease; at += lease / looks {
-		if lost := r.look(start.Add(at)); len(lost) != 0 {
+	for at := time.Duration(0); at <= lease; at += lease / checksPerLease {
+		if lost := r.check(start.Add(at)); len(lost) != 0 {
 			t.Fatalf("after %v these are lost: %v", at, lost)
 		}
 	}
-	r.members[[16]byte(ref(2, 1).GetNodeId())].heard = start.Add(lease) // a beat of that time
-	lost := r.look(start.Add(lease + lease/looks))
+	r.members[[16]byte(ref(2, 1).GetNodeId())].lastHeartbeat = start.Add(lease) // a heartbeat at that time
+	lost := r.check(start.Add(lease + lease/checksPerLease))
 	if len(lost) != 1 || lost[0].GetRef().GetNodeId()[15] != '1' || !strings.Contains(lost[0].GetCause().GetMessage(), "nothing was heard of it for 5") {
 		t.Fatalf("lost: %v", lost)
 	}
-	r.bury(t.Context(), lost)
-	if err := r.beat(1, 1, 4); status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "has given the node up: nothing was heard") {
-		t.Errorf("a beat of a dead node: %v", err)
+	r.markDead(t.Context(), lost)
+	if err := r.heartbeat(1, 1, 4); status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "has declared the node dead: nothing was heard") {
+		t.Errorf("a heartbeat of a dead node: %v", err)
 	}
-	r.look(start.Add(lease + lease/looks))
+	r.check(start.Add(lease + lease/checksPerLease))
 	if n := len(r.Loads().GetLoads()); n != 1 {
 		t.Errorf("%d nodes have loads", n)
 	}
 }
 
-func TestNodeThatNeverBeatsIsLostTooAndTellsNoLoad(t *testing.T) {
+func TestNodeWithoutAnyHeartbeatIsLostAndReportsNoLoad(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	r.register(1, 1)
@@ -114,7 +114,7 @@ func TestNodeThatNeverBeatsIsLostTooAndTellsNoLoad(t *testing.T) {
 		at   time.Duration
 		lost int
 	}{{0, 0}, {lease / 2, 0}, {lease, 0}, {lease + time.Second, 1}} {
-		if lost := r.look(start.Add(c.at)); len(lost) != c.lost {
+		if lost := r.check(start.Add(c.at)); len(lost) != c.lost {
 			t.Errorf("after %v: %v", c.at, lost)
 		}
 	}
@@ -127,50 +127,50 @@ func TestServerThatWasStoppedWaitsALeaseBeforeItJudges(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	r.register(1, 1)
-	r.mustBeat(1)
+	r.mustHeartbeat(1)
 	start := time.Now()
-	r.look(start)
+	r.check(start)
 	for _, c := range []struct {
 		at   time.Duration
 		lost int
 	}{{time.Hour, 0}, {time.Hour + lease/2, 0}, {time.Hour + lease, 0}, {time.Hour + lease + time.Second, 1}} {
-		if lost := r.look(start.Add(c.at)); len(lost) != c.lost {
+		if lost := r.check(start.Add(c.at)); len(lost) != c.lost {
 			t.Errorf("after %v: %v", c.at, lost)
 		}
 	}
 }
 
-func TestBeatsOfLivesThatAreNotTheNewestAreRefused(t *testing.T) {
+func TestHeartbeatsOfOtherEpochsAreRefused(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	if err := r.beat(1, 1, 4); status.Code(err) != codes.NotFound {
+	if err := r.heartbeat(1, 1, 4); status.Code(err) != codes.NotFound {
 		t.Errorf("before it has registered: %v", err)
 	}
 	r.register(1, 1)
 	r.register(1, 2)
-	if err := r.beat(1, 1, 4); status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "epoch 2") {
-		t.Errorf("of an earlier life: %v", err)
+	if err := r.heartbeat(1, 1, 4); status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "epoch 2") {
+		t.Errorf("of an earlier epoch: %v", err)
 	}
-	if err := r.beat(1, 2, 4); err != nil {
+	if err := r.heartbeat(1, 2, 4); err != nil {
 		t.Error(err)
 	}
-	if _, err := r.Beat(t.Context(), &mobulav1.BeatRequest{Ref: &mobulav1.NodeRef{NodeId: []byte("short")}}); status.Code(err) != codes.InvalidArgument {
+	if _, err := r.Heartbeat(t.Context(), &mobulav1.BeatRequest{Ref: &mobulav1.NodeRef{NodeId: []byte("short")}}); status.Code(err) != codes.InvalidArgument {
 		t.Errorf("of no node: %v", err)
 	}
 }
 
-func TestRoomIsFoundOnOtherNodesThatTakeWork(t *testing.T) {
+func TestOnlyOtherNodesThatAcceptWorkAreSelected(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	for n := 1; n <= 3; n++ {
 		r.register(n, 1)
-		if err := r.beat(n, 1, int64(n)); err != nil {
+		if err := r.heartbeat(n, 1, int64(n)); err != nil {
 			t.Fatal(err)
 		}
 	}
 	find := func(q *mobulav1.FindRoomRequest) (answer string) {
 		t.Helper()
-		got, err := r.FindRoom(q)
+		got, err := r.SelectNodes(q)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -193,7 +193,7 @@ func TestRoomIsFoundOnOtherNodesThatTakeWork(t *testing.T) {
 		}
 	}
 	r.apply(&mobulav1.Command{Kind: &mobulav1.Command_DrainNode{DrainNode: &mobulav1.DrainNode{Ref: ref(3, 1)}}})
-	r.mustBeat(3)
+	r.mustHeartbeat(3)
 	if got := find(&mobulav1.FindRoomRequest{Demand: cpus(3), NodeId: ref(3, 1).GetNodeId()}); got != "" {
 		t.Errorf("a node that is drained is named: %s", got)
 	}
@@ -201,22 +201,22 @@ func TestRoomIsFoundOnOtherNodesThatTakeWork(t *testing.T) {
 		{Demand: append(cpus(1), cpus(1)...)}, {Demand: cpus(-1)}, {NodeId: []byte("short")}, {From: &mobulav1.NodeRef{NodeId: []byte("short")}},
 		{Fallbacks: make([]string, 100)},
 	} {
-		if _, err := r.FindRoom(q); status.Code(err) != codes.InvalidArgument {
+		if _, err := r.SelectNodes(q); status.Code(err) != codes.InvalidArgument {
 			t.Errorf("%v: %v", q, err)
 		}
 	}
 }
 
-func TestANodeThatHasJustJoinedCanRunWorkBeforeItBeats(t *testing.T) {
+func TestNewNodeCanRunWorkBeforeItsFirstHeartbeat(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	r.register(1, 1)
-	r.mustBeat(1)
+	r.mustHeartbeat(1)
 	r.apply(&mobulav1.Command{Kind: &mobulav1.Command_RegisterNode{RegisterNode: &mobulav1.RegisterNode{
 		Ref: ref(2, 1), Address: "address-2", Resources: []*mobulav1.Quantity{{Name: "disk", Units: 1}},
 	}}})
 	disk := []*mobulav1.Quantity{{Name: "disk", Units: 1}}
-	if got, err := r.FindRoom(&mobulav1.FindRoomRequest{Demand: disk}); err != nil || len(got.GetRooms()) != 1 || got.GetRooms()[0].GetAddress() != "address-2" {
+	if got, err := r.SelectNodes(&mobulav1.FindRoomRequest{Demand: disk}); err != nil || len(got.GetRooms()) != 1 || got.GetRooms()[0].GetAddress() != "address-2" {
 		t.Errorf("a task goes to %v, error %v", got.GetRooms(), err)
 	}
 	r.register(3, 1)

@@ -11,7 +11,7 @@ import (
 
 var errNotStarted = errors.New("the server has not joined a cluster yet")
 
-// hello says who this server is.
+// hello returns the message that identifies this server.
 func (m *Mesh) hello() (*peerv1.Hello, error) {
 	m.mu.Lock()
 	cluster := m.cluster
@@ -22,27 +22,27 @@ func (m *Mesh) hello() (*peerv1.Hello, error) {
 	return &peerv1.Hello{Protocol: protocol, Cluster: cluster, Server: m.cfg.Server, Process: m.process, Address: m.cfg.Address, Logged: m.cfg.Logged()}, nil
 }
 
-// check refuses who is not a server of this cluster.
+// check rejects a peer that is not a server of this cluster.
 func (m *Mesh) check(mine, theirs *peerv1.Hello) error {
 	switch {
 	case theirs.GetProtocol() != protocol:
 		return fmt.Errorf("one server speaks version %d of the protocol between servers, the other version %d", protocol, theirs.GetProtocol())
 	case len(theirs.GetServer()) > state.MaxName || len(theirs.GetAddress()) > state.MaxName || theirs.GetProcess() == 0:
 		return errors.New("malformed hello")
-	case m.cfg.Removed(theirs.GetServer()): // Before the cluster is compared: one that was recovered has a new id.
+	case m.cfg.Removed(theirs.GetServer()): // This comes before the cluster check, because a recovered cluster has a new id.
 		return ErrRemoved
 	case theirs.GetCluster() != mine.GetCluster():
 		return ErrOtherCluster
 	case theirs.GetServer() == mine.GetServer() && theirs.GetProcess() == m.process:
 		return errors.New("the server has reached itself")
 	case theirs.GetServer() == mine.GetServer():
-		return fmt.Errorf("%w (it runs at %s)", ErrTwin, mine.GetAddress())
+		return fmt.Errorf("%w (it runs at %s)", ErrDuplicate, mine.GetAddress())
 	}
 	return nil
 }
 
-// checkTwin refuses a new process of a server while another one answers where that server was.
-func (m *Mesh) checkTwin(ctx context.Context, theirs *peerv1.Hello) error {
+// checkDuplicate rejects a new process of a server while another process of that server still answers at the old address.
+func (m *Mesh) checkDuplicate(ctx context.Context, theirs *peerv1.Hello) error {
 	address := ""
 	m.mu.Lock()
 	if r := m.remotes[theirs.GetServer()]; r != nil && r.process != theirs.GetProcess() {
@@ -53,23 +53,23 @@ func (m *Mesh) checkTwin(ctx context.Context, theirs *peerv1.Hello) error {
 		return nil
 	}
 	if there, err := m.Probe(ctx, address); err == nil && there.GetServer() == theirs.GetServer() && there.GetProcess() != theirs.GetProcess() {
-		return fmt.Errorf("%w (it runs at %s)", ErrTwin, address)
+		return fmt.Errorf("%w (it runs at %s)", ErrDuplicate, address)
 	}
 	return nil
 }
 
-// admit makes a process the one that speaks for its server, unless its log lacks entries that the server has had.
+// admit accepts a process as the current process of its server, unless its log lacks entries that the server once had.
 func (m *Mesh) admit(theirs *peerv1.Hello) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	r := m.enter(theirs.GetServer())
 	if r == nil {
-		return fmt.Errorf("%d servers are known, which is the most", maxKnown)
+		return fmt.Errorf("the limit of %d known servers is reached", maxKnown)
 	}
 	logged := make([]uint64, len(r.Committed))
 	copy(logged, theirs.GetLogged())
 	for shard, had := range r.Committed {
-		if logged[shard] < had && r.process != theirs.GetProcess() { // The hello of a known process may be older than its news.
+		if logged[shard] < had && r.process != theirs.GetProcess() { // The hello of a known process may be older than its last health report.
 			return fmt.Errorf("%w (the log of shard %d ends at entry %d, and has reached %d)", ErrOldDirectory, shard, logged[shard], had)
 		}
 	}
@@ -77,7 +77,7 @@ func (m *Mesh) admit(theirs *peerv1.Hello) error {
 	return nil
 }
 
-// speaksFor reports whether a process is still the one that was let in for its server.
+// speaksFor reports whether a process is still the admitted process of its server.
 func (m *Mesh) speaksFor(server string, process uint64) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -85,7 +85,7 @@ func (m *Mesh) speaksFor(server string, process uint64) bool {
 	return r != nil && r.process == process
 }
 
-// Probe asks who is at an address. It works before Start.
+// Probe asks which server is at an address. It works before Start.
 func (m *Mesh) Probe(ctx context.Context, address string) (*peerv1.Hello, error) {
 	ctx, cancel := context.WithTimeout(ctx, m.cfg.Timeout)
 	defer cancel()
@@ -117,14 +117,14 @@ func (m *Mesh) greet(ctx context.Context, address string, mine *peerv1.Hello) (*
 	return c, theirs, err
 }
 
-// connect makes a connection to a server, on which each has let the other in.
+// connect opens a connection to a server. Each side must admit the other.
 func (m *Mesh) connect(ctx context.Context, server, address string) (*conn, error) {
 	mine, err := m.hello()
 	if err != nil {
 		return nil, err
 	}
 	c, theirs, err := m.greet(ctx, address, mine)
-	if errors.Is(err, ErrRemoved) || errors.Is(err, ErrOldDirectory) || errors.Is(err, ErrTwin) {
+	if errors.Is(err, ErrRemoved) || errors.Is(err, ErrOldDirectory) || errors.Is(err, ErrDuplicate) {
 		m.cfg.Refused(fmt.Errorf("refused by the server at %s: %w", address, err))
 	}
 	if err != nil {

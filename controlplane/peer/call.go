@@ -10,14 +10,14 @@ import (
 	peerv1 "github.com/mobula-dev/mobula/gen/mobula/peer/v1"
 )
 
-// Call asks a server, and waits for as long as ctx, which must end some time. The body has r.BodyBytes, and may be nil if that is 0.
-// After an error the request may have been handled, unless it is ErrUnreached.
+// Call sends a request to a server and waits for the response. ctx must be canceled eventually. body has r.BodyBytes bytes, and may be nil
+// if that is 0. After any error except ErrUnreached, the request may have been handled.
 func (m *Mesh) Call(ctx context.Context, server string, r *peerv1.Request, body io.Reader) (*peerv1.Response, error) {
 	m.mu.Lock()
 	to := m.remotes[server]
 	m.mu.Unlock()
 	if to == nil || m.closing.Err() != nil {
-		return nil, fmt.Errorf("%w: there is no way to server %s", ErrUnreached, server)
+		return nil, fmt.Errorf("%w: no route to server %s", ErrUnreached, server)
 	}
 	select {
 	case to.calls <- struct{}{}:
@@ -29,12 +29,12 @@ func (m *Mesh) Call(ctx context.Context, server string, r *peerv1.Request, body 
 	if c == nil {
 		var err error
 		if c, err = m.connect(ctx, server, address); err != nil {
-			return nil, fmt.Errorf("%w at %s: %s", ErrUnreached, address, err.Error()) // What was wrong with that server is not the caller's error.
+			return nil, fmt.Errorf("%w at %s: %s", ErrUnreached, address, err.Error()) // Do not wrap: callers must not mistake that server's error for their own.
 		}
 	}
 	answer := new(peerv1.Response)
 	if err := m.during(ctx, c, func() error { return c.exchange(r, body, answer) }); err != nil {
-		m.hangUp(server) // The other connections are likely as dead, and each would cost a call to find out.
+		m.hangUp(server) // The other connections are probably dead too, and each would fail one call.
 		return nil, fmt.Errorf("call the server at %s: %w", address, err)
 	}
 	m.keep(server, c)
@@ -59,7 +59,7 @@ func (c *conn) exchange(r *peerv1.Request, body io.Reader, answer *peerv1.Respon
 	return c.receive(answer, maxFrame)
 }
 
-// during uses a connection, and drops it if that fails, the context ends or the mesh stops.
+// during calls use, and closes the connection if use fails, ctx is done or the mesh stops.
 func (m *Mesh) during(ctx context.Context, c *conn, use func() error) error {
 	inTime, running := context.AfterFunc(ctx, c.drop), context.AfterFunc(m.closing, c.drop)
 	err := use()
@@ -93,7 +93,7 @@ func (m *Mesh) take(r *remote) (c *conn, address string) {
 	return c, address
 }
 
-// keep keeps a connection for the next call.
+// keep returns a connection to the idle pool.
 func (m *Mesh) keep(server string, c *conn) {
 	m.mu.Lock()
 	r := m.remotes[server]

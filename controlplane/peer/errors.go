@@ -11,15 +11,15 @@ import (
 	peerv1 "github.com/mobula-dev/mobula/gen/mobula/peer/v1"
 )
 
-// Why a server is not let in.
+// The reasons for which a server is not admitted.
 var (
 	// ErrRemoved says that the cluster has removed the server.
 	ErrRemoved = errors.New("the server was removed from its cluster, or replaced; with an empty directory it can join as a new one")
-	// ErrOldDirectory says that the server has forgotten what it had promised to keep.
+	// ErrOldDirectory says that the server has lost log entries that it had acknowledged.
 	ErrOldDirectory = errors.New("the server's directory is an old copy, and must not vote; with an empty one it can join as a new server")
-	// ErrTwin says that two processes claim to be one server.
-	ErrTwin = errors.New("the server runs already: was its directory copied? With an empty one it can join as a new server")
-	// ErrOtherCluster says that two servers do not belong together.
+	// ErrDuplicate says that two processes claim to be the same server.
+	ErrDuplicate = errors.New("the server is already running: was its directory copied? With an empty one it can join as a new server")
+	// ErrOtherCluster says that two servers belong to different clusters.
 	ErrOtherCluster = errors.New("the server's directory belongs to another cluster")
 )
 
@@ -30,16 +30,16 @@ var ErrUnreached = errors.New("server not reached")
 var kinds = map[peerv1.FailureKind]error{
 	peerv1.FailureKind_FAILURE_KIND_REMOVED:       ErrRemoved,
 	peerv1.FailureKind_FAILURE_KIND_OLD_DIRECTORY: ErrOldDirectory,
-	peerv1.FailureKind_FAILURE_KIND_TWIN:          ErrTwin,
+	peerv1.FailureKind_FAILURE_KIND_TWIN:          ErrDuplicate,
 	peerv1.FailureKind_FAILURE_KIND_OTHER_CLUSTER: ErrOtherCluster,
 	peerv1.FailureKind_FAILURE_KIND_BUSY:          shard.ErrBusy,
 	peerv1.FailureKind_FAILURE_KIND_DISK_FULL:     shard.ErrDiskFull,
 }
 
-// remoteError is what another server has answered.
+// remoteError is an error that another server returned.
 type remoteError struct{ failure *peerv1.Failure }
 
-// Error returns the other server's words.
+// Error returns the other server's message.
 func (e *remoteError) Error() string { return e.failure.GetMessage() }
 
 // Unwrap returns the error of its kind, if there is one.

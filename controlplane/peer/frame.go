@@ -25,7 +25,7 @@ const (
 	stepTimeout = 10 * time.Second
 )
 
-// conn is a connection between two servers. It carries one call at a time, so that a snapshot holds up no heartbeat.
+// conn is a connection between two servers. It carries one call at a time, so that a snapshot never delays a heartbeat.
 type conn struct {
 	net.Conn
 	in      *bufio.Reader
@@ -35,13 +35,13 @@ type conn struct {
 
 func newConn(nc net.Conn) *conn { return &conn{Conn: nc, in: bufio.NewReader(nc)} }
 
-// drop closes the connection. The call on it, if there is one, fails and says so.
+// drop closes the connection, which fails the call in progress.
 func (c *conn) drop() {
 	c.allow(0) // Closing TLS writes, and must not wait for a peer that does not read.
 	_ = c.Close()
 }
 
-// allow gives what follows so much time. It fails only on a connection that is closed, and then so does what follows.
+// allow sets the deadline to d from now. That fails only on a closed connection, where the next operation fails too.
 func (c *conn) allow(d time.Duration) { _ = c.SetDeadline(time.Now().Add(d)) }
 
 func (c *conn) send(m proto.Message) error {
@@ -54,7 +54,7 @@ func (c *conn) send(m proto.Message) error {
 	return err
 }
 
-// receive reads a frame. Memory is taken as the bytes come, not as the length promises.
+// receive reads a frame. It allocates memory as the bytes arrive, so that a false length costs little.
 func (c *conn) receive(m proto.Message, most int) error {
 	var head [4]byte
 	if _, err := io.ReadFull(c.in, head[:]); err != nil {
@@ -75,7 +75,7 @@ func (c *conn) receive(m proto.Message, most int) error {
 	return proto.Unmarshal(frame, m)
 }
 
-// paced carries a body for as long as it makes progress.
+// paced reads and writes a body, and extends the deadline as long as there is progress.
 type paced struct{ c *conn }
 
 // Read implements io.Reader.

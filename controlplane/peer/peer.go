@@ -1,8 +1,9 @@
-// Package peer carries calls between the servers of a control plane, over connections that somebody else makes and authenticates. All
-// shards share them.
+// Package peer carries calls between the servers of a control plane. The caller opens and authenticates the connections, and all shards
+// share them.
 //
-// It also decides who is a server. Raft is safe only if a voter is one process that forgets nothing, so each side of a new connection
-// refuses a server that was removed, that runs twice, or whose log is shorter than it once said; see admit.go.
+// The package also decides which processes count as servers. Raft is safe only if each voter is a single process that never loses its log.
+// Each side of a new connection therefore rejects a server that was removed, that runs twice, or whose log is shorter than it once
+// reported; see admit.go.
 package peer
 
 import (
@@ -18,7 +19,7 @@ import (
 )
 
 const (
-	// protocol is the version of what servers say to each other.
+	// protocol is the version of the protocol between servers.
 	protocol = 1
 	// maxKnown bounds the servers that are known, members or not.
 	maxKnown = 32
@@ -28,29 +29,32 @@ const (
 	idleTimeout = time.Minute
 )
 
+// Handler answers a call from another server.
+type Handler func(ctx context.Context, from string, r *peerv1.Request, body io.Reader) (*peerv1.Response, error)
+
 // Config of a Mesh. All fields are required.
 type Config struct {
-	// Server and Address say who this server is, and where.
+	// Server and Address are the id and the address of this server.
 	Server, Address string
-	// Timeout bounds the question who is at an address.
+	// Timeout limits Probe.
 	Timeout time.Duration
 	// Dial connects to a server.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 	// Handle answers a call, and bounds its own time. The body is valid until it returns.
-	Handle func(ctx context.Context, from string, r *peerv1.Request, body io.Reader) (*peerv1.Response, error)
+	Handle Handler
 	// Logged returns the last index of this server's log for each shard.
 	Logged func() []uint64
 	// Removed reports whether a server was removed from the cluster.
 	Removed func(server string) bool
-	// Refused is told that this server will never be let in. It does not block.
+	// Refused is called when another server permanently rejects this one. It must not block.
 	Refused func(error)
 }
 
-// Known is what is remembered of another server, also across starts.
+// Known is the information about another server that is kept across restarts.
 type Known struct {
-	// Address is where it was last.
+	// Address is its last known address.
 	Address string `json:"address"`
-	// Committed is how long its log is at least, for each shard.
+	// Committed is a lower bound of the length of its log, for each shard.
 	Committed []uint64 `json:"committed,omitempty"`
 }
 
@@ -65,25 +69,25 @@ type Mesh struct {
 	mu      sync.Mutex
 	cluster string // guarded by mu, as are the fields below and those of each remote; empty before Start.
 	remotes map[string]*remote
-	served  int // Connections that others have made.
+	served  int // The number of incoming connections.
 }
 
 // remote is another server.
 type remote struct {
 	Known
-	process uint64        // That was let in last; 0 if none was.
+	process uint64        // The last admitted process; 0 if there is none.
 	calls   chan struct{} // Holds a token for each call under way.
-	idle    []*conn       // The one that was used last is last.
+	idle    []*conn       // The most recently used is last.
 }
 
-// New returns a mesh that makes and takes no calls before Start.
+// New returns a mesh that sends and accepts no calls before Start.
 func New(cfg Config) *Mesh {
 	m := &Mesh{cfg: cfg, process: rand.Uint64() | 1, remotes: make(map[string]*remote)} //nolint:gosec // It is no secret.
 	m.closing, m.close = context.WithCancel(context.Background())
 	return m
 }
 
-// Start makes the server one of a cluster.
+// Start sets the server's cluster and enables calls.
 func (m *Mesh) Start(cluster string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -93,7 +97,7 @@ func (m *Mesh) Start(cluster string) {
 // Self returns the id of this server.
 func (m *Mesh) Self() string { return m.cfg.Server }
 
-// Meet takes note of a server. An empty address leaves the one that is known, and what is committed never gets less.
+// Meet records information about a server. An empty address keeps the known one, and committed indexes never decrease.
 func (m *Mesh) Meet(server string, k Known) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -112,7 +116,7 @@ func (m *Mesh) Meet(server string, k Known) {
 	}
 }
 
-// enter returns what is known of a server, or nil if there is no room for it. It needs mu.
+// enter returns the entry of a server and creates it if necessary. It returns nil if the limit is reached. The caller holds mu.
 func (m *Mesh) enter(server string) *remote {
 	if m.remotes[server] == nil && len(m.remotes) < maxKnown && server != m.cfg.Server {
 		m.remotes[server] = &remote{calls: make(chan struct{}, maxCalls)}
@@ -139,14 +143,14 @@ func (m *Mesh) Known() map[string]Known {
 	return all
 }
 
-// Stop ends all calls, and refuses new ones. It does not wait.
+// Stop cancels all calls and refuses new ones. It does not wait.
 func (m *Mesh) Stop() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.close()
 }
 
-// Close is Stop, and waits until no call is handled any more.
+// Close calls Stop, and waits until all handlers have returned.
 func (m *Mesh) Close() {
 	m.Stop()
 	for server := range m.Known() {

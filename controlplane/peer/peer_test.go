@@ -141,7 +141,7 @@ func TestAnotherProtocolIsNamed(t *testing.T) {
 func FuzzConnection(f *testing.F) {
 	f.Add(append(frames(helloOf("b"), &peerv1.Request{Payload: []byte("p"), BodyBytes: 6}), "a body"...))
 	f.Add(frames(helloOf("b"), &peerv1.Response{Failure: &peerv1.Failure{Kind: peerv1.FailureKind_FAILURE_KIND_STATUS}}))
-	f.Add(frames(&peerv1.Hello{Refusal: failureOf(ErrTwin)}))
+	f.Add(frames(&peerv1.Hello{Refusal: failureOf(ErrDuplicate)}))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		m := newMesh(t, "a", func() net.Conn { return saying(data) })
 		m.Meet("b", Known{Address: "b", Committed: []uint64{0}})

@@ -9,7 +9,7 @@ import (
 	peerv1 "github.com/mobula-dev/mobula/gen/mobula/peer/v1"
 )
 
-// maxServed bounds the connections that others have made.
+// maxServed limits the incoming connections.
 const maxServed = state.MaxServers * maxCalls
 
 // Serve answers the calls on a connection until it ends, and closes it.
@@ -45,7 +45,7 @@ func (m *Mesh) end() {
 	m.serving.Done()
 }
 
-// welcome exchanges hellos, and returns the server if it is let in.
+// welcome exchanges hellos, and returns the peer's id and whether it was admitted.
 func (m *Mesh) welcome(c *conn) (string, bool) {
 	c.allow(stepTimeout)
 	theirs := new(peerv1.Hello)
@@ -68,7 +68,7 @@ func (m *Mesh) letIn(mine, theirs *peerv1.Hello) error {
 	if err := m.check(mine, theirs); err != nil {
 		return err
 	}
-	if err := m.checkTwin(m.closing, theirs); err != nil {
+	if err := m.checkDuplicate(m.closing, theirs); err != nil {
 		return err
 	}
 	return m.admit(theirs)
@@ -86,7 +86,7 @@ func (m *Mesh) answer(c *conn, from string) bool {
 	if err != nil {
 		answer = &peerv1.Response{Failure: failureOf(err)}
 	}
-	// Nothing leaves a server that is closing: its store may only have pretended to save a vote.
+	// A closing server must not respond: its store may only have pretended to save a vote.
 	if m.closing.Err() != nil {
 		return false
 	}

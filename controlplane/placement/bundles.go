@@ -7,39 +7,39 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 )
 
-// Group is bundles of a placement group that look for nodes.
+// Group describes the bundles of a placement group that need nodes.
 type Group struct {
 	// From is the node that asks; it is preferred where that makes no difference.
 	From id.Node
-	// Bundles is what each of them needs, each name once and nothing below zero. There is at least one.
+	// Bundles holds the demand of each bundle, without duplicate names or negative amounts. There is at least one bundle.
 	Bundles []*mobulav1.BundleDemand
-	// Strategy is how they shall lie on nodes.
+	// Strategy says how to distribute the bundles over nodes.
 	Strategy mobulav1.PlacementGroupStrategy
-	// Avoid has nodes that will not do now.
+	// Avoid lists nodes that must not be used now.
 	Avoid []id.Node
 	// Taken has the nodes of other bundles of the group, once for each bundle or once for all.
 	Taken []id.Node
 }
 
-// Places is where bundles go.
-type Places struct {
-	// Nodes has a node for each bundle; it is empty when there is no place now.
+// Assignment is the result of placing a group.
+type Assignment struct {
+	// Nodes has a node for each bundle. It is empty if the group does not fit now.
 	Nodes []id.Node
-	// Never says that the nodes could not take the bundles if they were idle. It is only set when that is certain.
+	// Never says that the bundles would not fit even if the nodes were idle. It is set only when that is certain.
 	Never bool
-	// Reason is one sentence why there is no place.
+	// Reason explains in one sentence why the group does not fit.
 	Reason string
 }
 
-// Place finds nodes for all bundles of a group, or for none. The answer depends on what is known of the nodes and on nothing else.
-func (c *Cluster) Place(g *Group) Places {
+// Place finds nodes for all bundles of a group, or for none. The result depends only on the known state of the nodes.
+func (c *Cluster) Place(g *Group) Assignment {
 	d := c.demandOf(g)
 	if d.unknown != "" {
-		return Places{Never: true, Reason: d.unknown}
+		return Assignment{Never: true, Reason: d.unknown}
 	}
 	now := c.pack(g, d, false)
 	if at, _ := now.solve(); at != nil {
-		places := Places{Nodes: make([]id.Node, len(at))}
+		places := Assignment{Nodes: make([]id.Node, len(at))}
 		for bundle, spot := range at {
 			places.Nodes[bundle] = now.spots[spot].id
 		}
@@ -54,9 +54,9 @@ func (c *Cluster) Place(g *Group) Places {
 	}
 	idle := c.pack(g, d, true)
 	if at, sure := idle.solve(); at == nil && sure {
-		return Places{Never: true, Reason: idle.why()}
+		return Assignment{Never: true, Reason: idle.why()}
 	}
-	return Places{Reason: now.why()}
+	return Assignment{Reason: now.why()}
 }
 
 // demand is what the bundles of a group need.
@@ -65,22 +65,22 @@ type demand struct {
 	columns []*column
 	shapes  []shape
 	bundles int
-	unknown string // why no node can have a bundle: nobody has heard of what it needs
+	unknown string // set if a bundle needs a resource that no node has
 }
 
-// shape is bundles that need the same.
+// shape is a set of bundles with the same demand.
 type shape struct {
 	wants   []want
-	bundles []int // their numbers, rising
+	bundles []int // their indexes, in ascending order
 }
 
-// want is an amount of one resource, above zero.
+// want is a positive amount of one resource.
 type want struct {
 	column int // its place in demand.columns
 	units  int64
 }
 
-// demandOf sorts the bundles of a group by what they need.
+// demandOf groups the bundles by their demand.
 func (c *Cluster) demandOf(g *Group) *demand {
 	d := &demand{bundles: len(g.Bundles)}
 	numbers, shapes := make(map[string]int), make(map[string]int)
@@ -120,7 +120,7 @@ func (c *Cluster) demandOf(g *Group) *demand {
 	return d
 }
 
-// insert enters a want into a list that is sorted by column: the order in which resources were named makes no difference.
+// insert adds a want to a list that is sorted by column, so that the order of the resources in a request does not matter.
 func insert(wants []want, w want) []want {
 	wants = append(wants, w)
 	for i := len(wants) - 1; i > 0 && wants[i-1].column > w.column; i-- {

@@ -39,13 +39,13 @@ func clusterOf(total, free []amounts) *Cluster {
 	c := New()
 	for i := range total {
 		c.Put(node16(i+1), total[i].quantities(), nil)
-		c.Beat(node16(i+1), free[i].quantities(), 0)
+		c.Heartbeat(node16(i+1), free[i].quantities(), 0)
 	}
 	return c
 }
 
 // write writes places as the numbers of the nodes, or why there are none.
-func write(p Places) string {
+func write(p Assignment) string {
 	if len(p.Nodes) == 0 {
 		if p.Never {
 			return "never: " + p.Reason
@@ -113,13 +113,13 @@ func TestBundlesGoWhereTheStrategySays(t *testing.T) {
 	}
 }
 
-func TestRoomOfBundlesIsPromisedUntilTheNodeBeats(t *testing.T) {
+func TestCapacityForBundlesIsSetAsideUntilTheNextHeartbeat(t *testing.T) {
 	t.Parallel()
 	c := clusterOf([]amounts{{4, 0}}, []amounts{{4, 0}})
 	g := &Group{Strategy: pack, Bundles: bundlesOf(amounts{2}, amounts{1})}
 	for i, want := range []string{"1 1", "not now: bundle 0 needs 2 CPU, and no node has more than 1 CPU free now", "1 1"} {
 		if i == 2 {
-			c.Beat(node16(1), amounts{4, 0}.quantities(), 0)
+			c.Heartbeat(node16(1), amounts{4, 0}.quantities(), 0)
 		}
 		if got := write(c.Place(g)); got != want {
 			t.Errorf("group %d: %s, want %s", i, got, want)
@@ -265,7 +265,7 @@ func TestAmountsBeyondAllNumbersFitNowhere(t *testing.T) {
 	c := New()
 	for n := range 3 {
 		c.Put(node16(n+1), []*mobulav1.Quantity{{Name: "memory", Units: math.MaxInt64 - 1}}, nil)
-		c.Beat(node16(n+1), []*mobulav1.Quantity{{Name: "memory", Units: math.MaxInt64 - 1}}, 0)
+		c.Heartbeat(node16(n+1), []*mobulav1.Quantity{{Name: "memory", Units: math.MaxInt64 - 1}}, 0)
 	}
 	large := &mobulav1.BundleDemand{Demand: []*mobulav1.Quantity{{Name: "memory", Units: math.MaxInt64 - 1}}}
 	for _, x := range []struct {
@@ -402,7 +402,7 @@ func BenchmarkPlaceAHundredBundlesAmongAThousandNodes(b *testing.B) {
 						if len(places.Nodes) != len(bundles) {
 							b.Fatal(write(places))
 						}
-						for i, who := range places.Nodes { // as if they had beaten
+						for i, who := range places.Nodes { // as if they had sent heartbeats
 							for k, units := range bundles[i] {
 								c.columns[[]string{"CPU", "GPU"}[k]].free[c.slots[who]] += units * unit
 							}

@@ -8,29 +8,29 @@ import (
 )
 
 const (
-	// exactBundles is the most bundles of a group that is searched completely.
+	// exactBundles is the maximum number of bundles for an exhaustive search.
 	exactBundles = 8
-	// exactSpots is the most nodes among which it is: each costs 3^8 steps, a few microseconds.
+	// exactSpots is the maximum number of nodes for an exhaustive search. Each costs 3^8 steps, which is a few microseconds.
 	exactSpots = 128
-	// sets is how many sets of bundles there are.
+	// sets is the number of subsets of the bundles.
 	sets = 1 << exactBundles
 )
 
-// family says which sets of bundles fit a node, a bit for each set.
-type family [sets / 64]uint64
+// fitSet has one bit for each subset of bundles, which says whether the subset fits a node.
+type fitSet [sets / 64]uint64
 
-func (f *family) has(set int) bool { return f[set/64]>>(set%64)&1 != 0 }
+func (f *fitSet) has(set int) bool { return f[set/64]>>(set%64)&1 != 0 }
 
-// exact finds the best places for a small group. It goes from node to node, and knows for each set of bundles at what cost the nodes so far can
-// take it. Of nodes that take the same sets there are never more needed than there are bundles.
+// exact finds the best assignment for a small group by dynamic programming. It goes through the nodes, and keeps for each subset of bundles
+// the lowest cost at which the nodes so far can take it. Of the nodes that fit the same subsets, it needs no more than there are bundles.
 func (p *packing) exact() (at []int, sure bool) {
 	type kind struct {
-		family family
+		fitSet fitSet
 		held   int
 	}
 	type stage struct {
 		spot  int
-		takes [sets]uint8 // the set that the node takes, when the nodes up to it take a set
+		takes [sets]uint8 // for each subset on the nodes up to this one, the part that this node takes
 	}
 	sums, all := p.subsets(), 1<<p.bundles-1
 	var cost [sets]int
@@ -41,8 +41,8 @@ func (p *packing) exact() (at []int, sure bool) {
 	alike := make(map[kind]int)
 	var stages []stage
 	for spot := range p.spots {
-		k := kind{p.family(spot, sums), p.spots[spot].held}
-		if k.family == (family{1}) || alike[k] == p.bundles {
+		k := kind{p.fitSet(spot, sums), p.spots[spot].held}
+		if k.fitSet == (fitSet{1}) || alike[k] == p.bundles {
 			continue
 		}
 		if alike[k]++; len(stages) == exactSpots {
@@ -54,9 +54,9 @@ func (p *packing) exact() (at []int, sure bool) {
 		for n := range costs {
 			costs[n] = p.cost(k.held, n)
 		}
-		for set := all; set > 0; set-- { // downwards: the smaller sets are still those of the nodes before
+		for set := all; set > 0; set-- { // Descending, so that smaller subsets still hold the costs of the earlier nodes.
 			for part := set; part > 0; part = (part - 1) & set {
-				if !k.family.has(part) {
+				if !k.fitSet.has(part) {
 					continue
 				}
 				if sum := cost[set^part] + costs[bits.OnesCount(uint(part))]; cost[set^part] < math.MaxInt32 && sum < cost[set] {
@@ -81,8 +81,8 @@ func (p *packing) exact() (at []int, sure bool) {
 	return at, true
 }
 
-// cost is what it costs the strategy that a node takes so many bundles: for PACK that it is new to the group; for SPREAD that it is not, and then
-// that it has many.
+// cost returns the strategy's cost of putting more bundles on a node. PACK penalizes a node that is new to the group. SPREAD prefers such a
+// node, and then nodes with few bundles.
 func (p *packing) cost(held, takes int) int {
 	switch {
 	case takes == 0:
@@ -90,7 +90,7 @@ func (p *packing) cost(held, takes int) int {
 	case p.strategy == mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_SPREAD:
 		cost := (held+takes)*(held+takes) - held*held
 		if held == 0 {
-			cost -= 1 << 20 // more than all squares make up
+			cost -= 1 << 20 // larger than any sum of squares
 		}
 		return cost
 	case held == 0:
@@ -100,7 +100,7 @@ func (p *packing) cost(held, takes int) int {
 	}
 }
 
-// subsets returns what each set of bundles needs. A set that needs more than a number can say is nil, and fits nowhere.
+// subsets returns the total demand of each subset of bundles. A subset whose demand overflows is nil, and fits nowhere.
 func (p *packing) subsets() *[sets][]int64 {
 	var sums [sets][]int64
 	sums[0] = make([]int64, len(p.columns))
@@ -129,8 +129,8 @@ func (p *packing) subsets() *[sets][]int64 {
 	return &sums
 }
 
-// family returns which sets of bundles fit a spot.
-func (p *packing) family(spot int, sums *[sets][]int64) (f family) {
+// fitSet returns the subsets of bundles that fit a spot.
+func (p *packing) fitSet(spot int, sums *[sets][]int64) (f fitSet) {
 	room := p.has(spot)
 	f[0] = 1
 next:

@@ -1,8 +1,8 @@
-// Package placement decides which node has room for work that another node cannot run, or not soon, and to which nodes the bundles of a placement
-// group go. It is pure: nodes and their beats go in, and choices come out.
+// Package placement selects nodes for tasks that their own node cannot run soon, and for the bundles of placement groups. It is pure: nodes
+// and their heartbeats go in, and choices come out.
 //
-// What nodes have is kept by resource, in dense arrays, so that one look at a thousand nodes takes microseconds. Room that was named to somebody
-// counts as taken until its node beats again: who asks next is not sent to the same place.
+// Resources are stored in one dense array per resource, so that scanning a thousand nodes takes microseconds. Capacity that was offered to
+// one caller counts as used until the node's next heartbeat, so that the next caller is sent elsewhere.
 package placement
 
 import (
@@ -17,15 +17,15 @@ import (
 	"github.com/mobula-dev/mobula/internal/labels"
 )
 
-// selectorsMax bounds the selectors whose nodes are remembered.
+// selectorsMax limits the number of cached selector results.
 const selectorsMax = 256
 
-// Cluster is what is known of the nodes. It is not safe for concurrent use.
+// Cluster holds the resources and labels of the nodes. It is not safe for concurrent use.
 type Cluster struct {
-	slots   map[id.Node]int // where a node stands in the arrays
+	slots   map[id.Node]int // the index of each node in the arrays
 	nodes   []node
 	columns map[string]*column
-	// selected remembers which nodes meet a selector; it is forgotten when a node comes or goes.
+	// selected caches which nodes match a selector. It is cleared when a node is added or removed.
 	selected map[string][]bool
 	turn     int // where the next search begins, so that equal nodes take turns
 }
@@ -34,13 +34,13 @@ type node struct {
 	id     id.Node
 	labels map[string]string
 	queued uint32
-	owns   []string // resources of which it has some
+	owns   []string // the resources that the node has
 }
 
 // column is one resource, by the slots of the nodes.
 type column struct {
 	total, free []int64
-	owners      int // nodes that have some; without any the column goes
+	owners      int // the number of nodes that have the resource; the column is deleted at 0
 }
 
 // New returns a cluster without nodes.
@@ -51,7 +51,7 @@ func New() *Cluster {
 // Len returns the number of nodes.
 func (c *Cluster) Len() int { return len(c.nodes) }
 
-// Put adds a node, or replaces what was known of it. Nothing of it is free until it beats.
+// Put adds or replaces a node. The node has no free resources until its next heartbeat.
 func (c *Cluster) Put(who id.Node, has []*mobulav1.Quantity, tags map[string]string) {
 	c.Drop(who)
 	slot := len(c.nodes)
@@ -115,8 +115,8 @@ func (col *column) move(slot, last int) {
 	}
 }
 
-// Beat says what a node has free, and how many tasks wait there.
-func (c *Cluster) Beat(who id.Node, free []*mobulav1.Quantity, queued uint32) {
+// Heartbeat records a node's free resources and its number of queued tasks.
+func (c *Cluster) Heartbeat(who id.Node, free []*mobulav1.Quantity, queued uint32) {
 	slot, known := c.slots[who]
 	if !known {
 		return
@@ -132,18 +132,18 @@ func (c *Cluster) Beat(who id.Node, free []*mobulav1.Quantity, queued uint32) {
 	}
 }
 
-// Query describes work that looks for a node.
+// Query describes work that needs a node.
 type Query struct {
 	// From is the node that asks; it is not among the choices.
 	From id.Node
-	// Only is the one node that will do; zero is any.
+	// Only restricts the choice to one node; zero allows any.
 	Only id.Node
 	// Demand is what one task needs, each name once.
 	Demand []*mobulav1.Quantity
-	// Conditions are labels and expressions that must hold; Fallbacks are selectors of which one does instead.
+	// Conditions maps labels to expressions that must hold. If they do not, matching one of the Fallbacks is enough.
 	Conditions map[string]string
 	Fallbacks  []string
-	// Nodes is the most choices; Tasks is how many such tasks there are.
+	// Nodes is the maximum number of choices, and Tasks the number of such tasks.
 	Nodes, Tasks int
 }
 
@@ -162,10 +162,10 @@ type Choice struct {
 type need struct {
 	column *column
 	units  int64
-	part   float64 // 1/units: a division costs more than all else that is done for a node
+	part   float64 // 1/units; a division would cost more than all other work for a node
 }
 
-// Find returns nodes that could run the work: those with the most room first, then those where the fewest tasks wait.
+// Find returns nodes that could run the work, sorted by most free capacity and then by fewest queued tasks.
 func (c *Cluster) Find(q *Query) []Choice {
 	needs := make([]need, 0, len(q.Demand))
 	for _, d := range q.Demand {
@@ -209,7 +209,7 @@ func (c *Cluster) Find(q *Query) []Choice {
 	return best
 }
 
-// slotOf returns where a node stands, -1 if it is not known.
+// slotOf returns the index of a node, or -1 if the node is not known.
 func (c *Cluster) slotOf(who id.Node) int {
 	if slot, known := c.slots[who]; known {
 		return slot
@@ -217,7 +217,7 @@ func (c *Cluster) slotOf(who id.Node) int {
 	return -1
 }
 
-// room returns how many tasks would fit a node now, and whether it could run one at all.
+// room returns how many tasks fit on a node now, and whether the node could run one at all.
 func room(needs []need, slot int) (fits int, able bool) {
 	least := int64(math.MaxInt32)
 	for i := range needs {
@@ -236,7 +236,7 @@ func room(needs []need, slot int) (fits int, able bool) {
 
 // times returns free / units.
 func (n *need) times(free int64) int64 {
-	times := int64(float64(free) * n.part) // at most one off, where it is not far above any real number of tasks
+	times := int64(float64(free) * n.part) // off by at most one, for any realistic number of tasks
 	if rest := free - times*n.units; rest < 0 {
 		times--
 	} else if rest >= n.units {
@@ -245,7 +245,7 @@ func (n *need) times(free int64) int64 {
 	return times
 }
 
-// keep enters a choice into a list that has the best ones in order.
+// keep inserts a choice into a sorted list of the best choices.
 func keep(best []Choice, c Choice, most int) []Choice {
 	if len(best) == most && compare(best[most-1], c) <= 0 {
 		return best
@@ -264,7 +264,7 @@ func compare(a, b Choice) int {
 	return cmp.Or(cmp.Compare(b.Tasks, a.Tasks), cmp.Compare(a.queued, b.queued))
 }
 
-// promise takes the room that the tasks will fill.
+// promise subtracts the capacity that the tasks will use.
 func promise(chosen []Choice, needs []need, tasks int) {
 	for _, c := range chosen {
 		take := min(tasks, c.Tasks)
@@ -277,7 +277,7 @@ func promise(chosen []Choice, needs []need, tasks int) {
 	}
 }
 
-// selection returns which nodes meet the query's labels; nil is all.
+// selection returns which nodes match the query's labels; nil means all.
 func (c *Cluster) selection(q *Query) []bool {
 	if len(q.Conditions) == 0 {
 		return nil
@@ -298,7 +298,7 @@ func (c *Cluster) selection(q *Query) []bool {
 	return selected
 }
 
-// keyOf writes a query's conditions so that equal ones are equal texts.
+// keyOf encodes a query's conditions so that equal conditions give equal keys.
 func keyOf(q *Query) string {
 	var b strings.Builder
 	for _, label := range slices.Sorted(maps.Keys(q.Conditions)) {

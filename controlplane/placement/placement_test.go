@@ -27,15 +27,15 @@ func units(pairs ...any) []*mobulav1.Quantity {
 	return all
 }
 
-func TestTheNodeWithTheMostRoomIsFirstAndRoomIsPromisedOnce(t *testing.T) {
+func TestNodeWithTheMostCapacityIsFirstAndCapacityIsOfferedOnce(t *testing.T) {
 	t.Parallel()
 	c := New()
 	for n, free := range []int{0, 2, 6, 4} {
 		c.Put(node16(n+1), units("CPU", 8), nil)
-		c.Beat(node16(n+1), units("CPU", free), uint32(n))
+		c.Heartbeat(node16(n+1), units("CPU", free), uint32(n))
 	}
 	q := &Query{From: node16(4), Demand: units("CPU", 2), Nodes: 3, Tasks: 4}
-	for i, want := range []string{"3:3 2:1 1:0", "1:0 2:0 3:0"} { // the second time the others are full until they beat
+	for i, want := range []string{"3:3 2:1 1:0", "1:0 2:0 3:0"} { // The second time, the others are full until their next heartbeat.
 		var got string
 		for _, choice := range c.Find(q) {
 			got += fmt.Sprintf(" %d:%d", choice.Node[15], choice.Tasks)
@@ -153,7 +153,7 @@ func TestChoicesAreThoseOfANaiveSearch(t *testing.T) {
 			},
 			"beat": func(t *rapid.T) {
 				who, free, queued := nodes.Draw(t, "node"), quantities.Draw(t, "free"), rapid.Uint32Range(0, 2).Draw(t, "queued")
-				c.Beat(who, free, queued)
+				c.Heartbeat(who, free, queued)
 				if n := o[who]; n != nil {
 					n.queued, n.free = queued, map[string]int64{}
 					for _, q := range free {
@@ -192,7 +192,7 @@ func BenchmarkFindAmongAThousandNodes(b *testing.B) {
 	for name, conditions := range map[string]map[string]string{"any": nil, "zone": {"zone": "1"}} {
 		b.Run(name, func(b *testing.B) {
 			for n := range 1000 {
-				c.Beat(node16(n+1), units("CPU", 10_000*(n%64), "GPU", 80_000, "memory", 1<<37), 0)
+				c.Heartbeat(node16(n+1), units("CPU", 10_000*(n%64), "GPU", 80_000, "memory", 1<<37), 0)
 			}
 			q := &Query{From: node16(1), Demand: units("CPU", 10_000, "memory", 1<<20), Conditions: conditions, Nodes: 4, Tasks: 0}
 			b.ReportAllocs()

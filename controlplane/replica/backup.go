@@ -14,17 +14,18 @@ import (
 
 	"github.com/mobula-dev/mobula/controlplane/state"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/keyspace"
 )
 
-// A backup is a head, and the snapshot of one shard into which all were merged; nothing in it is Raft's. The head is a magic number, the
-// version (4 bytes), the time (Unix nanoseconds, 8 bytes) and the CRC-32 of those, little-endian.
+// A backup is a header, followed by the snapshot of one shard into which all shards were merged. It contains no Raft state. The header is a
+// magic number, the version (4 bytes), the time (Unix nanoseconds, 8 bytes) and the CRC-32 of those fields, all little-endian.
 const (
 	backupMagic   = "mobula/b"
 	backupVersion = 1
 	backupHead    = len(backupMagic) + 4 + 8 + 4
 )
 
-// Contents counts records, those of what has ended included.
+// Contents counts the records, including those of dead nodes, finished jobs and dead actors.
 type Contents struct {
 	Nodes  uint64 `json:"nodes"`
 	Jobs   uint64 `json:"jobs"`
@@ -50,9 +51,9 @@ func (c Contents) String() string {
 type BackupInfo struct {
 	// Taken is when it began: it holds everything that was acknowledged before.
 	Taken time.Time `json:"taken"`
-	// Shards is how many the control plane had, and has again when it is restored.
+	// Shards is the number of shards that the control plane had, and has again after a restore.
 	Shards int `json:"shards"`
-	// Contents is what it holds.
+	// Contents counts the records in the backup.
 	Contents Contents `json:"contents"`
 }
 
@@ -61,7 +62,7 @@ func (b *BackupInfo) String() string {
 	return fmt.Sprintf("backup of %s (shards: %d, %v)", b.Taken.UTC().Format(time.RFC3339), b.Shards, b.Contents)
 }
 
-// Backup writes everything that was acknowledged before the call. Writes go on meanwhile. A server writes one backup at a time.
+// Backup writes everything that was acknowledged before the call. Writes continue meanwhile. A server writes one backup at a time.
 func (s *Server) Backup(ctx context.Context, w io.Writer) error {
 	if !s.backing.CompareAndSwap(false, true) {
 		return errors.New("this server is writing another backup")
@@ -89,7 +90,7 @@ func readBackup(r io.Reader) (*state.State, *BackupInfo, error) {
 	case string(head[:len(backupMagic)]) != backupMagic:
 		return nil, nil, errors.New("read backup: it is not a backup of a control plane")
 	case binary.LittleEndian.Uint32(fields[12:]) != crc32.ChecksumIEEE(head[:backupHead-4]):
-		return nil, nil, errors.New("read backup: its head is damaged")
+		return nil, nil, errors.New("read backup: its header is damaged")
 	case version != backupVersion:
 		return nil, nil, fmt.Errorf("read backup: it has version %d, this build knows %d: run a newer mobula", version, backupVersion)
 	}
@@ -110,9 +111,20 @@ func CheckBackup(backup io.Reader) (*BackupInfo, error) {
 	return info, err
 }
 
-// Restore makes a directory, which must be absent or empty, that of the only server of a new cluster with what a backup holds. The backup may be
-// of an older version. Its nodes are taken for alive until their lease is over.
+// Restore prepares an absent or empty directory as the only server of a new cluster, with the data from a backup. The backup may be from an
+// older version. The old cluster may still be running, so its nodes, jobs and actors are recorded as ended, and the new cluster starts none
+// of its detached actors and placement groups.
 func Restore(dir string, backup io.Reader) (*BackupInfo, error) {
+	return restore(dir, backup, keyspace.Fences, keyspace.DurableActors, keyspace.Snapshots, keyspace.DetachedGroups)
+}
+
+// RestoreWithDetached is like Restore, but the new cluster restarts the durable actors and reserves the detached placement groups.
+func RestoreWithDetached(dir string, backup io.Reader) (*BackupInfo, error) {
+	return restore(dir, backup, keyspace.Fences)
+}
+
+// restore restores a backup without the keys of some namespaces.
+func restore(dir string, backup io.Reader, without ...string) (*BackupInfo, error) {
 	dir = filepath.Clean(dir)
 	if entries, err := os.ReadDir(dir); len(entries) > 0 {
 		return nil, fmt.Errorf("restore into %s: it is not empty; move it away first", dir)
@@ -123,11 +135,12 @@ func Restore(dir string, backup io.Reader) (*BackupInfo, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := prepareRefounding(dir, s, nil); err != nil {
+	state.EndAllNodes(s, time.Now().UnixNano(), "it belongs to the cluster whose backup was restored", without)
+	if err := prepareNewCluster(dir, s, nil); err != nil {
 		return nil, err
 	}
 	if err := os.Remove(dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("restore: %w", err)
 	}
-	return info, finishRefounding(dir)
+	return info, finishNewCluster(dir)
 }

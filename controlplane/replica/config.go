@@ -10,39 +10,42 @@ import (
 	"time"
 
 	"github.com/mobula-dev/mobula/controlplane"
+	"github.com/mobula-dev/mobula/controlplane/peer"
 	"github.com/mobula-dev/mobula/controlplane/shard"
 	"github.com/mobula-dev/mobula/controlplane/state"
 )
 
-// MaxShards is the most shards of a control plane.
+// MaxShards is the maximum number of shards in a control plane.
 const MaxShards = state.MaxShards
 
 // Config says how to run a server. The bounds of controlplane.Config hold for each shard.
 type Config struct {
 	controlplane.Config
-	// Network connects the server to others; nil is one that stays alone.
+	// Network connects the server to other servers; nil means a standalone server.
 	Network *Network
-	// Shards is the least number of shards. There may be more, so that a server starts as before when the number has been raised.
+	// Shards is the minimum number of shards. It is a minimum so that the same configuration still works after the number was increased.
 	Shards int
 	// DiskFault is called around each write of the logs, as shard.Config.Fault is. It may block or fail, to try out a bad disk.
 	DiskFault func(op string) error
 
 	// adjust changes how a shard is run, for tests.
 	adjust func(*shard.Config)
+	// intercept wraps the handler of calls from other servers, for tests.
+	intercept func(peer.Handler) peer.Handler
 }
 
 // Network says how servers reach each other.
 type Network struct {
-	// Name is what people call the server. A new server with the name or the address of one that does not answer replaces it.
+	// Name is the server's name for users. A new server replaces an unresponsive one that has the same name or address.
 	Name string
 	// Address is where the others dial this server. It may change between starts.
 	Address string
 	// Dial makes a connection that ends in another server's ServePeer. Both ends must have proved that they are servers of the control plane.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
-	// Join has addresses of other servers. With an empty directory the server joins their cluster, and without any it founds one. A server that
-	// has joined remembers the others, and needs them only if all have moved.
+	// Join lists the addresses of other servers. A server with an empty directory joins their cluster, or creates a new cluster if the list
+	// is empty. A server that has joined remembers the others, and needs the list only if all of them have moved.
 	Join []string
-	// ElectionTimeout is how long a server waits for its leader; 0 is 500 ms. A write to the disk, and a round trip, must take well less.
+	// ElectionTimeout is how long a server waits for its leader; 0 is 500 ms. A disk write and a round trip must take much less.
 	ElectionTimeout time.Duration
 }
 
@@ -51,7 +54,7 @@ const (
 	leastElection   = 20 * time.Millisecond
 )
 
-// withDefaults returns the configuration and its network, with what is zero filled in.
+// withDefaults returns the configuration and its network with the defaults filled in.
 func (c Config) withDefaults() (Config, Network, error) {
 	n := Network{Dial: func(context.Context, string) (net.Conn, error) { return nil, errors.New("the server has no network") }}
 	if c.Network != nil {
@@ -60,6 +63,10 @@ func (c Config) withDefaults() (Config, Network, error) {
 	n.ElectionTimeout = cmp.Or(n.ElectionTimeout, defaultElection)
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
+	}
+	c.Disk = disk
+	if c.intercept == nil {
+		c.intercept = func(h peer.Handler) peer.Handler { return h }
 	}
 	switch {
 	case c.Shards < 0 || c.Shards > MaxShards:

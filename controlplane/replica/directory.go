@@ -14,34 +14,35 @@ import (
 	"time"
 
 	"github.com/mobula-dev/mobula/controlplane"
+	"github.com/mobula-dev/mobula/controlplane/boltlog"
 	"github.com/mobula-dev/mobula/controlplane/peer"
 	"github.com/mobula-dev/mobula/controlplane/shard"
 )
 
 const (
 	serverName = "server.json"
-	// format is that of the directory. Format 1 had shard 0, and no server.json.
+	// format is the version of the directory's layout. Format 1 had only shard 0, and no server.json.
 	format = 2
-	// readySuffix marks a directory that is complete, and about to take the place of the one without it.
+	// readySuffix marks a complete directory that is about to replace the directory without the suffix.
 	readySuffix = ".ready"
 )
 
 // serverFile is server.json.
 type serverFile struct {
 	Format int `json:"format"`
-	// Server is random, so that a server that has lost its disk is not taken for itself.
+	// Server is a random id, so that a server that has lost its disk gets a new identity.
 	Server string `json:"server"`
 	// Cluster is empty until a server that joins has found its cluster.
 	Cluster string `json:"cluster,omitempty"`
-	// Joining says that the cluster has not taken the server yet.
+	// Joining says that the cluster has not accepted the server yet.
 	Joining bool `json:"joining,omitempty"`
-	// Shards counts the directories of shards. One that is missing must not be made anew: the server would vote without its memory.
+	// Shards counts the shard directories. A missing one must not be recreated, because the server would vote without its log.
 	Shards int `json:"shards"`
 	// Peers are the other servers by id. The layout cannot be read before there is a majority.
 	Peers map[string]peer.Known `json:"peers,omitempty"`
 }
 
-// directory is a server's directory, or stands in for it in memory.
+// directory is a server's directory, or its in-memory substitute.
 type directory struct {
 	path string
 	lock *os.File // nil in memory.
@@ -50,13 +51,16 @@ type directory struct {
 	file serverFile // guarded by mu
 }
 
+// disk stores the shards of every server.
+var disk = shard.NewDisk(boltlog.Open)
+
 func shardDir(dir string, number int) string { return controlplane.Config{Dir: dir}.Shard(number).Dir }
 
-// openDirectory locks a directory and reads it. One that is empty gets a new server, which joins or founds a cluster.
+// openDirectory locks and reads a directory. An empty directory gets a new server, which joins or creates a cluster.
 func openDirectory(cfg controlplane.Config, join bool) (*directory, error) {
 	d := &directory{path: filepath.Clean(cfg.Dir)}
 	if !cfg.InMemory {
-		if err := finishRefounding(d.path); err != nil {
+		if err := finishNewCluster(d.path); err != nil {
 			return nil, err
 		}
 		if err := os.MkdirAll(d.path, 0o700); err != nil {
@@ -73,7 +77,8 @@ func openDirectory(cfg controlplane.Config, join bool) (*directory, error) {
 	if d.file.Format != 0 {
 		return d, nil
 	}
-	// A founder's file is written with its first shard. That of a server that joins comes first, lest a second start takes it for a founder.
+	// The file of a cluster's first server is written with its first shard. A joining server writes it now, so that a restart does not
+	// create a new cluster.
 	joining := join && d.file.Server == ""
 	d.file = serverFile{Format: format, Server: cmp.Or(d.file.Server, shard.RandomID())}
 	if !joining {
@@ -84,7 +89,8 @@ func openDirectory(cfg controlplane.Config, join bool) (*directory, error) {
 	return d, nil
 }
 
-// readDirectory reads server.json, and checks that the shards are there. Without that file the format is 0, and the server that of shard 0, if any.
+// readDirectory reads server.json, and checks that the shards exist. If the file is missing, the format is 0 and the server id comes from
+// shard 0, if that exists.
 func readDirectory(dir string) (serverFile, error) {
 	f, err := readServerFile(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -155,7 +161,7 @@ func (d *directory) close() error {
 	return d.lock.Close()
 }
 
-// rememberPeers writes down what is known of the other servers.
+// rememberPeers saves the addresses and the progress of the other servers.
 func (s *Server) rememberPeers() {
 	if err := s.dir.update(func(f *serverFile) { f.Peers = s.mesh.Known() }); err != nil {
 		s.cfg.Logger.Warn("the addresses of the other servers were not saved", "error", err)
@@ -176,8 +182,8 @@ func Peers(dir string) []string {
 	return addresses(f.Peers)
 }
 
-// SetAside gives the directory of a server that does not run another name, and returns that. Opened with Network.Join and the same name, the
-// server then replaces the one that it was, and catches up from the others.
+// SetAside renames the directory of a stopped server, and returns the new name. If the server is then opened with Network.Join and the same
+// Network.Name, it replaces its former self and catches up from the other servers.
 func SetAside(dir string) (string, error) {
 	lock, err := shard.Lock(dir)
 	if err != nil {

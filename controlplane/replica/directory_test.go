@@ -87,9 +87,9 @@ func TestSecondServerWithOneIdentityIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		all := r.cluster(3, 1)
-		twin := r.machine()
-		twin.dir = r.copyOf(all[2])
-		r.wantRefused(twin, ErrTwin)
+		duplicate := r.machine()
+		duplicate.dir = r.copyOf(all[2])
+		r.wantRefused(duplicate, ErrDuplicate)
 		r.kill(all[1]) // The first of the two still counts.
 		r.apply(all[2], put("k", "v"))
 	})

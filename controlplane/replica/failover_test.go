@@ -16,8 +16,9 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// beat has node 1 beat as a node does: each second, and at the next server when one does not answer. It must never be given up.
-func (r *rig) beat(ctx context.Context) {
+// heartbeat sends heartbeats for node 1 as a node does: every second, and to the next server if one does not answer. The node must never be
+// declared dead.
+func (r *rig) heartbeat(ctx context.Context) {
 	machines := r.machines
 	r.wg.Go(func() {
 		for at := 0; ctx.Err() == nil; {
@@ -28,7 +29,7 @@ func (r *rig) beat(ctx context.Context) {
 			case codes.OK:
 				time.Sleep(time.Second)
 			case codes.FailedPrecondition:
-				r.t.Errorf("beat: %v", err)
+				r.t.Errorf("heartbeat: %v", err)
 				return
 			default:
 				at++
@@ -38,7 +39,7 @@ func (r *rig) beat(ctx context.Context) {
 	})
 }
 
-// TestFailoverIsAPause strikes the leader, and times a write at another server. The times are virtual: those of the protocol, without the machine's.
+// TestFailoverIsAPause injects a fault into the leader, and times a write at another server. The times are virtual: those of the protocol, without the machine's.
 // They depend on Raft's random timeouts, so they are judged only over many rounds.
 func TestFailoverIsAPause(t *testing.T) {
 	t.Parallel()
@@ -46,7 +47,7 @@ func TestFailoverIsAPause(t *testing.T) {
 	if testing.Short() {
 		rounds = 3
 	}
-	for name, strike := range map[string]func(*rig, *machine){
+	for name, inject := range map[string]func(*rig, *machine){
 		"killed":           func(r *rig, m *machine) { r.kill(m) },
 		"paused":           func(_ *rig, m *machine) { m.process().paused.Store(true) },
 		"cannot send":      func(r *rig, m *machine) { r.sever(m, false, true) },
@@ -60,14 +61,14 @@ func TestFailoverIsAPause(t *testing.T) {
 				r := newRig(t)
 				r.lease = 6 * time.Second
 				r.apply(r.cluster(3, 1)[0], work(3)...)
-				r.beat(r.ctx)
+				r.heartbeat(r.ctx)
 				var pauses []time.Duration
 				for round := range rounds {
 					time.Sleep(3*time.Second + time.Duration(round)*time.Millisecond)
 					leader, followers := r.roles()
 					r.apply(leader, put("before", fmt.Sprint(round)))
 					began, write := time.Now(), r.batch(put("after", fmt.Sprint(round)))
-					strike(r, leader)
+					inject(r, leader)
 					r.eventually("a write", func() bool {
 						_, err := followers[0].control().ApplyCommands(t.Context(), write)
 						return err == nil
@@ -120,7 +121,7 @@ func TestLostMajorityIsToldWithinSeconds(t *testing.T) {
 		r.lease = 6 * time.Second
 		all := r.cluster(3, 2)
 		r.apply(all[0], append(work(3), put("k", "v"))...)
-		r.beat(r.ctx)
+		r.heartbeat(r.ctx)
 		c, ctx := all[0].control(), t.Context()
 		watch, watched := newStream[mobulav1.WatchRecordsResponse](ctx), make(chan error, 1)
 		go func() { watched <- c.WatchRecords(&mobulav1.WatchRecordsRequest{Prefix: keyOf("")}, watch) }()
@@ -143,7 +144,7 @@ func TestLostMajorityIsToldWithinSeconds(t *testing.T) {
 		if err != nil || stale.GetRecords()[0].GetKey() == nil {
 			t.Errorf("stale read: %v, %v", stale, err)
 		}
-		if list := r.servers(all[0]); list.GetMajority() || list.GetServers()[1].GetReachable() || all[0].process().Led() {
+		if list := r.servers(all[0]); list.GetMajority() || list.GetServers()[1].GetReachable() || all[0].process().HasLeader() {
 			t.Errorf("servers: %v", list)
 		}
 		time.Sleep(time.Minute)
@@ -161,8 +162,8 @@ func TestLeasesIgnoreTheWallClock(t *testing.T) {
 		r.lease = 6 * time.Second
 		all := r.cluster(3, 2)
 		r.apply(all[0], work(20)...)
-		ctx, hush := context.WithCancel(r.ctx)
-		r.beat(ctx)
+		ctx, stopHeartbeats := context.WithCancel(r.ctx)
+		r.heartbeat(ctx)
 		r.kill(all[0])
 		for _, jump := range []time.Duration{1000 * time.Hour, -1000 * time.Hour} {
 			leader, _ := r.roles()
@@ -171,7 +172,7 @@ func TestLeasesIgnoreTheWallClock(t *testing.T) {
 			time.Sleep(2 * r.lease)
 			r.wantLive(leader, mobulav1.Table_TABLE_ACTORS, 20)
 		}
-		hush()
+		stopHeartbeats()
 		time.Sleep(r.lease + time.Second)
 		r.wantLive(all[1], mobulav1.Table_TABLE_ACTORS, 0)
 	})
@@ -205,16 +206,16 @@ func TestLeaderThatIsCutOffAnswersNothing(t *testing.T) {
 		leader := r.cluster(3, 1)[0]
 		r.apply(leader, register(1))
 		r.sever(leader, true, true)
-		beaten := make(chan error, 1)
+		answered := make(chan error, 1)
 		go func() {
 			_, err := leader.control().Beat(t.Context(), &mobulav1.BeatRequest{Ref: ref(1, 1)})
-			beaten <- err
+			answered <- err
 		}()
 		if _, err := get(t.Context(), leader, keyOf("k")); status.Code(err) != codes.Unavailable {
 			t.Errorf("read: %v", err)
 		}
-		if err := <-beaten; status.Code(err) != codes.Unavailable {
-			t.Errorf("beat: %v", err)
+		if err := <-answered; status.Code(err) != codes.Unavailable {
+			t.Errorf("heartbeat: %v", err)
 		}
 	})
 }
@@ -228,7 +229,7 @@ func TestLeaderWhoseDiskIsFullHandsOver(t *testing.T) {
 		r.kill(full)
 		full.reserve = 1 << 62
 		r.start(full)
-		r.must(all[0].process().zero().HandOver(t.Context(), full.process().mesh.Self()))
+		r.must(all[0].process().zero().TransferLeadership(t.Context(), full.process().mesh.Self()))
 		time.Sleep(5 * time.Second)
 		r.apply(full, put("k", "v"))
 		if got := r.servers(all[2]).GetServers()[1]; got.GetTrouble() != "its disk is full" || len(got.GetLeads()) > 0 {

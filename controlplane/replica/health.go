@@ -16,11 +16,11 @@ import (
 	peerv1 "github.com/mobula-dev/mobula/gen/mobula/peer/v1"
 )
 
-// report is how another server was when it was asked last.
+// report is the result of the last health probe of another server.
 type report struct {
 	answered  bool
 	trouble   string
-	since     time.Time // Those two have been the same since then.
+	since     time.Time // When answered or trouble last changed.
 	unreached []string  // The servers that do not answer it.
 }
 
@@ -36,8 +36,8 @@ func (h *healthBook) of(server string) report {
 	return h.reports[server]
 }
 
-// fit reports whether nothing is known against a server as a leader. Raft is content with one that reaches the others; but they must
-// reach it too, to pass calls on.
+// fit reports whether a server is suitable as a leader. Raft needs only that the leader reaches the followers, but they must also reach the
+// leader to forward calls.
 func (h *healthBook) fit(server string) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -60,7 +60,7 @@ func (h *healthBook) unreached() (servers []string) {
 	return servers
 }
 
-// note takes what a server has answered, nil for nothing, and returns the report before.
+// note records a server's health, which is nil if it did not answer, and returns the previous report.
 func (h *healthBook) note(server string, health *peerv1.Health) report {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -85,26 +85,26 @@ func (h *healthBook) keepOnly(servers map[string]peer.Known) {
 	})
 }
 
-// watchHealth looks after this server and asks the others, until it stops. It never waits for the disk or for a majority.
+// watchHealth checks this server and probes the others until the server stops. It never waits for the disk or for a majority.
 func (s *Server) watchHealth() {
 	for {
 		woken := s.wake.Wait()
 		s.askAll(s.running)
 		for _, g := range s.groups() {
 			if err := g.Local().Broken(); err != nil {
-				s.giveUp(err)
+				s.abort(err)
 			}
 		}
 		if s.unavailable() != nil {
-			s.changed.Fire() // Streams end.
+			s.changed.Fire() // This closes the streams.
 		}
-		if !s.rest(woken, s.net.ElectionTimeout/2) {
+		if !s.idle(woken, s.net.ElectionTimeout/2) {
 			return
 		}
 	}
 }
 
-// askAll asks the other servers how they are. That is also how this one learns that they refuse it.
+// askAll probes the health of the other servers. This is also how a server learns that they reject it.
 func (s *Server) askAll(ctx context.Context) {
 	known := s.mesh.Known()
 	var wg sync.WaitGroup
@@ -144,7 +144,7 @@ func (s *Server) ask(ctx context.Context, server string) (*peerv1.Health, error)
 	return health, nil
 }
 
-// ownHealth says how this server is.
+// ownHealth returns this server's health report.
 func (s *Server) ownHealth() *peerv1.Health {
 	health := &peerv1.Health{Unreached: s.health.unreached()}
 	for _, g := range s.groups() {
@@ -159,7 +159,7 @@ func (s *Server) ownHealth() *peerv1.Health {
 	return health
 }
 
-// unavailable says why callers had better turn to another server.
+// unavailable returns an error if callers should use another server.
 func (s *Server) unavailable() error {
 	if err := s.Err(); err != nil {
 		return err

@@ -24,13 +24,13 @@ func (s *Server) Ready(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(s.running, cancel)()
-	var obstacle error // The last one that was not the end of ctx.
+	var obstacle error // The last error that ctx did not cause.
 	for ctx.Err() == nil {
 		err := s.findCluster(ctx)
 		if err == nil {
-			err = s.settle(ctx)
+			err = s.finishStart(ctx)
 		}
-		if _, refused := status.FromError(err); refused { // Or done.
+		if _, refused := status.FromError(err); refused { // A nil error counts as a status too.
 			return plain(err)
 		}
 		if ctx.Err() == nil || obstacle == nil {
@@ -47,7 +47,7 @@ func (s *Server) Ready(ctx context.Context) error {
 	return fmt.Errorf("wait for the control plane: %w", errors.Join(obstacle, context.Cause(ctx)))
 }
 
-// plain turns a status, by which this package marks what is no use repeating, into its sentence.
+// plain converts a gRPC status to a plain error. This package uses a status to mark errors that a retry cannot fix.
 func plain(err error) error {
 	if s, ok := status.FromError(err); ok && err != nil {
 		return errors.New(s.Message())
@@ -55,12 +55,12 @@ func plain(err error) error {
 	return err
 }
 
-// findCluster looks who is at the addresses to join, and has a new server taken in by one of them.
+// findCluster probes the addresses to join. If this server is new, it asks one of them to add it.
 func (s *Server) findCluster(ctx context.Context) error {
 	if s.dir.read().Joining && len(s.net.Join) == 0 {
 		return status.Error(codes.FailedPrecondition, "the directory is that of a server that has not finished joining: give it the address of the cluster again")
 	}
-	errs := []error{errors.New("no server has taken this one in")}
+	errs := []error{errors.New("no server has accepted this server")}
 	for _, address := range s.net.Join {
 		there, err := s.mesh.Probe(ctx, address)
 		if err == nil && there.GetServer() != s.mesh.Self() {
@@ -81,8 +81,8 @@ func (s *Server) findCluster(ctx context.Context) error {
 func (s *Server) joinAt(ctx context.Context, address string, there *peerv1.Hello) error {
 	file := s.dir.read()
 	if file.Cluster != "" && file.Cluster != there.GetCluster() {
-		if len(file.Peers) == 0 && !s.removed(there.GetServer()) { // One that has its cluster is not put off by an address that has changed hands.
-			s.giveUp(fmt.Errorf("join %s: %w", address, ErrOtherCluster))
+		if len(file.Peers) == 0 && !s.removed(there.GetServer()) { // A server that knows its peers ignores an address that another cluster now uses.
+			s.abort(fmt.Errorf("join %s: %w", address, ErrOtherCluster))
 		}
 		return ErrOtherCluster
 	}
@@ -95,7 +95,7 @@ func (s *Server) joinAt(ctx context.Context, address string, there *peerv1.Hello
 		return err
 	}
 	s.mesh.Start(there.GetCluster())
-	ctx, cancel := context.WithTimeout(ctx, 2*s.zero().Patience())
+	ctx, cancel := context.WithTimeout(ctx, 2*s.zero().LeaderWait())
 	defer cancel()
 	if err := s.call(ctx, there.GetServer(), peerv1.Method_METHOD_JOIN, s.record(joining), new(mobulav1.ServerRecord)); err != nil {
 		return err
@@ -107,8 +107,8 @@ func (s *Server) record(as mobulav1.ServerStatus) *mobulav1.ServerRecord {
 	return &mobulav1.ServerRecord{Id: s.mesh.Self(), Name: s.net.Name, Address: s.net.Address, Status: as}
 }
 
-// takeIn puts a new server into the layout, in the place of those that had its name or its address.
-func (s *Server) takeIn(ctx context.Context, next *mobulav1.ServerRecord) error {
+// addServer adds a new server to the layout. It replaces servers that had the same name or address.
+func (s *Server) addServer(ctx context.Context, next *mobulav1.ServerRecord) error {
 	if s.cfg.InMemory {
 		return status.Error(codes.FailedPrecondition, "that control plane is kept in memory, and cannot have other servers")
 	}
@@ -127,23 +127,23 @@ func (s *Server) takeIn(ctx context.Context, next *mobulav1.ServerRecord) error 
 			old.Status = leaving
 		}
 		if len(l.GetServers()) == state.MaxServers {
-			return status.Errorf(codes.FailedPrecondition, "the control plane has %d servers, which is the most: remove one", state.MaxServers)
+			return status.Errorf(codes.FailedPrecondition, "the control plane has reached its limit of %d servers: remove one", state.MaxServers)
 		}
 		l.Servers = append(l.Servers, next)
 		return nil
 	})
 }
 
-// settle waits until the server votes, and makes the control plane what the configuration says.
-func (s *Server) settle(ctx context.Context) error {
-	if err := s.router.Edit(ctx, s.introduce); err != nil {
+// finishStart waits until the server is a voter, and then applies the configured limits and number of shards.
+func (s *Server) finishStart(ctx context.Context) error {
+	if err := s.router.Edit(ctx, s.recordSelf); err != nil {
 		return err
 	}
 	if err := s.await(ctx, func() bool { return recordOf(s.layout(), s.mesh.Self()).GetStatus() != joining }); err != nil {
 		return fmt.Errorf("catch up with the other servers: %w", err)
 	}
 	if limits := s.cfg.Shard(0).Limits; limits != nil && !proto.Equal(limits, s.zero().Stale().Limits()) {
-		err := router.Order(ctx, s.zero(), &mobulav1.Command{Kind: &mobulav1.Command_SetLimits{SetLimits: &mobulav1.SetLimits{Limits: limits}}})
+		err := router.ApplyOwn(ctx, s.zero(), &mobulav1.Command{Kind: &mobulav1.Command_SetLimits{SetLimits: &mobulav1.SetLimits{Limits: limits}}})
 		if _, invalid := errors.AsType[*state.InvalidError](err); invalid {
 			return status.Errorf(codes.InvalidArgument, "set limits: %v", err)
 		} else if err != nil {
@@ -157,14 +157,14 @@ func (s *Server) settle(ctx context.Context) error {
 	return err
 }
 
-// introduce writes this server's name and address into the layout, in which a founder is the first.
-func (s *Server) introduce(l *mobulav1.Layout) error {
+// recordSelf writes this server's name and address into the layout. The first server of a cluster adds itself.
+func (s *Server) recordSelf(l *mobulav1.Layout) error {
 	switch r := recordOf(l, s.mesh.Self()); {
 	case s.cfg.Network == nil:
 	case len(l.GetServers()) == 0:
 		l.Servers = append(l.Servers, s.record(voting))
 	case r == nil:
-		s.giveUp(ErrRemoved)
+		s.abort(ErrRemoved)
 		return ErrRemoved
 	default:
 		r.Name, r.Address = s.net.Name, s.net.Address

@@ -16,19 +16,20 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// Recovery says what a server's directory holds, and what going on with it alone may lose.
+// Recovery describes the data in a server's directory, and what may be lost by continuing with only that server.
 type Recovery struct {
-	// Shards has a row for each.
+	// Shards has one row for each shard.
 	Shards []ShardRecovery `json:"shards"`
 	// Dropped has the addresses of the other servers.
 	Dropped []string `json:"dropped"`
 	// Contents is what is kept.
 	Contents Contents `json:"contents"`
-	// OldDirectory is where the directory lies as it was; empty after a dry run.
+	// OldDirectory is where the original directory was moved; empty after a dry run.
 	OldDirectory string `json:"old_directory,omitempty"`
 }
 
-// ShardRecovery is about the log of one shard. Of several survivors, the one with the highest term, and then the highest last entry, has most.
+// ShardRecovery describes the log of one shard. Among several surviving servers, the highest term and then the highest last entry mark the
+// most recent data.
 type ShardRecovery struct {
 	Shard int `json:"shard"`
 	// Last and Term are those of the last entry, which is kept. What the other servers committed after it is lost.
@@ -38,13 +39,13 @@ type ShardRecovery struct {
 	LastWrite time.Time `json:"last_write,omitzero"`
 	// Committed is up to where the log is known to be committed. Entries after it take effect although they may never have been acknowledged.
 	Committed uint64 `json:"committed"`
-	// Lost is how many entries are certainly lost: another server has said that it had committed so many more.
+	// Lost is the number of entries that are certainly lost, because another server reported that it had committed them.
 	Lost uint64 `json:"lost"`
 	// Missing says that the shard had taken its actors and lineage from another, and that they had not arrived at this server.
 	Missing bool `json:"missing,omitempty"`
 }
 
-// String returns the report for people.
+// String formats the report as text.
 func (r *Recovery) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "Kept: %v.\n", r.Contents)
@@ -73,11 +74,11 @@ func (r *Recovery) String() string {
 	if r.OldDirectory == "" {
 		return b.String() + "Nothing was changed."
 	}
-	return b.String() + "The directory as it was lies in " + r.OldDirectory + "."
+	return b.String() + "The original directory was moved to " + r.OldDirectory + "."
 }
 
-// Recover makes the directory of a server that does not run that of the only server of a new cluster, for when a majority is lost for good.
-// An old server that reaches it fails with ErrRemoved, so that two clusters do not go on side by side. A dry run only reports.
+// Recover makes a stopped server the only server of a new cluster, after a majority is permanently lost. An old server that reaches it
+// fails with ErrRemoved, so that two clusters do not run side by side. A dry run only reports.
 func Recover(dir string, dryRun bool) (_ *Recovery, err error) {
 	dir = filepath.Clean(dir)
 	if _, err := os.Stat(shardDir(dir, 0)); err != nil {
@@ -99,30 +100,30 @@ func Recover(dir string, dryRun bool) (_ *Recovery, err error) {
 	if dryRun {
 		return r, nil
 	}
-	if err := prepareRefounding(dir, s, slices.Sorted(maps.Keys(file.Peers))); err != nil {
+	if err := prepareNewCluster(dir, s, slices.Sorted(maps.Keys(file.Peers))); err != nil {
 		return nil, err
 	}
 	if r.OldDirectory, err = moveAside(dir); err != nil {
 		return nil, err
 	}
-	return r, finishRefounding(dir)
+	return r, finishNewCluster(dir)
 }
 
-// salvage reads all shards of a directory into one.
+// salvage merges all shards of a directory into one state.
 func salvage(dir string, file serverFile) (*Recovery, *state.State, error) {
 	r := &Recovery{Dropped: addresses(file.Peers)}
 	var views state.Views
 	for number := 0; number < max(1, file.Shards) || number < views[0].Shards(); number++ {
-		remains := &shard.Remains{View: state.Empty(uint32(number)).View()}
+		offline := &shard.OfflineState{View: state.Empty(uint32(number)).View()}
 		if number < max(1, file.Shards) {
 			var err error
-			if remains, err = shard.Inspect(shardDir(dir, number), uint32(number)); err != nil {
+			if offline, err = shard.Inspect(disk, shardDir(dir, number), uint32(number)); err != nil {
 				return nil, nil, err
 			}
 		}
-		views = append(views, remains.View)
-		row := ShardRecovery{Shard: number, Last: remains.Last, Term: remains.Term, LastWrite: remains.LastWrite, Committed: remains.Committed}
-		row.Missing = number < views[0].Shards() && remains.View.Slots() == state.Slots{}
+		views = append(views, offline.View)
+		row := ShardRecovery{Shard: number, Last: offline.Last, Term: offline.Term, LastWrite: offline.LastWrite, Committed: offline.Committed}
+		row.Missing = number < views[0].Shards() && offline.View.Slots() == state.Slots{}
 		for _, other := range file.Peers {
 			if number < len(other.Committed) && other.Committed[number] > row.Last {
 				row.Lost = max(row.Lost, other.Committed[number]-row.Last)
@@ -131,30 +132,30 @@ func salvage(dir string, file serverFile) (*Recovery, *state.State, error) {
 		r.Shards = append(r.Shards, row)
 	}
 	if r.Shards[0].Last == 0 {
-		return nil, nil, errors.New("the server had not received anything of its cluster: take another one")
+		return nil, nil, errors.New("the server had not received any data from its cluster: recover another server")
 	}
 	s := state.Merge(views, time.Now().UnixNano())
 	r.Contents = contentsOf(s.View())
 	return r, s, nil
 }
 
-// prepareRefounding writes, beside a directory, the one that is to take its place: a new server of a new cluster, with a state of one shard that is
-// split again at its first start. The servers of the state, and others, count as removed.
-func prepareRefounding(dir string, s *state.State, others []string) error {
+// prepareNewCluster writes the replacement for a directory next to it. The replacement is the only server of a new cluster, with a single
+// shard that is split again at its first start. The servers in the state, and those in others, are marked as removed.
+func prepareNewCluster(dir string, s *state.State, others []string) error {
 	file := serverFile{Format: format, Server: shard.RandomID(), Cluster: shard.RandomID(), Shards: 1}
 	old := s.View().Layout()
 	layout := &mobulav1.Layout{Version: 1}
 	for _, server := range slices.Concat(old.GetRemoved(), withStatus(old, joining, voting, leaving), others) {
-		bury(layout, server)
+		markRemoved(layout, server)
 	}
 	addShards(layout, 1+len(old.GetShards()), []string{file.Server})
-	state.Refound(s, layout)
+	state.ForceNewCluster(s, layout)
 
 	draft := dir + ".draft"
 	if err := errors.Join(os.RemoveAll(draft), os.RemoveAll(dir+readySuffix)); err != nil {
 		return fmt.Errorf("remove what an earlier attempt has left: %w", err)
 	}
-	if err := shard.Create(shardDir(draft, 0), file.Server, s.View()); err != nil {
+	if err := shard.Create(disk, shardDir(draft, 0), file.Server, s.View()); err != nil {
 		return err
 	}
 	if err := shard.WriteJSON(draft, serverName, file); err != nil {
@@ -163,9 +164,10 @@ func prepareRefounding(dir string, s *state.State, others []string) error {
 	return errors.Join(os.Rename(draft, dir+readySuffix), shard.SyncDir(filepath.Dir(dir)))
 }
 
-// finishRefounding gives a directory that was prepared its name, if that is free. A start calls it too, so that a recovery which was cut off
-// between its two renames does not look like a first start. If it was cut off before them, it did not happen.
-func finishRefounding(dir string) error {
+// finishNewCluster renames a prepared directory into place if the name is free. Every start calls it too, so that a recovery that was
+// interrupted between its two renames does not look like a first start. A recovery that was interrupted before the first rename is
+// discarded.
+func finishNewCluster(dir string) error {
 	if _, err := os.Stat(dir + readySuffix); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

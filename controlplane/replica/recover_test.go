@@ -104,7 +104,9 @@ func TestBackupIsRestored(t *testing.T) {
 			r.must(err)
 			r.start(m)
 			r.wantKey(m, "k", "v")
-			r.wantLive(m, mobulav1.Table_TABLE_ACTORS, 20)
+			for _, table := range []mobulav1.Table{mobulav1.Table_TABLE_NODES, mobulav1.Table_TABLE_JOBS, mobulav1.Table_TABLE_ACTORS} {
+				r.wantLive(m, table, 0)
+			}
 			if list := r.servers(m); list.GetShards() != 3 || len(list.GetServers()) != 1 || info.Contents.Actors != 20 {
 				t.Errorf("%v gives %v", info, list)
 			}

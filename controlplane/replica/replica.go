@@ -1,13 +1,14 @@
 // Package replica runs one server of a control plane that may have several servers and several shards. Every server has a replica of every
 // shard, and answers every call.
 //
-// The layout, a record in shard 0, says which servers and shards there shall be. Joining, removing and raising the number of shards only
-// edit it; the leaders of the shards then work towards it, a step at a time (keep.go). So whoever leads next goes on where another has stopped.
+// The layout, a record in shard 0, lists the desired servers and shards. Joining, removing a server and adding shards only edit the layout.
+// The leaders of the shards then reconcile the shards with it, one step at a time (reconcile.go). A new leader therefore continues where
+// the previous one stopped.
 //
-// The directory holds server.json (who the server is, and whom it knows), and a directory for each shard.
+// The directory holds server.json, with the server's identity and its peers, and one directory for each shard.
 //
-// Beside those of the shards, a server has two goroutines: one asks the others how they are (health.go), and one keeps the layout. Both rest
-// while the server is alone. No mutex is held while another is taken, but for that of the file.
+// Besides the goroutines of its shards, a server has two: one probes the health of the other servers (health.go), and one runs the
+// reconciler. Both sleep while the server is alone. No mutex is held while another is taken, except the mutex of server.json.
 package replica
 
 import (
@@ -31,19 +32,20 @@ import (
 	"github.com/mobula-dev/mobula/controlplane/shard"
 	serversv1 "github.com/mobula-dev/mobula/gen/mobula/servers/v1"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/backoff"
 )
 
-// Why a server cannot go on with its directory. After each of them it can join as a new server: see SetAside.
+// The reasons for which a server cannot continue with its directory. After any of them it can join as a new server; see SetAside.
 var (
 	// ErrRemoved says that the cluster has removed or replaced the server.
 	ErrRemoved = peer.ErrRemoved
-	// ErrOldDirectory says that the directory lacks what the server once had.
+	// ErrOldDirectory says that the directory lacks log entries that the server once had.
 	ErrOldDirectory = peer.ErrOldDirectory
-	// ErrTwin says that another process is this server.
-	ErrTwin = peer.ErrTwin
-	// ErrOtherCluster says that the servers to join are not those of the directory.
+	// ErrDuplicate says that another process is running as this server.
+	ErrDuplicate = peer.ErrDuplicate
+	// ErrOtherCluster says that the servers to join belong to a different cluster than the directory.
 	ErrOtherCluster = peer.ErrOtherCluster
-	// ErrDamaged says that something in the directory cannot be read as it was written.
+	// ErrDamaged says that a file in the directory is corrupt.
 	ErrDamaged = shard.ErrDamaged
 )
 
@@ -56,33 +58,33 @@ type Server struct {
 	net     Network
 	dir     *directory
 	mesh    *peer.Mesh
-	set     atomic.Pointer[shardSet] // Only grows; written by Open and then by the keeper.
+	set     atomic.Pointer[shardSet] // Only grows; written by Open and then by the reconciler.
 	changed shard.Signal
 	router  *router.Router
 	members *members.Members
 	handler *service.Handler
 	health  healthBook
-	wake    shard.Signal // Ends the rest of the two goroutines.
+	wake    shard.Signal // Wakes the two goroutines.
 	backing atomic.Bool  // Whether a backup is being written.
 
-	failed    context.Context // Ends, with the reason, when the server must.
+	failed    context.Context // Canceled, with the cause, when the server fails.
 	fail      context.CancelCauseFunc
-	running   context.Context // Ends then too, and when Close begins.
+	running   context.Context // Also canceled when Close begins.
 	stop      context.CancelCauseFunc
 	wg        sync.WaitGroup
 	closeOnce sync.Once
 	closeErr  error
 }
 
-// shardSet is the open shards, as each of their users wants them.
+// shardSet lists the open shards, once for each type that their users need.
 type shardSet struct {
 	groups []*group.Group
 	routed []router.Shard
 	local  []*shard.Shard
 }
 
-// Open starts a server. One that is alone serves when Open returns. One of several, or one that is to join, waits for nobody: have ServePeer
-// called, and then call Ready.
+// Open starts a server. A sole server is serving when Open returns. Any other server returns without waiting for its peers: the caller must
+// pass incoming connections to ServePeer, and then call Ready.
 func Open(ctx context.Context, cfg Config) (*Server, error) {
 	cfg, network, err := cfg.withDefaults()
 	if err != nil {
@@ -97,7 +99,7 @@ func Open(ctx context.Context, cfg Config) (*Server, error) {
 	s.set.Store(new(shardSet))
 	s.mesh = peer.New(peer.Config{
 		Server: s.dir.read().Server, Address: network.Address, Timeout: network.ElectionTimeout, Dial: network.Dial,
-		Handle: s.handle, Logged: s.logged, Removed: s.removed, Refused: s.giveUp,
+		Handle: s.cfg.intercept(s.handle), Logged: s.logged, Removed: s.removed, Refused: s.abort,
 	})
 	if err := s.open(ctx); err != nil {
 		return nil, errors.Join(fmt.Errorf("open control plane: %w", err), s.Close())
@@ -123,19 +125,19 @@ func (s *Server) open(ctx context.Context) error {
 	if !alone && s.cfg.Network == nil {
 		return fmt.Errorf("%w: the server needs an address at which the others reach it", shard.ErrNotAlone)
 	}
-	s.router = router.New(func() []router.Shard { return s.set.Load().routed }, s.zero().Patience())
+	s.router = router.New(func() []router.Shard { return s.set.Load().routed }, s.zero().LeaderWait())
 	s.members = members.Open(s.zero().Local(), s.cfg.Lease, s.cfg.Logger)
 	s.handler = service.New(store{s.router, s}, s.members, s.cfg.MaxStreams)
 	s.mesh.Start(file.Cluster)
 	s.wg.Go(s.watchHealth)
-	s.wg.Go(newKeeper(s).run)
+	s.wg.Go(newReconciler(s).run)
 	if !alone {
 		return nil
 	}
-	return plain(s.settle(ctx))
+	return plain(s.finishStart(ctx))
 }
 
-// openShard opens the next shard. The file counts it before other servers can hear of it.
+// openShard opens the next shard. It records the shard in server.json before other servers can learn of it.
 func (s *Server) openShard(ctx context.Context, founders []string) error {
 	old := s.set.Load()
 	cfg := s.cfg.Shard(len(old.groups))
@@ -161,7 +163,7 @@ func (s *Server) groups() []*group.Group { return s.set.Load().groups }
 
 func (s *Server) zero() *group.Group { return s.groups()[0] }
 
-// layout returns the layout as this server has it. After a start that may be an old one, until there is a leader.
+// layout returns this server's copy of the layout. After a start it may be stale until there is a leader.
 func (s *Server) layout() *mobulav1.Layout { return s.zero().Stale().Layout() }
 
 func (s *Server) removed(server string) bool { return slices.Contains(s.layout().GetRemoved(), server) }
@@ -179,14 +181,14 @@ func (s *Server) Register(r grpc.ServiceRegistrar) {
 	serversv1.RegisterServersServiceServer(r, serversService{s: s})
 }
 
-// ServePeer serves a connection that another server has dialled until it ends, and closes it. Whoever is at the other end can overwrite
-// everything: it must have proved that it is a server of the control plane.
+// ServePeer serves a connection from another server until it ends, and closes it. The peer can overwrite all data, so the caller must have
+// authenticated it as a server of the control plane.
 func (s *Server) ServePeer(c net.Conn) { s.mesh.Serve(c) }
 
-// Led reports whether this server knows a leader of shard 0 at the moment.
-func (s *Server) Led() bool { return s.zero().Leader() != "" }
+// HasLeader reports whether this server currently knows a leader of shard 0.
+func (s *Server) HasLeader() bool { return s.zero().Leader() != "" }
 
-// Addresses returns those of all servers that this one knows, its own included, sorted. It needs no majority.
+// Addresses returns the sorted addresses of all known servers, including this one. It needs no majority.
 func (s *Server) Addresses() []string {
 	return slices.Compact(slices.Sorted(slices.Values(append(addresses(s.mesh.Known()), s.net.Address))))
 }
@@ -197,14 +199,15 @@ func (s *Server) Failed() <-chan struct{} { return s.failed.Done() }
 // Err says why the server has failed; nil if it has not.
 func (s *Server) Err() error { return context.Cause(s.failed) }
 
-// giveUp has the server fail.
-func (s *Server) giveUp(why error) {
+// abort marks the server as failed and stops its calls.
+func (s *Server) abort(why error) {
 	s.fail(why)
 	s.mesh.Stop()
 	s.changed.Fire()
 }
 
-// Close hands the server's leads over and stops it. It may be called more than once, and gives up after some seconds if the disk hangs.
+// Close transfers the server's leaderships and stops it. It may be called more than once, and gives up after some seconds if the disk
+// hangs.
 func (s *Server) Close() error {
 	s.closeOnce.Do(func() {
 		done := make(chan error, 1)
@@ -243,21 +246,22 @@ func (s *Server) shutdown() error {
 	return s.dir.close()
 }
 
-// retire hands the lead of a shard over, and stays for the election.
+// retire transfers the leadership of a shard, and stays to vote in the election.
 func (s *Server) retire(g *group.Group) {
-	heir := g.Heir(s.health.fit)
-	if !g.Leads() || heir == "" || g.Stalled() || s.Err() != nil {
+	target := g.TransferTarget(s.health.fit)
+	if !g.Leads() || target == "" || g.Stalled() || s.Err() != nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(s.failed, s.net.ElectionTimeout)
 	defer cancel()
-	if g.HandOver(ctx, heir) == nil {
+	if g.TransferLeadership(ctx, target) == nil {
 		_ = g.WithLeader(ctx, func(context.Context, string) error { return nil }) // Otherwise the others elect one later.
 	}
 }
 
-// rest waits for a while, or for as long as the server is alone with nothing to do, unless it is woken. It reports whether the server still runs.
-func (s *Server) rest(woken <-chan struct{}, d time.Duration) bool {
+// idle sleeps for d, or indefinitely if the server is alone and has nothing to do, unless it is woken. It reports whether the server is
+// still running.
+func (s *Server) idle(woken <-chan struct{}, d time.Duration) bool {
 	var due <-chan time.Time
 	if len(s.mesh.Known()) > 0 || len(s.layout().GetServers()) > 1 || len(s.layout().GetShards()) > 0 {
 		due = time.After(d)
@@ -270,11 +274,12 @@ func (s *Server) rest(woken <-chan struct{}, d time.Duration) bool {
 	return s.running.Err() == nil
 }
 
-// await polls until something holds.
+// await polls until holds returns true.
 func (s *Server) await(ctx context.Context, holds func() bool) error {
-	for pause := time.Millisecond; !holds(); pause = min(2*pause, s.net.ElectionTimeout/20) {
+	poll := backoff.New(time.Millisecond, s.net.ElectionTimeout/20)
+	for !holds() {
 		select {
-		case <-time.After(pause):
+		case <-time.After(poll.Next()):
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-s.running.Done():

@@ -35,6 +35,7 @@ type rig struct {
 	lease    time.Duration
 	machines []*machine
 	clients  atomic.Int64
+	replies  replyFaults
 }
 
 // machine is what outlasts a process.
@@ -92,9 +93,10 @@ func (r *rig) cluster(servers, shards int) []*machine {
 func (r *rig) open(m *machine) error {
 	p := &process{address: m.address}
 	cfg := Config{
-		Config:  controlplane.Config{Dir: m.dir, Lease: r.lease, DiskReserve: m.reserve, SnapshotBytes: 4 << 10},
-		Network: &Network{Name: m.name, Address: m.address, Dial: r.dialer(p), Join: m.join},
-		Shards:  m.shards,
+		Config:    controlplane.Config{Dir: m.dir, Lease: r.lease, DiskReserve: m.reserve, SnapshotBytes: 4 << 10},
+		Network:   &Network{Name: m.name, Address: m.address, Dial: r.dialer(p), Join: m.join},
+		Shards:    m.shards,
+		intercept: r.replies.intercept,
 		adjust: func(c *shard.Config) {
 			c.TrailingEntries, c.Fault = 16, r.disk(p, c.Dir)
 			c.Now = func() time.Time { return time.Now().Add(time.Duration(p.skew.Load())) }
@@ -140,7 +142,7 @@ func (r *rig) kill(machines ...*machine) {
 	machines = slices.DeleteFunc(slices.Clone(machines), func(m *machine) bool { return m.process() == nil })
 	for _, m := range machines {
 		r.set(func() { m.process().dead.Store(true) })
-		m.process().giveUp(errDead)
+		m.process().abort(errDead)
 	}
 	synctest.Wait()
 	for _, m := range machines {
@@ -206,17 +208,17 @@ func (r *rig) roles() (leader *machine, followers []*machine) {
 	return leader, followers
 }
 
-// converge waits until all servers that run hold the same bytes in all shards.
+// converge waits until all servers that run have applied the same entries, and hold the same bytes, in all shards.
 func (r *rig) converge() {
 	r.t.Helper()
 	r.eventually("equal replicas", func() bool {
 		var states []string
 		for _, m := range r.running() {
-			var hashes [][32]byte
+			var shards []any
 			for _, g := range m.process().groups() {
-				hashes = append(hashes, g.Stale().Hash())
+				shards = append(shards, g.Stale().Hash(), g.Local().Status().Applied)
 			}
-			states = append(states, fmt.Sprint(hashes))
+			states = append(states, fmt.Sprint(shards))
 		}
 		return len(slices.Compact(states)) == 1
 	})

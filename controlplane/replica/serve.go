@@ -31,7 +31,8 @@ func (st store) Local() []*shard.Shard { return st.s.set.Load().local }
 // Err implements service.Store.
 func (st store) Err() error { return st.s.unavailable() }
 
-// controlService is ControlPlaneService. What depends on beats is answered by the leader of shard 0, which has them in its memory.
+// controlService implements ControlPlaneService. It forwards calls that depend on heartbeats to the leader of shard 0, which holds them in
+// memory.
 type controlService struct {
 	*service.Handler
 	s *Server
@@ -39,28 +40,28 @@ type controlService struct {
 
 func (s *Server) controlService() controlService { return controlService{s.handler, s} }
 
-// Beat takes the beat of a node.
+// Beat handles a node's heartbeat.
 func (c controlService) Beat(ctx context.Context, r *mobulav1.BeatRequest) (*mobulav1.BeatResponse, error) {
-	return atLeader(ctx, c.s, peerv1.Method_METHOD_BEAT, r, c.s.beat)
+	return atLeader(ctx, c.s, peerv1.Method_METHOD_BEAT, r, c.s.heartbeat)
 }
 
-// FindRoom names nodes for work.
+// FindRoom selects nodes with capacity for work.
 func (c controlService) FindRoom(ctx context.Context, r *mobulav1.FindRoomRequest) (*mobulav1.FindRoomResponse, error) {
 	return atLeader(ctx, c.s, peerv1.Method_METHOD_FIND_ROOM, r, c.Handler.FindRoom)
 }
 
-// PlaceBundles says to which nodes the bundles of a placement group should go.
+// PlaceBundles selects nodes for the bundles of a placement group.
 func (c controlService) PlaceBundles(ctx context.Context, r *mobulav1.PlaceBundlesRequest) (*mobulav1.PlaceBundlesResponse, error) {
 	return atLeader(ctx, c.s, peerv1.Method_METHOD_PLACE_BUNDLES, r, c.Handler.PlaceBundles)
 }
 
-// GetLoads tells what the nodes have free.
+// GetLoads returns the free resources of the nodes.
 func (c controlService) GetLoads(ctx context.Context, r *mobulav1.GetLoadsRequest) (*mobulav1.GetLoadsResponse, error) {
 	return atLeader(ctx, c.s, peerv1.Method_METHOD_GET_LOADS, r, c.Handler.GetLoads)
 }
 
-// beat takes a beat at the leader.
-func (s *Server) beat(ctx context.Context, r *mobulav1.BeatRequest) (*mobulav1.BeatResponse, error) {
+// heartbeat handles a heartbeat on the leader.
+func (s *Server) heartbeat(ctx context.Context, r *mobulav1.BeatRequest) (*mobulav1.BeatResponse, error) {
 	answer, err := s.handler.Beat(ctx, r)
 	if err != nil {
 		return nil, err
@@ -79,8 +80,8 @@ type message[M any] interface {
 	proto.Message
 }
 
-// asLeader returns a method that is answered only when a majority has just confirmed this server as the leader. A lease that a deposed leader gave
-// could outlast the wait of the next one.
+// asLeader wraps a method so that it runs only after a majority has confirmed this server as the leader. A lease from a deposed leader
+// could outlast the time for which the next leader waits.
 func asLeader[In, Out any](s *Server, method func(context.Context, In) (Out, error)) func(context.Context, In) (Out, error) {
 	return func(ctx context.Context, in In) (out Out, err error) {
 		if err := s.zero().Confirm(ctx); err != nil {
@@ -90,7 +91,7 @@ func asLeader[In, Out any](s *Server, method func(context.Context, In) (Out, err
 	}
 }
 
-// atLeader has a call answered by the leader of shard 0: here, or by the same method there.
+// atLeader runs a call on the leader of shard 0. It calls here if this server leads, and otherwise forwards the call as the method there.
 func atLeader[In proto.Message, M any, Out message[M]](ctx context.Context, s *Server, there peerv1.Method, in In, here func(context.Context, In) (Out, error)) (Out, error) {
 	if err := s.unavailable(); err != nil {
 		return nil, service.Status(err)
@@ -155,10 +156,10 @@ func (s *Server) handle(ctx context.Context, from string, r *peerv1.Request, bod
 	case peerv1.Method_METHOD_JOIN:
 		return answer(ctx, r, func(ctx context.Context, given *mobulav1.ServerRecord) (*mobulav1.ServerRecord, error) {
 			next := &mobulav1.ServerRecord{Id: from, Name: given.GetName(), Address: given.GetAddress(), Status: joining}
-			return next, s.takeIn(ctx, next)
+			return next, s.addServer(ctx, next)
 		})
 	case peerv1.Method_METHOD_BEAT:
-		return answer(ctx, r, asLeader(s, s.beat))
+		return answer(ctx, r, asLeader(s, s.heartbeat))
 	case peerv1.Method_METHOD_FIND_ROOM:
 		return answer(ctx, r, asLeader(s, s.handler.FindRoom))
 	case peerv1.Method_METHOD_PLACE_BUNDLES:

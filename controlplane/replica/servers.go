@@ -18,7 +18,7 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// changeTimeout is how long a caller waits for a change of the layout to come true.
+// changeTimeout is how long a caller waits for a change of the layout to take effect.
 const changeTimeout = 2 * time.Minute
 
 // serversService is ServersService.
@@ -27,7 +27,7 @@ type serversService struct {
 	s *Server
 }
 
-// ListServers tells how the servers look from this one.
+// ListServers reports the health of the servers as this server sees it.
 func (v serversService) ListServers(ctx context.Context, _ *serversv1.ListServersRequest) (*serversv1.ListServersResponse, error) {
 	s := v.s
 	fresh, cancel := context.WithTimeout(ctx, 2*s.net.ElectionTimeout)
@@ -62,7 +62,8 @@ func (v serversService) ListServers(ctx context.Context, _ *serversv1.ListServer
 	return list, nil
 }
 
-// records returns the servers of the layout. If that may be old, as it is after a start without a majority, those that are known otherwise are added.
+// records returns the servers of the layout. If the layout may be stale, as after a start without a majority, it adds the other known
+// servers.
 func (s *Server) records(newest bool) []*mobulav1.ServerRecord {
 	l, known := s.layout(), s.mesh.Known()
 	records := slices.Clone(l.GetServers())
@@ -84,7 +85,7 @@ func (v serversService) RemoveServer(ctx context.Context, r *serversv1.RemoveSer
 	var out *mobulav1.ServerRecord
 	err := s.router.Edit(ctx, func(l *mobulav1.Layout) (err error) {
 		if !slices.Contains(l.GetRemoved(), out.GetId()) {
-			out, err = s.dismiss(l, r.GetServer())
+			out, err = s.removeServer(l, r.GetServer())
 		}
 		return err
 	})
@@ -97,8 +98,8 @@ func (v serversService) RemoveServer(ctx context.Context, r *serversv1.RemoveSer
 	return &serversv1.RemoveServerResponse{Server: out}, nil
 }
 
-// dismiss has a server leave, if the control plane can do without it.
-func (s *Server) dismiss(l *mobulav1.Layout, server string) (*mobulav1.ServerRecord, error) {
+// removeServer marks a server as leaving, if the control plane can continue without it.
+func (s *Server) removeServer(l *mobulav1.Layout, server string) (*mobulav1.ServerRecord, error) {
 	i := slices.IndexFunc(l.GetServers(), func(r *mobulav1.ServerRecord) bool {
 		return server != "" && (server == r.GetId() || server == r.GetName() || server == r.GetAddress())
 	})
@@ -118,7 +119,7 @@ func (s *Server) dismiss(l *mobulav1.Layout, server string) (*mobulav1.ServerRec
 	return out, nil
 }
 
-// awaitChange waits for the keepers, for as long as there is a majority.
+// awaitChange waits for the reconcilers, as long as there is a majority.
 func (s *Server) awaitChange(ctx context.Context, done func() bool) error {
 	s.wake.Fire()
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
@@ -131,7 +132,7 @@ func (s *Server) awaitChange(ctx context.Context, done func() bool) error {
 	if done() {
 		return nil
 	}
-	return fmt.Errorf("the change is recorded, and goes on, but has not finished: %w", cmp.Or(err, lost))
+	return fmt.Errorf("the change is recorded and continues, but has not finished: %w", cmp.Or(err, lost))
 }
 
 // SetShards raises the number of shards.
@@ -148,7 +149,7 @@ func (v serversService) SetShards(ctx context.Context, r *serversv1.SetShardsReq
 	return new(serversv1.SetShardsResponse), nil
 }
 
-// raiseShards sees to it that there are at least so many shards, and waits until all serve.
+// raiseShards increases the number of shards to at least shards, and waits until all of them serve.
 func (s *Server) raiseShards(ctx context.Context, shards int) error {
 	wanted := 0
 	err := s.router.Edit(ctx, func(l *mobulav1.Layout) error {

@@ -34,12 +34,12 @@ func TestEveryServerAnswersEveryCall(t *testing.T) {
 			if took := time.Since(began); took > 10*time.Millisecond {
 				t.Errorf("a write at %s and a read took %v: something has waited for a timer", m.name, took)
 			}
-			beat, err := m.control().Beat(t.Context(), &mobulav1.BeatRequest{Ref: ref(1, 1), Queued: uint32(i)})
-			if err != nil || !slices.Equal(beat.GetServers(), r.addresses()) {
-				t.Errorf("beat at %s: %v, %v", m.name, beat, err)
+			heartbeat, err := m.control().Beat(t.Context(), &mobulav1.BeatRequest{Ref: ref(1, 1), Queued: uint32(i)})
+			if err != nil || !slices.Equal(heartbeat.GetServers(), r.addresses()) {
+				t.Errorf("heartbeat at %s: %v, %v", m.name, heartbeat, err)
 			}
 			if _, err := m.control().Beat(t.Context(), &mobulav1.BeatRequest{Ref: ref(9, 1)}); status.Code(err) != codes.NotFound {
-				t.Errorf("beat of a stranger at %s: %v", m.name, err)
+				t.Errorf("heartbeat of an unknown node at %s: %v", m.name, err)
 			}
 			if loads, err := all[(i+1)%3].control().GetLoads(t.Context(), &mobulav1.GetLoadsRequest{}); err != nil || loads.GetLoads()[0].GetQueued() != uint32(i) {
 				t.Errorf("loads: %v, %v", loads, err)
@@ -180,7 +180,7 @@ func TestDirectoryOfSeveralIsNotOpenedAlone(t *testing.T) {
 		r := newRig(t)
 		all := r.cluster(2, 1)
 		r.kill(all...)
-		cfg := controlplane.Config{Dir: all[0].dir}
+		cfg := controlplane.Config{Dir: all[0].dir, Disk: disk}
 		if _, err := controlplane.Open(t.Context(), cfg); !errors.Is(err, shard.ErrNotAlone) {
 			t.Errorf("embedded: %v", err)
 		}

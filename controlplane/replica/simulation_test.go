@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -19,7 +20,7 @@ var (
 )
 
 // TestSimulation runs clusters with clients through faults, heals them, and checks that everybody is answered, that the history is
-// linearizable and that all replicas are equal. A seed decides the cluster, the faults and what the clients want. It does not decide the
+// linearizable and that all replicas are equal. Throughout, the replies that follow a snapshot are lost, delayed or duplicated. A seed decides the cluster, the faults and what the clients want. It does not decide the
 // order of goroutines, nor Raft's timeouts: replay a seed many times.
 func TestSimulation(t *testing.T) {
 	t.Parallel()
@@ -38,6 +39,7 @@ func TestSimulation(t *testing.T) {
 			var h *history
 			synctest.Test(t, func(t *testing.T) {
 				n.rig = newRig(t)
+				defer func() { n.fired = append(n.fired, n.replies.stop()...) }()
 				h = n.run(seed)
 			})
 			checked, violation := h.check()
@@ -64,6 +66,7 @@ type nemesis struct {
 
 func (n *nemesis) run(seed uint64) *history {
 	all := n.cluster([]int{3, 3, 3, 5}[n.random.IntN(4)], 1+n.random.IntN(2))
+	n.replies.start(seed)
 	finish := n.traffic(seed, mobulav1.Consistency_CONSISTENCY_LINEARIZABLE)
 	for range 12 {
 		time.Sleep(time.Duration(n.random.IntN(8))*250*time.Millisecond + time.Duration(n.random.IntN(3000))*time.Microsecond)
@@ -76,7 +79,7 @@ func (n *nemesis) run(seed uint64) *history {
 				victim = m
 			}
 		}
-		n.fired = append(n.fired, n.strike(victim))
+		n.fired = append(n.fired, n.inject(victim))
 	}
 	time.Sleep(time.Second)
 	n.mend()
@@ -85,15 +88,47 @@ func (n *nemesis) run(seed uint64) *history {
 	}
 	time.Sleep(2 * time.Second) // The clients read what has survived.
 	h := finish()
-	n.eventually("the layout has come true", func() bool { return settled(all[0].process().layout()) })
+	n.eventually("the layout has come true", func() bool { return converged(all[0].process().layout()) })
 	n.converge()
 	if len(n.running()) != len(all) {
 		n.t.Error("a server has given up")
 	}
+	n.catchUpBySnapshot(all[n.random.IntN(len(all))])
 	return h
 }
 
-func (n *nemesis) strike(m *machine) string {
+// catchUpBySnapshot lets a server fall so far behind that it needs a snapshot. When the faults have stopped, the server must catch up and
+// count for the majority. The clients have finished by now, because their writes would cause a newer snapshot, which hides a server that is stuck.
+func (n *nemesis) catchUpBySnapshot(late *machine) {
+	n.kill(late)
+	leader, _ := n.roles()
+	n.write(leader, "without one server")
+	n.outgrowLog(leader)
+	before := n.replies.count()
+	n.mend()
+	n.eventually("a fault in a reply after the snapshot", func() bool { return n.replies.count() > before })
+	time.Sleep(5 * time.Second)
+	n.fired = append(n.fired, n.replies.stop()...)
+	n.write(leader, "after the faults")
+	n.converge()
+
+	others := slices.DeleteFunc(n.running(), func(m *machine) bool { return m == late })
+	n.kill(others[:len(others)/2]...)
+	n.write(late, "with the smallest majority")
+	n.converge()
+}
+
+// write puts a value. It waits for the shard's election, which may need several rounds.
+func (n *nemesis) write(m *machine, value string) {
+	batch := n.batch(put(fillerKey, value))
+	n.eventually("a write "+value, func() bool {
+		_, err := m.control().ApplyCommands(n.ctx, batch)
+		return err == nil
+	})
+	n.wantKey(m, fillerKey, value)
+}
+
+func (n *nemesis) inject(m *machine) string {
 	p, kind, amount := m.process(), n.random.IntN(14), 1+n.random.IntN(100)
 	switch kind {
 	case 0:

@@ -12,7 +12,8 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// editTries bounds how often an edit of the layout loses against others. Each loss is another's success, and there are few servers.
+// editTries limits the attempts of an edit that conflicts with others. Each conflict means that another server's edit succeeded, and there
+// are few servers.
 const editTries = 4 * state.MaxServers
 
 // Edit changes the layout. The function may be called again, also with a layout that has its change already.
@@ -32,15 +33,15 @@ func (r *Router) Edit(ctx context.Context, change func(*mobulav1.Layout) error) 
 			return err
 		}
 		next.Version++
-		err = Order(ctx, zero, &mobulav1.Command{Kind: &mobulav1.Command_SetLayout{SetLayout: &mobulav1.SetLayout{Layout: next}}})
+		err = ApplyOwn(ctx, zero, &mobulav1.Command{Kind: &mobulav1.Command_SetLayout{SetLayout: &mobulav1.SetLayout{Layout: next}}})
 		if !errors.Is(err, errConflict) || try == editTries {
 			return err
 		}
 	}
 }
 
-// Split gives the first shard of the layout that does not serve yet its slots, or goes on where that was interrupted. The steps
-// are told in package state.
+// Split moves slots to the first shard of the layout that does not serve yet, or resumes an interrupted move. Package state describes the
+// steps.
 func (r *Router) Split(ctx context.Context) error {
 	shards := r.shards()
 	zero, err := shards[0].Linearizable(ctx)
@@ -52,16 +53,16 @@ func (r *Router) Split(ctx context.Context) error {
 		return shard.ErrMoving
 	}
 	parent, child := shards[state.ParentOf(number)], shards[number]
-	v, err := child.Linearizable(ctx) // No slot stops before the child has a leader.
+	v, err := child.Linearizable(ctx) // No slot is frozen before the child has a leader.
 	if err != nil {
 		return err
 	}
 	if v.Slots() == (state.Slots{}) {
-		if err := bequeath(ctx, parent, child, number); err != nil {
+		if err := transferSlots(ctx, parent, child, number); err != nil {
 			return err
 		}
 	}
-	if err := Order(ctx, parent, splitCommand(number, true)); err != nil {
+	if err := ApplyOwn(ctx, parent, splitCommand(number, true)); err != nil {
 		return err
 	}
 	return r.Edit(ctx, func(l *mobulav1.Layout) error {
@@ -74,9 +75,9 @@ func splitCommand(child int, adopted bool) *mobulav1.Command {
 	return &mobulav1.Command{Kind: &mobulav1.Command_Split{Split: &mobulav1.Split{Child: uint32(child), Adopted: adopted}}}
 }
 
-// bequeath stops a child's slots at its parent, and copies them.
-func bequeath(ctx context.Context, parent, child Shard, number int) error {
-	if err := Order(ctx, parent, splitCommand(number, false)); err != nil {
+// transferSlots freezes a child's slots in its parent, and copies their records to the child.
+func transferSlots(ctx context.Context, parent, child Shard, number int) error {
+	if err := ApplyOwn(ctx, parent, splitCommand(number, false)); err != nil {
 		return err
 	}
 	v, err := parent.Linearizable(ctx)
@@ -84,7 +85,7 @@ func bequeath(ctx context.Context, parent, child Shard, number int) error {
 		return err
 	}
 	for _, part := range state.Adoption(v, number, rand.Uint64()) { //nolint:gosec // It is no secret.
-		if err := Order(ctx, child, &mobulav1.Command{Kind: &mobulav1.Command_Adopt{Adopt: part}}); err != nil {
+		if err := ApplyOwn(ctx, child, &mobulav1.Command{Kind: &mobulav1.Command_Adopt{Adopt: part}}); err != nil {
 			return err
 		}
 	}

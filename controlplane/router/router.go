@@ -1,8 +1,8 @@
 // Package router makes several shards look like one. It sends each command to the shard that owns its slot, keeps the other shards' mirrors of
 // nodes and jobs up to date, and moves slots to new shards. It holds no state: every server has a router, and any may be interrupted anywhere.
 //
-// Before a shard beside 0 is read or written, shard 0 is read, and that shard is brought up to date with it. So once anybody can know that a
-// job has ended, nobody finds its actors alive, whichever shard has them.
+// Before any other shard is read or written, the router reads shard 0 and updates that shard's mirror. So once anyone can see that a job
+// has finished, no shard reports its actors as alive.
 package router
 
 import (
@@ -15,6 +15,7 @@ import (
 	"github.com/mobula-dev/mobula/controlplane/shard"
 	"github.com/mobula-dev/mobula/controlplane/state"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/backoff"
 )
 
 // Shard is a shard, wherever its leader is. Its methods are those of shard.Shard, and are called from many goroutines.
@@ -26,14 +27,15 @@ type Shard interface {
 
 // Router routes. Its methods may be called from any goroutine.
 type Router struct {
-	shards    func() []Shard
-	patience  time.Duration
-	mirroring [state.MaxShards]chan struct{} // Each holds a token while that shard is brought up to date from here.
+	shards      func() []Shard
+	moveTimeout time.Duration
+	mirroring   [state.MaxShards]chan struct{} // Each holds a token while that shard is brought up to date from here.
 }
 
-// New returns a router over the shards that are open at this server, a list that only grows. A call waits so long for slots that move.
-func New(shards func() []Shard, patience time.Duration) *Router {
-	r := &Router{shards: shards, patience: patience}
+// New returns a router for the shards that are open on this server, a list that only grows. A call waits up to moveTimeout for slots that
+// are moving.
+func New(shards func() []Shard, moveTimeout time.Duration) *Router {
+	r := &Router{shards: shards, moveTimeout: moveTimeout}
 	for i := range r.mirroring {
 		r.mirroring[i] = make(chan struct{}, 1)
 	}
@@ -63,9 +65,10 @@ func (r *Router) Read(ctx context.Context, spread bool) (views state.Views, err 
 	return views, err
 }
 
-// withLayout calls try with a fresh view of shard 0, again while it returns shard.ErrMoving and there is patience.
+// withLayout calls try with a fresh view of shard 0, and retries for up to moveTimeout while try returns shard.ErrMoving.
 func (r *Router) withLayout(ctx context.Context, try func(zero *state.View) error) error {
-	for began, pause := time.Now(), time.Millisecond; ; pause = min(2*pause, r.patience/32) {
+	began, retry := time.Now(), backoff.New(time.Millisecond, r.moveTimeout/32)
+	for {
 		zero, err := r.shards()[0].Linearizable(ctx)
 		if err != nil {
 			return err
@@ -73,12 +76,10 @@ func (r *Router) withLayout(ctx context.Context, try func(zero *state.View) erro
 		if err = shard.ErrMoving; zero.Shards() <= len(r.shards()) {
 			err = try(zero)
 		}
-		if !errors.Is(err, shard.ErrMoving) || time.Since(began) > r.patience {
+		if !errors.Is(err, shard.ErrMoving) || time.Since(began) > r.moveTimeout {
 			return err
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !retry.Wait(ctx) {
 			return context.Cause(ctx)
 		}
 	}
@@ -103,7 +104,7 @@ func each(n int, do func(i int) error) error {
 	return nil
 }
 
-// Mirror returns when a shard that serves knows of nodes and jobs what a view of shard 0 does.
+// Mirror returns when a serving shard's copy of the nodes and jobs has caught up with a view of shard 0.
 func (r *Router) Mirror(ctx context.Context, zero *state.View, number int) error {
 	s := r.shards()[number]
 	if number == 0 || s.Stale().ClusterRevision() >= zero.ClusterRevision() {
@@ -115,23 +116,23 @@ func (r *Router) Mirror(ctx context.Context, zero *state.View, number int) error
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	for s.Stale().ClusterRevision() < zero.ClusterRevision() { // Each turn that is not the last takes a megabyte of bounded tables.
+	for s.Stale().ClusterRevision() < zero.ClusterRevision() { // Each pass but the last copies a megabyte of bounded tables.
 		v, err := s.Linearizable(ctx)
 		if err != nil || v.ClusterRevision() >= zero.ClusterRevision() {
 			return err
 		}
-		if err := Order(ctx, s, &mobulav1.Command{Kind: &mobulav1.Command_Mirror{Mirror: state.MirrorOf(r.shards()[0].Stale(), v)}}); err != nil {
+		if err := ApplyOwn(ctx, s, &mobulav1.Command{Kind: &mobulav1.Command_Mirror{Mirror: state.MirrorOf(r.shards()[0].Stale(), v)}}); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// errConflict says that somebody else was quicker.
+// errConflict says that a concurrent command was applied first.
 var errConflict = errors.New("conflict")
 
-// Order applies a command of the control plane's own, for which a refusal is an error.
-func Order(ctx context.Context, s Shard, c *mobulav1.Command) error {
+// ApplyOwn applies an internal command of the control plane, and returns a refusal as an error.
+func ApplyOwn(ctx context.Context, s Shard, c *mobulav1.Command) error {
 	results, err := s.Apply(ctx, state.OwnBatch(c))
 	if unknown, ok := errors.AsType[*shard.UnknownError](err); ok {
 		return unknown.Unwrap() // It is not the caller's write that may have happened.

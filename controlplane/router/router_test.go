@@ -23,12 +23,12 @@ var errLost = errors.New("lost")
 type fake struct {
 	mu sync.Mutex
 	*state.State
-	luck int // Halves of writes until one is lost; 0 is never.
+	random int // Halves of writes until one is lost; 0 is never.
 }
 
 func (f *fake) loses() bool {
-	f.luck--
-	return f.luck == 0
+	f.random--
+	return f.random == 0
 }
 
 func (f *fake) Apply(_ context.Context, b *mobulav1.Batch) (*mobulav1.BatchResult, error) {
@@ -92,7 +92,7 @@ func (r *rig) restart(f *fake) {
 	r.must(f.View().WriteSnapshot(&snapshot))
 	s, err := state.Restore(&snapshot)
 	r.must(err)
-	f.State, f.luck = s, 0
+	f.State, f.random = s, 0
 }
 
 // spread lists the tables that are spread, without revisions, which each shard counts for itself, and without specs.
@@ -184,7 +184,7 @@ func TestShardsBehaveAsOne(t *testing.T) {
 				r.addShard(ctx)
 			}
 			for _, f := range r.fakes {
-				f.luck = rapid.IntRange(0, 6).Draw(t, "luck")
+				f.random = rapid.IntRange(0, 6).Draw(t, "luck")
 			}
 			if rapid.Bool().Draw(t, "split first") {
 				_ = r.Split(ctx) // Any of these may stop half way.
@@ -252,7 +252,7 @@ func TestMuchIsMovedAndMirroredInParts(t *testing.T) {
 		}}})
 	}
 	r.addShard(ctx)
-	r.fakes[1].luck = 4
+	r.fakes[1].random = 4
 	if err := r.Split(ctx); !errors.Is(err, errLost) {
 		t.Fatalf("split that loses its second part: %v", err)
 	}

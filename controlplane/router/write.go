@@ -10,15 +10,15 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// Apply applies a batch, with the outcome of applying its commands in order. Each shard remembers the results of its own commands, so
-// a batch that got through in part can be repeated whole. Lineage that lies in several shards is taken or refused by each for itself.
+// Apply applies a batch, with the same outcome as applying its commands in order. Each shard remembers the results of its own commands, so
+// a partly applied batch can be repeated whole. Each shard accepts or refuses its part of a lineage command independently.
 //
-// One refusal is not remembered: a command that came before the named or detached actor it is about goes to another shard when it is repeated
-// after that, and is applied there.
+// One refusal is not remembered. If a command arrives before the named or detached actor that it refers to, a later repetition goes to a
+// different shard and is applied there.
 func (r *Router) Apply(ctx context.Context, batch *mobulav1.Batch) (*mobulav1.BatchResult, error) {
 	if shards := r.shards(); len(shards) == 1 || !slices.ContainsFunc(batch.GetCommands(), state.Spread) {
 		result, err := shards[0].Apply(ctx, batch)
-		if err != nil || !slices.ContainsFunc(result.GetResults(), astray) {
+		if err != nil || !slices.ContainsFunc(result.GetResults(), wrongShard) {
 			return result, err
 		}
 	}
@@ -41,11 +41,11 @@ func (r *Router) Apply(ctx context.Context, batch *mobulav1.Batch) (*mobulav1.Ba
 	return all, nil
 }
 
-func astray(r *mobulav1.CommandResult) bool {
+func wrongShard(r *mobulav1.CommandResult) bool {
 	return r.GetCode() == mobulav1.ResultCode_RESULT_CODE_WRONG_SHARD
 }
 
-// share is what one shard gets of a stage.
+// share is one shard's part of a stage.
 type share struct {
 	shard    int
 	commands []*mobulav1.Command
@@ -79,10 +79,10 @@ func (r *Router) applyStage(ctx context.Context, zero *state.View, of *mobulav1.
 	}
 	for _, s := range shares {
 		for i, result := range s.result.GetResults() {
-			if astray(result) {
+			if wrongShard(result) {
 				return nil, shard.ErrMoving
 			}
-			// Of the parts of one command, the first that is refused speaks for all.
+			// If several parts of a command are refused, the first refusal is the result.
 			if old := results[s.places[i]]; old == nil || old.GetCode() == mobulav1.ResultCode_RESULT_CODE_OK {
 				results[s.places[i]] = result
 			}

@@ -24,8 +24,8 @@ const (
 	maxResponseBytes = 3 << 20
 	// pieceBytes is about how much one message of a stream holds; a record may be larger.
 	pieceBytes = 256 << 10
-	// bookmarkEvery is how many revisions a watcher may pass without a message before it is sent one without events, so that its place is one
-	// from which it can resume.
+	// bookmarkEvery is how many revisions may pass before a watcher is sent a message without events, so that it always has a recent
+	// revision from which to resume.
 	bookmarkEvery = 1000
 )
 
@@ -38,27 +38,27 @@ type Handler struct {
 	streams    atomic.Int64 // Streams that are open.
 }
 
-// New returns a handler that serves a store and what is known of its members, to at most maxStreams streams at a time; 0 is 4,096.
+// New returns a handler for a store and its members. It serves at most maxStreams streams at a time; 0 is 4,096.
 func New(s Store, m *members.Members, maxStreams int) *Handler {
 	return &Handler{store: s, members: m, maxStreams: int64(cmp.Or(maxStreams, 4096))}
 }
 
-// Beat takes the beat of a node.
+// Beat handles a node's heartbeat.
 func (h *Handler) Beat(ctx context.Context, req *mobulav1.BeatRequest) (*mobulav1.BeatResponse, error) {
-	return h.members.Beat(ctx, req)
+	return h.members.Heartbeat(ctx, req)
 }
 
-// FindRoom names nodes for work.
+// FindRoom selects nodes with capacity for work.
 func (h *Handler) FindRoom(_ context.Context, req *mobulav1.FindRoomRequest) (*mobulav1.FindRoomResponse, error) {
-	return h.members.FindRoom(req)
+	return h.members.SelectNodes(req)
 }
 
-// PlaceBundles says to which nodes the bundles of a placement group should go.
+// PlaceBundles selects nodes for the bundles of a placement group.
 func (h *Handler) PlaceBundles(_ context.Context, req *mobulav1.PlaceBundlesRequest) (*mobulav1.PlaceBundlesResponse, error) {
 	return h.members.PlaceBundles(req)
 }
 
-// GetLoads tells what the nodes have free.
+// GetLoads returns the free resources of the nodes.
 func (h *Handler) GetLoads(context.Context, *mobulav1.GetLoadsRequest) (*mobulav1.GetLoadsResponse, error) {
 	return h.members.Loads(), nil
 }
@@ -75,7 +75,7 @@ func (h *Handler) ApplyCommands(ctx context.Context, req *mobulav1.ApplyCommands
 	return &mobulav1.ApplyCommandsResponse{Result: result}, nil
 }
 
-// views returns the state as a read wants it: shard 0, or with spread all shards.
+// views returns views with the requested consistency: of shard 0, or of all shards if spread is true.
 func (h *Handler) views(ctx context.Context, consistency mobulav1.Consistency, spread bool) (state.Views, error) {
 	switch consistency {
 	case mobulav1.Consistency_CONSISTENCY_STALE:
@@ -174,11 +174,11 @@ func (h *Handler) GetShard(_ context.Context, req *mobulav1.GetShardRequest) (*m
 	return resp, nil
 }
 
-// admit takes one of the places for streams; give it back with h.streams.Add(-1).
+// admit counts a new stream against the limit. Release it with h.streams.Add(-1).
 func (h *Handler) admit() error {
 	if h.streams.Add(1) > h.maxStreams {
 		h.streams.Add(-1)
-		return status.Errorf(codes.ResourceExhausted, "%d streams are open, which is the most", h.maxStreams)
+		return status.Errorf(codes.ResourceExhausted, "the limit of %d open streams is reached", h.maxStreams)
 	}
 	return nil
 }

@@ -316,7 +316,7 @@ func TestEffectsComeAgainUntilAcknowledged(t *testing.T) {
 		t.Fatalf("after a reconnect: %v, %v", again, err)
 	}
 	r.apply(&mobulav1.Command{Kind: &mobulav1.Command_AckEffects{AckEffects: &mobulav1.AckEffects{Node: ref, Through: first.GetEffects()[0].GetId()}}})
-	r.apply(register(1)) // A new life: the stream of the old one ends.
+	r.apply(register(1)) // A new epoch closes the stream of the old one.
 	_, err = stream.Recv()
 	wantCode(t, err, codes.FailedPrecondition, 0)
 }

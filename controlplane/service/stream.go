@@ -13,8 +13,8 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// WatchRecords streams changes. A watch is a position in the shard's history and holds nothing else: when its client is too slow,
-// only the transport's buffer fills, and when the position is forgotten, the watch is cut.
+// WatchRecords streams changes. A watch holds only a position in the shard's history. A slow client fills only the transport's buffer, and
+// the watch is cut when its position has left the history.
 func (h *Handler) WatchRecords(req *mobulav1.WatchRecordsRequest, stream grpc.ServerStreamingServer[mobulav1.WatchRecordsResponse]) error {
 	if err := h.admit(); err != nil {
 		return err
@@ -29,7 +29,7 @@ func (h *Handler) WatchRecords(req *mobulav1.WatchRecordsRequest, stream grpc.Se
 	case req.GetIncludeExisting() && req.GetAfterRevision() != 0:
 		return status.Error(codes.InvalidArgument, "include_existing and after_revision exclude each other")
 	}
-	// Also for a watch that is resumed: it may come from a server that is ahead of this one.
+	// A resumed watch needs this read too, because it may come from a server that is ahead of this one.
 	views, err := h.store.Read(stream.Context(), state.SpreadTable(req.GetPrefix().GetTable()))
 	if err != nil {
 		return Status(err)
@@ -71,7 +71,7 @@ func (w *watch) send(resp *mobulav1.WatchRecordsResponse) error {
 	return w.stream.Send(resp)
 }
 
-// sendExisting sends the records that there are, as puts.
+// sendExisting sends the existing records as puts.
 func (w *watch) sendExisting(v *state.View) error {
 	records, err := v.Records(w.key)
 	if err != nil {
@@ -122,8 +122,8 @@ func (w *watch) follow(ctx context.Context) error {
 	}
 }
 
-// sendEvents sends the events up to a revision. One command may have changed more than a message holds: then its revision is told with the last of
-// its pieces.
+// sendEvents sends the events up to a revision. If one command's changes span several messages, only the last of them reports that
+// revision.
 func (w *watch) sendEvents(events []*mobulav1.RecordEvent, upTo uint64) error {
 	first, size := 0, 0
 	for i, e := range events {
@@ -154,7 +154,7 @@ func wait(ctx context.Context, s Store, changed <-chan struct{}) error {
 	}
 }
 
-// WatchEffects streams what a node shall do, from the oldest effect that it has not acknowledged.
+// WatchEffects streams a node's effects, starting with the oldest that it has not acknowledged.
 func (h *Handler) WatchEffects(req *mobulav1.WatchEffectsRequest, stream grpc.ServerStreamingServer[mobulav1.WatchEffectsResponse]) error {
 	if err := h.admit(); err != nil {
 		return err
@@ -170,7 +170,7 @@ func (h *Handler) WatchEffects(req *mobulav1.WatchEffectsRequest, stream grpc.Se
 		changed := h.store.Local()[0].Changed()
 		shards := h.store.Local()
 		if !shards[0].Stale().Alive(req.GetNode()) {
-			return status.Errorf(codes.FailedPrecondition, "node %x has no living epoch %d: register again",
+			return status.Errorf(codes.FailedPrecondition, "node %x has no live epoch %d: register again",
 				req.GetNode().GetNodeId(), req.GetNode().GetEpoch())
 		}
 		for i, s := range shards {
@@ -190,7 +190,7 @@ func (h *Handler) WatchEffects(req *mobulav1.WatchEffectsRequest, stream grpc.Se
 
 // unsent returns the next effects for a node, about as many as a message holds.
 func unsent(v *state.View, node *mobulav1.NodeRef, after uint64) []*mobulav1.Effect {
-	if !v.Alive(node) { // A shard whose mirror is behind has those of the life before.
+	if !v.Alive(node) { // A shard whose mirror is behind may still hold effects for the previous epoch.
 		return nil
 	}
 	var piece []*mobulav1.Effect

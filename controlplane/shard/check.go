@@ -13,7 +13,6 @@ import (
 	"strings"
 
 	"github.com/hashicorp/raft"
-	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
 	"github.com/mobula-dev/mobula/controlplane/state"
 )
@@ -28,11 +27,11 @@ type recovered struct {
 }
 
 // checkDir reads the newest snapshot of a directory that has been in use, checks the log after it, and returns the log's last index.
-func checkDir(dir string, id identity, snaps raft.SnapshotStore) (from recovered, last uint64, err error) {
+func (d *Disk) checkDir(dir string, id identity, snaps raft.SnapshotStore) (from recovered, last uint64, err error) {
 	if from, err = readSnapshot(dir, snaps, id.Shard); err != nil {
 		return from, 0, err
 	}
-	last, err = checkLog(dir, from.index)
+	last, err = d.checkLog(dir, from.index)
 	if err == nil && last == 0 && from.index > 0 && id.Format == formatAlone { // Only a leader's snapshot replaces a whole log.
 		err = corrupt(filepath.Join(dir, logFile), "it is empty, but there is a snapshot of entry %d", from.index)
 	}
@@ -99,7 +98,7 @@ func newestSnapshot(dir string) (string, error) {
 
 // checkLog reads all that will be replayed from the log, the entries after the snapshot, and returns how many entries there are in all.
 // Damage that bbolt would meet with a panic, a fault of the memory map or an older state of the file is an error here.
-func checkLog(dir string, snapshotIndex uint64) (entries uint64, err error) {
+func (d *Disk) checkLog(dir string, snapshotIndex uint64) (entries uint64, err error) {
 	path := filepath.Join(dir, logFile)
 	if err := checkMeta(path); err != nil {
 		return 0, err
@@ -111,7 +110,7 @@ func checkLog(dir string, snapshotIndex uint64) (entries uint64, err error) {
 			err = corrupt(path, "%v", r)
 		}
 	}()
-	s, err := openBolt(dir, logFile, true)
+	s, err := d.openLog(dir, logFile, true)
 	if err != nil {
 		return 0, err
 	}
@@ -119,7 +118,7 @@ func checkLog(dir string, snapshotIndex uint64) (entries uint64, err error) {
 	return entries, errors.Join(err, s.Close())
 }
 
-func checkEntries(path string, s *raftboltdb.BoltStore, snapshotIndex uint64) (uint64, error) {
+func checkEntries(path string, s Log, snapshotIndex uint64) (uint64, error) {
 	first, err := s.FirstIndex()
 	if err != nil {
 		return 0, &CorruptError{Path: path, Err: err}

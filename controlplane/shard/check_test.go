@@ -18,7 +18,7 @@ import (
 func filled(t *testing.T, snapshot bool) string {
 	t.Helper()
 	dir := t.TempDir()
-	s := open(t, Config{Dir: dir})
+	s := open(t, Config{Disk: disk, Dir: dir})
 	for i := range uint64(50) {
 		mustPut(t, s, 1, i+1, fmt.Sprint("key", i), fmt.Sprint("value", i))
 	}
@@ -88,7 +88,7 @@ func TestDamageIsNamedAndNothingIsSkipped(t *testing.T) {
 			dir := filled(t, c.snapshot)
 			if name == "log behind a snapshot" {
 				// Enough entries that the log no longer begins at the first.
-				s := open(t, Config{Dir: dir})
+				s := open(t, Config{Disk: disk, Dir: dir})
 				for i := range uint64(2 * trailingLogs) {
 					mustPut(t, s, 2, i+1, "k", "v")
 				}
@@ -102,7 +102,7 @@ func TestDamageIsNamedAndNothingIsSkipped(t *testing.T) {
 				t.Fatalf("%v, %v", paths, err)
 			}
 			c.damage(t, paths[0])
-			s, err := Open(t.Context(), Config{Dir: dir})
+			s, err := Open(t.Context(), Config{Disk: disk, Dir: dir})
 			if err == nil {
 				closeShard(t, s)
 				t.Fatal("opened")
@@ -124,7 +124,7 @@ func fillNonsense(b []byte) {
 func TestFirstStartThatWasCutOffIsRepeated(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	s := open(t, Config{Dir: dir})
+	s := open(t, Config{Disk: disk, Dir: dir})
 	closeShard(t, s)
 	// As it is after each step of fill.
 	for _, cut := range []func() error{
@@ -137,13 +137,13 @@ func TestFirstStartThatWasCutOffIsRepeated(t *testing.T) {
 		if err := os.Remove(filepath.Join(dir, logFile)); err != nil && !errors.Is(err, os.ErrNotExist) {
 			t.Fatal(err)
 		}
-		s = open(t, Config{Dir: dir})
+		s = open(t, Config{Disk: disk, Dir: dir})
 		mustPut(t, s, 1, 1, "k", "v")
 		closeShard(t, s)
 	}
 	// The log has its name, but shard.json is not there yet.
 	fresh := t.TempDir()
-	cut := &Shard{cfg: Config{Dir: fresh}}
+	cut := &Shard{cfg: Config{Disk: disk, Dir: fresh}}
 	cut.id = cut.newIdentity()
 	conf := raft.DefaultConfig()
 	cut.connect(conf)
@@ -152,7 +152,7 @@ func TestFirstStartThatWasCutOffIsRepeated(t *testing.T) {
 	if err != nil || d.Close() != nil {
 		t.Fatal(err)
 	}
-	s = open(t, Config{Dir: fresh})
+	s = open(t, Config{Disk: disk, Dir: fresh})
 	mustPut(t, s, 1, 1, "k", "v")
 }
 
@@ -175,7 +175,7 @@ func TestSealCoversTheWholeEntry(t *testing.T) {
 // FuzzDirectory writes any bytes over a part of one file of a directory. Reading that gives an error or a state, and never a panic.
 func FuzzDirectory(f *testing.F) {
 	dir := f.TempDir()
-	s := open(f, Config{Dir: dir})
+	s := open(f, Config{Disk: disk, Dir: dir})
 	mustPut(f, s, 1, 1, "in the snapshot", "v")
 	if err := s.raft.Snapshot().Error(); err != nil {
 		f.Fatal(err)
@@ -205,7 +205,7 @@ func FuzzDirectory(f *testing.F) {
 		if err := os.WriteFile(path, content, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if r, err := Inspect(damaged, 0); err == nil && get(t, r.View, "in the snapshot") != "v" {
+		if r, err := Inspect(disk, damaged, 0); err == nil && get(t, r.View, "in the snapshot") != "v" {
 			t.Error("a key has gone without an error")
 		}
 	})

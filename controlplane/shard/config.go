@@ -14,11 +14,13 @@ import (
 type Config struct {
 	// Dir is where the shard keeps its log and snapshots; it is created. Required unless InMemory.
 	Dir string
-	// InMemory keeps everything in memory, for tests.
+	// Disk reads and writes Dir. Required unless InMemory.
+	Disk *Disk
+	// InMemory keeps everything in memory.
 	InMemory bool
 	// Number is the number of the shard.
 	Number uint32
-	// Logger gets what a person should know; nil discards it.
+	// Logger receives the log; nil discards it.
 	Logger *slog.Logger
 	// Limits are proposed after the start if the state has others; nil leaves the state's.
 	Limits *mobulav1.StateLimits
@@ -27,21 +29,21 @@ type Config struct {
 	QueueBatches int
 	// HistoryBytes bounds the changes that are kept for watchers to resume from; 0 is 16 MiB.
 	HistoryBytes int
-	// SnapshotBytes is how much log is written before a snapshot is taken; 0 is 64 MiB. So much is replayed at a start.
+	// SnapshotBytes is how much log is written before a snapshot is taken; 0 is 64 MiB. A start replays up to that much.
 	SnapshotBytes int
 	// TrailingEntries is how many entries stay in the log behind a snapshot, for followers that lag a little; 0 is 256.
 	TrailingEntries uint64
-	// DiskReserve is how much room the disk must have for writes to be taken; 0 is 32 MiB. It keeps a disk that fills up from failing in the middle of
-	// something.
+	// DiskReserve is the free disk space below which writes are refused; 0 is 32 MiB. It keeps a filling disk from failing in the middle of
+	// an operation.
 	DiskReserve uint64
-	// DiskTimeout is how long anybody waits for a disk that does not answer: see ErrDiskStalled. 0 is 3 s, which is less than a node waits
-	// for the answer to a batch, so that it hears the reason.
+	// DiskTimeout is how long a caller waits for a stalled disk; see ErrDiskStalled. 0 is 3 s, which is shorter than a node's timeout for a
+	// batch, so that the node learns the reason.
 	DiskTimeout time.Duration
 	// Now is the clock that entries carry; nil is time.Now.
 	Now func() time.Time
-	// Changed is fired after each entry; shards may share one. Nil is one of the shard's own.
+	// Changed is fired after each entry. Shards may share one signal; if it is nil, the shard creates its own.
 	Changed *Signal
-	// Replica makes the shard one of several replicas; nil is a shard that is alone.
+	// Replica makes the shard one of several replicas; nil means a standalone shard.
 	Replica *Replica
 	// Fault is called before a term or vote is written ("save"), and before and after entries are ("store logs", "stored logs"). It may block,
 	// or fail the write. It is for tests; nil does nothing.
@@ -52,8 +54,8 @@ type Config struct {
 type Replica struct {
 	// Server is the id of this server.
 	Server string
-	// Founders are the first voters, the same list at each of them. It counts when the directory is new: a server that is not among them
-	// waits until a leader adds it.
+	// Founders are the initial voters, and must be the same list on each of them. The list is used only for a new directory. A server that
+	// is not in it waits until a leader adds it.
 	Founders []string
 	// Transport reaches the other servers, and this one.
 	Transport raft.Transport
@@ -64,6 +66,9 @@ type Replica struct {
 func (c Config) withDefaults() (Config, error) {
 	if !c.InMemory && c.Dir == "" {
 		return c, errors.New("shard config: Dir is empty")
+	}
+	if !c.InMemory && c.Disk == nil {
+		return c, errors.New("shard config: Disk is nil, so nothing can be stored in Dir")
 	}
 	if c.QueueBytes < 0 || c.QueueBatches < 0 || c.HistoryBytes < 0 || c.SnapshotBytes < 0 || c.DiskTimeout < 0 {
 		return c, errors.New("shard config: a bound is negative")

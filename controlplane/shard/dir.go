@@ -117,13 +117,13 @@ func SyncDir(dir string) error {
 }
 
 // createLog makes a new log, and gives it its name when the group's first configuration is durable in it.
-func (s *Shard) createLog(conf *raft.Config, snaps raft.SnapshotStore) (durable, error) {
+func (s *Shard) createLog(conf *raft.Config, snaps raft.SnapshotStore) (Log, error) {
 	dir := s.cfg.Dir
 	path := filepath.Join(dir, newLogFile)
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("remove incomplete log: %w", err)
 	}
-	d, err := openBolt(dir, newLogFile, false)
+	d, err := s.cfg.Disk.openLog(dir, newLogFile, false)
 	if err != nil {
 		return nil, err
 	}
@@ -137,7 +137,7 @@ func (s *Shard) createLog(conf *raft.Config, snaps raft.SnapshotStore) (durable,
 }
 
 // bootstrap writes the first configuration of a group, if this server is one of its founders.
-func (s *Shard) bootstrap(conf *raft.Config, d durable, snaps raft.SnapshotStore) error {
+func (s *Shard) bootstrap(conf *raft.Config, d Log, snaps raft.SnapshotStore) error {
 	founders := []string{s.id.ServerID}
 	if r := s.cfg.Replica; r != nil {
 		founders = r.Founders

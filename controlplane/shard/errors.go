@@ -13,10 +13,10 @@ var (
 	ErrNoLeader = errors.New("control plane has no leader")
 	// ErrMoving says that the slots in question are on their way to a new shard.
 	ErrMoving = errors.New("control plane is moving records to a new shard")
-	// ErrDiskFull says that the disk has no room for more. Reads go on, and writes as soon as there is room.
+	// ErrDiskFull says that the disk is full. Reads continue, and writes resume as soon as there is space.
 	ErrDiskFull = errors.New("control plane refuses writes: its disk is full")
-	// ErrDiskStalled says that the disk has not answered for so long that nobody shall wait for it. Reads of an only voter go on, and writes
-	// as soon as it answers.
+	// ErrDiskStalled says that the disk has not responded within the timeout. Reads on a sole voter continue, and writes resume as soon as
+	// the disk responds.
 	ErrDiskStalled = errors.New("control plane refuses writes: its disk does not answer")
 	// ErrClosed says that the shard is closing or closed.
 	ErrClosed = errors.New("control plane is closed")
@@ -26,7 +26,7 @@ var (
 	ErrForgotten = errors.New("changes after that revision are not known")
 )
 
-// UnknownError says that a write may or may not have been executed, now or later. Repeating it with the same request ids tells.
+// UnknownError says that a write may have been executed, or may be executed later. Repeating it with the same request ids gives its result.
 type UnknownError struct{ cause error }
 
 // Unknown returns the error of a write that may have been executed before it failed.
@@ -45,11 +45,11 @@ func (e *UnknownError) Error() string {
 // Unwrap returns why it is not known.
 func (e *UnknownError) Unwrap() error { return e.cause }
 
-// LockedError says that another process has the directory.
+// LockedError says that another process is using the directory.
 type LockedError struct {
 	// Dir is the directory.
 	Dir string
-	// PID is the process that has it, or 0 if that is not known.
+	// PID is the process that holds the lock, or 0 if it is not known.
 	PID int
 }
 
@@ -64,7 +64,7 @@ func (e *LockedError) Error() string {
 // ErrDamaged is matched by every CorruptError.
 var ErrDamaged = errors.New("the directory is damaged")
 
-// CorruptError says that something on the disk cannot be read as it was written.
+// CorruptError says that a file on the disk is corrupt.
 type CorruptError struct {
 	// Path is the file or directory.
 	Path string

@@ -12,7 +12,7 @@ import (
 func TestUnknownCommandInTheLogStopsTheShard(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	s := open(t, Config{Dir: dir})
+	s := open(t, Config{Disk: disk, Dir: dir})
 	mustPut(t, s, 1, 1, "k", "v")
 	// The edge refuses it, so it can only come from another version's leader.
 	unknown := &mobulav1.Batch{ClientId: clientID(1), Commands: []*mobulav1.Command{{Sequence: 2}}}
@@ -37,7 +37,7 @@ func TestUnknownCommandInTheLogStopsTheShard(t *testing.T) {
 		t.Error("a snapshot was taken that claims what was not applied")
 	}
 	closeShard(t, s)
-	if _, err := Open(t.Context(), Config{Dir: dir}); !errors.Is(err, state.ErrHalt) {
+	if _, err := Open(t.Context(), Config{Disk: disk, Dir: dir}); !errors.Is(err, state.ErrHalt) {
 		t.Errorf("open: %v", err)
 	}
 }

@@ -10,9 +10,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// raftLogger sends what the Raft library logs to slog. The library tells of its ordinary life at Info and of elections, which an only
-// voter holds at each start, at Warn: both are for debugging here. Its errors are warnings, because whoever they concern gets an error
-// of its own.
+// raftLogger sends the Raft library's log to slog. The library logs routine events at Info, and elections at Warn, although a sole voter
+// holds one at every start. Both become Debug. Its errors become warnings, because the affected caller gets its own error.
 type raftLogger struct {
 	log  *slog.Logger
 	name string
@@ -33,7 +32,7 @@ func (l *raftLogger) Log(level hclog.Level, msg string, args ...any) {
 	to := l.level(level)
 	switch msg {
 	case "failed to heartbeat to", "failed to appendEntries to", "failed to make requestVote RPC":
-		to = slog.LevelDebug // They come several times a second while a server is away, which is said once elsewhere.
+		to = slog.LevelDebug // These repeat several times a second while a server is down, which is logged once elsewhere.
 	}
 	if !l.log.Enabled(context.Background(), to) {
 		return

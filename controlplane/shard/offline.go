@@ -13,8 +13,8 @@ import (
 	"github.com/mobula-dev/mobula/controlplane/state"
 )
 
-// Remains is what the directory of a shard holds.
-type Remains struct {
+// OfflineState is the content of a stopped shard's directory.
+type OfflineState struct {
 	// View is the state after all entries, committed or not.
 	View *state.View
 	// Last and Term are those of the last entry.
@@ -25,8 +25,8 @@ type Remains struct {
 	LastWrite time.Time
 }
 
-// Inspect reads the directory of a shard that does not run.
-func Inspect(dir string, number uint32) (_ *Remains, err error) {
+// Inspect reads the directory of a stopped shard.
+func Inspect(disk *Disk, dir string, number uint32) (_ *OfflineState, err error) {
 	id, known, err := readIdentity(dir, number)
 	if err != nil {
 		return nil, err
@@ -43,11 +43,11 @@ func Inspect(dir string, number uint32) (_ *Remains, err error) {
 	if err != nil {
 		return nil, err
 	}
-	from, last, err := checkDir(dir, id, snaps)
+	from, last, err := disk.checkDir(dir, id, snaps)
 	if err != nil {
 		return nil, err
 	}
-	d, err := openBolt(dir, logFile, true)
+	d, err := disk.openLog(dir, logFile, true)
 	if err != nil {
 		return nil, err
 	}
@@ -64,8 +64,8 @@ func offlineSnapshots(dir string) (raft.SnapshotStore, error) {
 }
 
 // replayAll applies the log after a snapshot.
-func replayAll(logs raft.LogStore, from recovered, last uint64) (*Remains, error) {
-	r := &Remains{Last: max(last, from.index), Term: from.term, Committed: from.index}
+func replayAll(logs raft.LogStore, from recovered, last uint64) (*OfflineState, error) {
+	r := &OfflineState{Last: max(last, from.index), Term: from.term, Committed: from.index}
 	var previous raft.Log
 	for i := from.index + 1; i <= last; i++ {
 		var l raft.Log
@@ -91,8 +91,8 @@ func replayAll(logs raft.LogStore, from recovered, last uint64) (*Remains, error
 	return r, nil
 }
 
-// Create makes the directory of a shard that begins with a state, and has a server as its only voter.
-func Create(dir, server string, v *state.View) error {
+// Create creates the directory of a shard with an initial state and with server as its only voter.
+func Create(disk *Disk, dir, server string, v *state.View) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("create directory: %w", err)
 	}
@@ -101,7 +101,7 @@ func Create(dir, server string, v *state.View) error {
 		return err
 	}
 	const index, term = 1, 1
-	_, trans := raft.NewInmemTransport(raft.ServerAddress(server)) // It only spells addresses.
+	_, trans := raft.NewInmemTransport(raft.ServerAddress(server)) // It is used only to encode addresses.
 	sink, err := snaps.Create(raft.SnapshotVersionMax, index, term, configuration(server), index, trans)
 	if err == nil {
 		err = (&snapshot{view: v}).Persist(sink)
@@ -109,7 +109,7 @@ func Create(dir, server string, v *state.View) error {
 	if err != nil {
 		return fmt.Errorf("write first snapshot: %w", err)
 	}
-	d, err := openBolt(dir, logFile, false)
+	d, err := disk.openLog(dir, logFile, false)
 	if err != nil {
 		return err
 	}

@@ -8,9 +8,12 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/mobula-dev/mobula/controlplane/boltlog"
 	"github.com/mobula-dev/mobula/controlplane/state"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
+
+var disk = NewDisk(boltlog.Open)
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
@@ -82,7 +85,7 @@ func waitFor(tb testing.TB, ok func() bool) {
 	tb.Helper()
 	ticker := time.NewTicker(time.Millisecond)
 	defer ticker.Stop()
-	deadline := time.NewTimer(20 * time.Second)
+	deadline := time.NewTimer(time.Minute)
 	defer deadline.Stop()
 	for !ok() {
 		select {

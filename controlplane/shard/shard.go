@@ -17,11 +17,11 @@ import (
 )
 
 const (
-	// raftTimeout is how long a server waits for its leader. An only voter does not wait at all: Open tells it to stand for election
-	// at once, so that these may be the timeouts of a cluster and cost an idle process next to nothing.
+	// raftTimeout is how long a server waits for its leader. A sole voter never waits, because Open tells it to campaign at once. The
+	// timeout can therefore be as long as in a cluster, and costs an idle process almost nothing.
 	raftTimeout = time.Second
-	// standTimeout bounds the wait for Raft to take notice that it shall stand for election.
-	standTimeout = time.Second
+	// campaignTimeout limits the wait for Raft to accept the request to start an election.
+	campaignTimeout = time.Second
 	// closeTimeout bounds Close when the disk hangs.
 	closeTimeout = 5 * time.Second
 	// loopsTimeout bounds the wait for the shard's goroutines once Raft has stopped.
@@ -54,7 +54,8 @@ type Shard struct {
 	closeErr  error
 }
 
-// Open starts the shard and returns when it serves reads and writes; one of several voters waits for nobody. It creates the directory on the first start.
+// Open starts the shard, and creates its directory at the first start. A sole voter is serving reads and writes when Open returns. One of
+// several voters does not wait for the others.
 func Open(ctx context.Context, cfg Config) (*Shard, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -86,7 +87,7 @@ func (s *Shard) open() error {
 	conf.HeartbeatTimeout, conf.ElectionTimeout, conf.LeaderLeaseTimeout = raftTimeout, raftTimeout, raftTimeout
 	if r := s.cfg.Replica; r != nil {
 		conf.HeartbeatTimeout, conf.ElectionTimeout, conf.LeaderLeaseTimeout = r.ElectionTimeout, r.ElectionTimeout, r.ElectionTimeout
-		conf.CommitTimeout = r.ElectionTimeout / 5 // So long, up to twice, a follower at which nobody reads may not know of a commit.
+		conf.CommitTimeout = r.ElectionTimeout / 5 // A follower without readers may learn of a commit after up to twice this time.
 	}
 	conf.MaxAppendEntries = MaxAppend
 	conf.BatchApplyCh = false // Raft answers what it takes, but drops what is in its queue when it is shut down; the committer makes batches.
@@ -96,13 +97,13 @@ func (s *Shard) open() error {
 	conf.NoLegacyTelemetry = true
 	conf.Logger = &raftLogger{log: s.cfg.Logger}
 
-	var d durable
+	var d Log
 	var snaps raft.SnapshotStore
 	var err error
 	if s.cfg.InMemory {
 		d, snaps, err = s.openMemory(conf)
 	} else {
-		d, snaps, err = s.openDir(conf)
+		d, snaps, err = s.cfg.Disk.openDir(s, conf)
 	}
 	if err != nil {
 		return err
@@ -131,21 +132,21 @@ func (s *Shard) startRaft(conf *raft.Config, snaps raft.SnapshotStore) (err erro
 	return nil
 }
 
-// connect chooses the transport. That of a shard which is alone reaches nobody but itself.
+// connect chooses the transport. The transport of a standalone shard reaches only itself.
 func (s *Shard) connect(conf *raft.Config) {
 	conf.LocalID = raft.ServerID(s.id.ServerID)
 	if r := s.cfg.Replica; r != nil {
 		s.trans = r.Transport
 		return
 	}
-	addr, trans := raft.NewInmemTransportWithTimeout(raft.ServerAddress(s.id.ServerID), standTimeout/10)
+	addr, trans := raft.NewInmemTransportWithTimeout(raft.ServerAddress(s.id.ServerID), campaignTimeout/10)
 	trans.Connect(addr, trans)
 	s.trans = trans
 }
 
 func (s *Shard) empty() *state.State { return state.Empty(s.cfg.Number) }
 
-func (s *Shard) openMemory(conf *raft.Config) (durable, raft.SnapshotStore, error) {
+func (s *Shard) openMemory(conf *raft.Config) (Log, raft.SnapshotStore, error) {
 	s.id = s.newIdentity()
 	s.connect(conf)
 	s.fsm = newFSM(s.empty(), s.cfg.HistoryBytes)
@@ -154,7 +155,7 @@ func (s *Shard) openMemory(conf *raft.Config) (durable, raft.SnapshotStore, erro
 }
 
 // openDir locks the directory, and reads it or fills it.
-func (s *Shard) openDir(conf *raft.Config) (durable, raft.SnapshotStore, error) {
+func (s *Shard) openDir(conf *raft.Config) (Log, raft.SnapshotStore, error) {
 	dir := s.cfg.Dir
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, nil, fmt.Errorf("create directory: %w", err)
@@ -194,9 +195,9 @@ func (s *Shard) openDir(conf *raft.Config) (durable, raft.SnapshotStore, error) 
 }
 
 // reopen checks and opens a directory that has been in use.
-func (s *Shard) reopen(snaps raft.SnapshotStore) (durable, error) {
+func (s *Shard) reopen(snaps raft.SnapshotStore) (Log, error) {
 	dir := s.cfg.Dir
-	from, last, err := checkDir(dir, s.id, snaps)
+	from, last, err := s.cfg.Disk.checkDir(dir, s.id, snaps)
 	if err != nil {
 		return nil, err
 	}
@@ -208,7 +209,7 @@ func (s *Shard) reopen(snaps raft.SnapshotStore) (durable, error) {
 	}
 	s.fsm = newFSM(from.state, s.cfg.HistoryBytes)
 	s.fsm.index = from.index
-	d, err := openBolt(dir, logFile, false)
+	d, err := s.cfg.Disk.openLog(dir, logFile, false)
 	if err != nil {
 		return nil, err
 	}
@@ -220,12 +221,12 @@ func (s *Shard) reopen(snaps raft.SnapshotStore) (durable, error) {
 	return d, nil
 }
 
-// fill makes a new log and writes shard.json, which says that the directory is in use. A log without shard.json is one of a first start
-// that was cut off, as long as nothing but the first configuration is in it.
-func (s *Shard) fill(conf *raft.Config, snaps raft.SnapshotStore, logged bool) (durable, error) {
+// fill creates a new log and writes shard.json, which marks the directory as in use. A log without shard.json is left over from an
+// interrupted first start, provided that it holds only the first configuration.
+func (s *Shard) fill(conf *raft.Config, snaps raft.SnapshotStore, logged bool) (Log, error) {
 	dir := s.cfg.Dir
 	if logged {
-		entries, err := checkLog(dir, 0)
+		entries, err := s.cfg.Disk.checkLog(dir, 0)
 		if err != nil {
 			return nil, err
 		}
@@ -256,7 +257,7 @@ func (s *Shard) lead(ctx context.Context) error {
 		return ErrNotAlone
 	}
 	leading := s.raft.LeaderCh()
-	s.stand()
+	s.campaign()
 	if err := s.elected(ctx, leading); err != nil {
 		return err
 	}
@@ -280,12 +281,12 @@ func (s *Shard) lead(ctx context.Context) error {
 	return nil
 }
 
-// stand tells the only voter to stand for election now, instead of after a timeout during which no other server can turn up.
-func (s *Shard) stand() {
+// campaign makes the sole voter start an election now. Waiting for the timeout is pointless, because no other server can appear.
+func (s *Shard) campaign() {
 	request := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{
 		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(s.id.ServerID), Addr: []byte(s.trans.LocalAddr()),
 	}}
-	// Without an answer the ordinary timeout does it.
+	// If this fails, the normal timeout starts the election.
 	_ = s.trans.TimeoutNow(raft.ServerID(s.id.ServerID), s.trans.LocalAddr(), request, new(raft.TimeoutNowResponse))
 }
 
@@ -295,8 +296,8 @@ func (s *Shard) onlyVoter() bool {
 	return len(voters) == 1 && voters[0] == s.id.ServerID
 }
 
-// Await waits for a future, which has no timeout of its own, as long as ctx. The goroutine ends when Raft answers, at the latest
-// when it is shut down.
+// Await waits for a future, which has no timeout, until ctx is done. Its goroutine exits when Raft answers, at the latest when Raft shuts
+// down.
 func Await(ctx context.Context, f raft.Future) error {
 	done := make(chan error, 1)
 	go func() { done <- f.Error() }()
@@ -308,14 +309,14 @@ func Await(ctx context.Context, f raft.Future) error {
 	}
 }
 
-// Status is what GetShard tells of the group.
+// Status is the state of the Raft group, as GetShard reports it.
 type Status struct {
 	Applied uint64 // Index of the last entry applied here.
 	Term    uint64
 	Leader  bool
 }
 
-// Status returns where the group stands.
+// Status returns the state of the Raft group.
 func (s *Shard) Status() Status {
 	return Status{Applied: s.fsm.applied(), Term: s.raft.CurrentTerm(), Leader: s.raft.State() == raft.Leader}
 }
@@ -327,8 +328,8 @@ func (s *Shard) Close() error {
 	return s.closeErr
 }
 
-// awaitLoops waits for the goroutines of Open. One of them may wait for a future that Raft, which has stopped, will never answer: it drops what
-// is in its queues. Nothing comes of that one any more, and its callers have been answered or will be by the watchdog.
+// awaitLoops waits a limited time for the goroutines of Open. One of them may be stuck on a future that Raft dropped when it stopped. That
+// goroutine does nothing more, and the watchdog answers its callers.
 func (s *Shard) awaitLoops() {
 	ended := make(chan struct{})
 	go func() {
@@ -354,7 +355,7 @@ func (s *Shard) shutdown() error {
 		ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 		defer cancel()
 		if err := Await(ctx, s.raft.Shutdown()); err != nil {
-			// The store and the lock stay: somebody still uses them.
+			// The store and the lock stay open, because Raft still uses them.
 			return fmt.Errorf("close shard %d: raft does not stop: %w", s.cfg.Number, err)
 		}
 	}

@@ -15,12 +15,12 @@ import (
 func TestRestartKeepsDataAndRequestIDs(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	s := open(t, Config{Dir: dir})
+	s := open(t, Config{Disk: disk, Dir: dir})
 	first := mustPut(t, s, 1, 1, "k", "v")
 	hash := s.Stale().Hash()
 	closeShard(t, s)
 
-	s = open(t, Config{Dir: dir})
+	s = open(t, Config{Disk: disk, Dir: dir})
 	if got := get(t, s.Stale(), "k"); got != "v" {
 		t.Errorf("key is %q after a restart", got)
 	}
@@ -35,7 +35,7 @@ func TestRestartKeepsDataAndRequestIDs(t *testing.T) {
 func TestRestartFromASnapshotGivesTheSameState(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	s := open(t, Config{Dir: dir, SnapshotBytes: 1})
+	s := open(t, Config{Disk: disk, Dir: dir, SnapshotBytes: 1})
 	for i := range uint64(400) { // More than stay in the log behind a snapshot.
 		mustPut(t, s, 1, i+1, fmt.Sprint("k", i%7), fmt.Sprint(i))
 	}
@@ -48,7 +48,7 @@ func TestRestartFromASnapshotGivesTheSameState(t *testing.T) {
 	if names, err := os.ReadDir(filepath.Join(dir, snapshotDir)); err != nil || len(names) == 0 || len(names) > keptSnapshots {
 		t.Fatalf("snapshots: %v, %v", names, err)
 	}
-	s = open(t, Config{Dir: dir})
+	s = open(t, Config{Disk: disk, Dir: dir})
 	if s.Stale().Hash() != hash || s.Status().Applied < status.Applied {
 		t.Errorf("the state differs after a restart: %+v, was %+v", s.Status(), status)
 	}
@@ -60,19 +60,19 @@ func TestRestartFromASnapshotGivesTheSameState(t *testing.T) {
 func TestSecondOpenerLearnsWhoHasTheDirectory(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	s := open(t, Config{Dir: dir})
+	s := open(t, Config{Disk: disk, Dir: dir})
 	var locked *LockedError
-	if _, err := Open(t.Context(), Config{Dir: dir}); !errors.As(err, &locked) || locked.PID != os.Getpid() {
+	if _, err := Open(t.Context(), Config{Disk: disk, Dir: dir}); !errors.As(err, &locked) || locked.PID != os.Getpid() {
 		t.Errorf("second opener: %v", err)
 	}
 	mustPut(t, s, 1, 1, "k", "v")
 	closeShard(t, s)
-	open(t, Config{Dir: dir})
+	open(t, Config{Disk: disk, Dir: dir})
 }
 
 func TestCloseEndsEverythingOnce(t *testing.T) {
 	t.Parallel()
-	s := open(t, Config{Dir: t.TempDir()})
+	s := open(t, Config{Disk: disk, Dir: t.TempDir()})
 	closeShard(t, s)
 	closeShard(t, s)
 	if _, err := s.Apply(t.Context(), putBatch(1, 1, "k", "v")); !errors.Is(err, ErrClosed) {
@@ -87,20 +87,20 @@ func TestLimitsAreProposedWhenTheyDiffer(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	limits := state.DefaultLimits()
-	closeShard(t, open(t, Config{Dir: dir, Limits: limits}))
+	closeShard(t, open(t, Config{Disk: disk, Dir: dir, Limits: limits}))
 	limits.EndedJobs = 7
-	s := open(t, Config{Dir: dir, Limits: limits})
+	s := open(t, Config{Disk: disk, Dir: dir, Limits: limits})
 	if got := s.Stale().Limits().GetEndedJobs(); got != 7 {
 		t.Errorf("limit is %d", got)
 	}
 	closeShard(t, s)
-	s = open(t, Config{Dir: dir})
+	s = open(t, Config{Disk: disk, Dir: dir})
 	if got := s.Stale().Limits().GetEndedJobs(); got != 7 {
 		t.Errorf("limit is %d after a restart", got)
 	}
 	limits.EndedJobs = 0
 	closeShard(t, s)
-	if _, err := Open(t.Context(), Config{Dir: dir, Limits: limits}); err == nil {
+	if _, err := Open(t.Context(), Config{Disk: disk, Dir: dir, Limits: limits}); err == nil {
 		t.Error("a limit of zero was taken")
 	}
 }
@@ -114,7 +114,7 @@ func BenchmarkOpen(b *testing.B) {
 				if !reuse {
 					dir = b.TempDir()
 				}
-				s, err := Open(b.Context(), Config{Dir: dir})
+				s, err := Open(b.Context(), Config{Disk: disk, Dir: dir})
 				if err != nil {
 					b.Fatal(err)
 				}

@@ -21,7 +21,7 @@ func TestRealFullDisk(t *testing.T) {
 			t.Errorf("unmount: %v", err)
 		}
 	})
-	s := open(t, Config{Dir: filepath.Join(dir, "shard"), DiskReserve: 1 << 20})
+	s := open(t, Config{Disk: disk, Dir: filepath.Join(dir, "shard"), DiskReserve: 1 << 20})
 	mustPut(t, s, 1, 1, "before", "v")
 	ballast := filepath.Join(dir, "ballast")
 	if err := os.WriteFile(ballast, make([]byte, 9<<20), 0o600); !errors.Is(err, unix.ENOSPC) {

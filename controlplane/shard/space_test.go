@@ -13,7 +13,7 @@ import (
 func TestFullDiskRefusesWritesAndServesReads(t *testing.T) {
 	t.Parallel()
 	var full atomic.Bool
-	s := open(t, Config{Dir: t.TempDir(), Fault: func(string) error {
+	s := open(t, Config{Disk: disk, Dir: t.TempDir(), Fault: func(string) error {
 		if full.Load() {
 			return fmt.Errorf("write: %w", syscall.ENOSPC)
 		}
@@ -47,7 +47,7 @@ func TestCloseWhileTheDiskIsFull(t *testing.T) {
 	t.Parallel()
 	var full atomic.Bool
 	dir := t.TempDir()
-	s := open(t, Config{Dir: dir, Fault: func(string) error {
+	s := open(t, Config{Disk: disk, Dir: dir, Fault: func(string) error {
 		if full.Load() {
 			return syscall.ENOSPC
 		}
@@ -60,7 +60,7 @@ func TestCloseWhileTheDiskIsFull(t *testing.T) {
 	}
 	waitFor(t, func() bool { return s.raft.State().String() == "Candidate" })
 	closeShard(t, s)
-	s = open(t, Config{Dir: dir})
+	s = open(t, Config{Disk: disk, Dir: dir})
 	if got := get(t, s.Stale(), "k"); got != "v" {
 		t.Errorf("key is %q", got)
 	}

@@ -9,22 +9,23 @@ import (
 	"time"
 )
 
-// The watchdog. The Raft library writes to the disk on its main goroutine, so that a write that hangs (a dead network disk, a controller
-// that resets itself) hangs everything that waits for the library: no future of its is answered, and none has a timeout. Nobody who calls a
-// Shard may hang with it, so the committer, which asks the library, is watched. When it
-// has waited for Config.DiskTimeout, everybody who waits for it is answered with [ErrDiskStalled], and so is everybody who comes until
-// it goes on: writes that were proposed with an [UnknownError] around it. Reads of an only voter are answered with what is applied.
+// This file is the disk watchdog. The Raft library writes to the disk on its main goroutine, and its futures have no timeout. A write that
+// hangs, for example on a dead network disk, therefore blocks everything that waits for the library. Callers of a Shard must not hang, so
+// the watchdog monitors the commit loop. When that loop has waited for Config.DiskTimeout, all waiting and new writes fail with
+// [ErrDiskStalled] until the disk responds. For writes that were already proposed, the error is wrapped in an [UnknownError]. A sole voter
+// still serves reads from its applied state.
 //
-// What is stuck stays stuck: no process can take a write back from the system. When the disk answers, the write ends, and all is as before.
-// What Open reads before Raft starts is not watched: it keeps nobody waiting but who starts the process.
+// A stuck write cannot be canceled. When the disk responds, the write completes and the shard resumes. The reads that Open makes before
+// Raft starts are not watched, because only the caller of Open waits for them.
 
 // startWaits is how many DiskTimeouts a start waits for its election, and for each entry of the log to be applied.
 const startWaits = 10
 
-// watch watches one goroutine, whose begin and end do not overlap. Its functions run with mu held, before which no other lock may be.
+// watch monitors the operations of one goroutine, which do not overlap. Its callbacks run with mu held, so no other lock may be held when
+// mu is taken.
 type watch struct {
 	cfg    *Config
-	resume func() // Ends what stall did.
+	resume func() // Undoes stall.
 	timer  *time.Timer
 
 	mu      sync.Mutex
@@ -40,7 +41,7 @@ func newWatch(cfg *Config, resume func()) *watch {
 	return w
 }
 
-// begin has stall called, on a goroutine of its own, unless end is called within the disk's time.
+// begin arranges for stall to be called on its own goroutine, unless end is called within Config.DiskTimeout.
 func (w *watch) begin(stall func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -60,7 +61,7 @@ func (w *watch) end() {
 	w.began, w.stall, w.stalled = time.Time{}, nil, false
 }
 
-// late is what the timer calls, maybe later than end, or even than the next begin.
+// late is the timer's callback. It may run after end, or even after the next begin.
 func (w *watch) late() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -68,11 +69,11 @@ func (w *watch) late() {
 		return
 	}
 	w.stalled = true
-	w.cfg.Logger.Warn("control plane's disk does not answer; whoever waits gets an error", "for", w.cfg.DiskTimeout, "dir", w.cfg.Dir)
+	w.cfg.Logger.Warn("control plane's disk does not answer; waiting callers get an error", "for", w.cfg.DiskTimeout, "dir", w.cfg.Dir)
 	w.stall()
 }
 
-// elected waits until the only voter leads. A full disk is no reason to wait long.
+// elected waits until the sole voter leads. It fails early if the disk is full.
 func (s *Shard) elected(ctx context.Context, leading <-chan bool) error {
 	tick := time.NewTicker(s.cfg.DiskTimeout)
 	defer tick.Stop()

@@ -191,7 +191,7 @@ func TestStartOnAFullDiskSaysSo(t *testing.T) {
 func TestStartOfAnEmptyReplicaSavesNoTerm(t *testing.T) {
 	t.Parallel()
 	_, trans := raft.NewInmemTransport("joiner")
-	open(t, Config{Dir: t.TempDir(), Replica: &Replica{Server: "joiner", Transport: trans, ElectionTimeout: time.Hour}, Fault: func(op string) error {
+	open(t, Config{Disk: disk, Dir: t.TempDir(), Replica: &Replica{Server: "joiner", Transport: trans, ElectionTimeout: time.Hour}, Fault: func(op string) error {
 		t.Errorf("the start waits for %q", op)
 		return nil
 	}})

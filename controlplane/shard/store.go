@@ -6,25 +6,24 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
 
 	"github.com/hashicorp/raft"
-	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
-	"go.etcd.io/bbolt"
+
+	"github.com/mobula-dev/mobula/internal/backoff"
 )
 
-// durable is what raft needs from a disk.
-type durable interface {
+// Log is the storage that Raft needs for its entries, its term and its vote.
+type Log = interface {
 	raft.LogStore
 	raft.StableStore
 	io.Closer
 }
 
-// memory is a durable that forgets.
+// memory is an in-memory implementation of Log.
 type memory struct{ *raft.InmemStore }
 
 // Close does nothing.
@@ -36,14 +35,14 @@ const (
 	retryMost  = time.Second
 )
 
-// store guards a durable. The Raft library panics when a term cannot be saved, which would turn a full disk into the end of the
-// process: so saving is tried again until it works, and meanwhile there is no leader. What fails in the log is passed on; the
-// library then steps down and elects anew.
+// store wraps a Log. The Raft library panics if it cannot save a term, so a full disk would crash the process. store therefore retries
+// until the save succeeds, and meanwhile there is no leader. It passes errors of the log on to the library, which then steps down and
+// starts a new election.
 //
-// While the store closes, saving a term pretends to succeed. That binds nobody: the store takes no more log entries, and the transport sends
+// While the store closes, saving a term pretends to succeed. That is safe: the store accepts no more log entries and the transport sends
 // nothing, so no vote or entry of that term leaves this process.
 type store struct {
-	durable
+	Log
 	log     *slog.Logger
 	fault   func(op string) error // For tests: fails an operation by name. Never nil.
 	closing chan struct{}
@@ -51,15 +50,15 @@ type store struct {
 	damage  atomic.Pointer[error]     // The first thing that could not be read back as it was written.
 
 	mu    sync.Mutex
-	saved map[string][]byte // What the durable holds for terms and votes; guarded by mu.
+	saved map[string][]byte // What the Log holds for terms and votes; guarded by mu.
 	last  error             // Why the last write failed; nil if it did not. Guarded by mu.
 }
 
-func newStore(d durable, log *slog.Logger, fault func(op string) error) *store {
+func newStore(d Log, log *slog.Logger, fault func(op string) error) *store {
 	if fault == nil {
 		fault = func(string) error { return nil }
 	}
-	return &store{durable: d, log: log, fault: fault, closing: make(chan struct{}), saved: make(map[string][]byte)}
+	return &store{Log: d, log: log, fault: fault, closing: make(chan struct{}), saved: make(map[string][]byte)}
 }
 
 // failure returns why the last write failed, or nil if it did not.
@@ -100,7 +99,7 @@ func (s *store) StoreLogs(logs []*raft.Log) error {
 	defer s.began.Store(nil)
 	err := s.fault("store logs")
 	if err == nil {
-		err = s.durable.StoreLogs(sealed(logs))
+		err = s.Log.StoreLogs(sealed(logs))
 	}
 	if err == nil {
 		err = s.fault("stored logs")
@@ -111,7 +110,7 @@ func (s *store) StoreLogs(logs []*raft.Log) error {
 
 // GetLog reads an entry, unless it is damaged: a leader would pass that on to the others.
 func (s *store) GetLog(index uint64, l *raft.Log) error {
-	err := s.durable.GetLog(index, l)
+	err := s.Log.GetLog(index, l)
 	if err == nil {
 		err = unseal(l)
 	}
@@ -121,18 +120,18 @@ func (s *store) GetLog(index uint64, l *raft.Log) error {
 	return err
 }
 
-// IsMonotonic has Raft drop the whole log when it takes a leader's snapshot. Otherwise it keeps the newest entries, which may never have been
-// committed, and could send them to others when it leads.
+// IsMonotonic makes Raft drop the whole log when it installs a leader's snapshot. Otherwise it would keep the newest entries, which may
+// never have been committed, and could send them to others when it leads.
 func (s *store) IsMonotonic() bool { return true }
 
 // Set saves a value, however long it takes.
 func (s *store) Set(key, value []byte) error {
-	return s.save(key, value, func() error { return s.durable.Set(key, value) })
+	return s.save(key, value, func() error { return s.Log.Set(key, value) })
 }
 
 // SetUint64 saves a number, however long it takes.
 func (s *store) SetUint64(key []byte, n uint64) error {
-	return s.save(key, fmt.Appendf(nil, "%d", n), func() error { return s.durable.SetUint64(key, n) })
+	return s.save(key, fmt.Appendf(nil, "%d", n), func() error { return s.Log.SetUint64(key, n) })
 }
 
 // save saves what is not saved already. The library saves its term at each start although it has just read it: skipping that makes a
@@ -146,7 +145,8 @@ func (s *store) save(key, value []byte, write func() error) error {
 	}
 	s.began.Store(new(time.Now()))
 	defer s.began.Store(nil)
-	for wait := retryFirst; ; wait = min(2*wait, retryMost) {
+	retry := backoff.New(retryFirst, retryMost)
+	for {
 		err := s.fault("save")
 		if err == nil {
 			err = write()
@@ -157,7 +157,7 @@ func (s *store) save(key, value []byte, write func() error) error {
 			return nil
 		}
 		s.log.Warn("raft state cannot be saved, trying again", "key", string(key), "error", err)
-		timer := time.NewTimer(wait)
+		timer := time.NewTimer(retry.Next())
 		select {
 		case <-timer.C:
 		case <-s.closing:
@@ -175,8 +175,8 @@ func (s *store) remember(key, value []byte) {
 
 // GetUint64 reads a number and remembers that it is saved. One that was never written is as good as a saved 0.
 func (s *store) GetUint64(key []byte) (uint64, error) {
-	n, err := s.durable.GetUint64(key)
-	if err == nil || errors.Is(err, raftboltdb.ErrKeyNotFound) {
+	n, err := s.Log.GetUint64(key)
+	if err == nil || err.Error() == "not found" { // The Raft library also recognizes a missing key by this text.
 		s.remember(key, fmt.Appendf(nil, "%d", n))
 	}
 	return n, err
@@ -185,26 +185,4 @@ func (s *store) GetUint64(key []byte) (uint64, error) {
 // isFull reports whether an error says that there is no room on the disk.
 func isFull(err error) bool {
 	return errors.Is(err, ErrDiskFull) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, syscall.EFBIG)
-}
-
-const logFile = "raft.db"
-
-// boltOptions are for a file whose list of free pages is rebuilt at open instead of written with each commit, which is what makes
-// appends slow after a burst; mapping it large from the start spares remapping, and takes no memory.
-func boltOptions(readOnly bool) *bbolt.Options {
-	return &bbolt.Options{
-		Timeout:         time.Second,
-		NoFreelistSync:  true,
-		FreelistType:    bbolt.FreelistMapType,
-		InitialMmapSize: 64 << 20,
-		ReadOnly:        readOnly,
-	}
-}
-
-func openBolt(dir, name string, readOnly bool) (*raftboltdb.BoltStore, error) {
-	s, err := raftboltdb.New(raftboltdb.Options{Path: filepath.Join(dir, name), BoltOptions: boltOptions(readOnly)})
-	if err != nil {
-		return nil, fmt.Errorf("open log %s: %w", filepath.Join(dir, name), err)
-	}
-	return s, nil
 }

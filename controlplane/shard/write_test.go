@@ -79,7 +79,7 @@ func TestOutcomeOfAnAbandonedWriteIsExact(t *testing.T) {
 func BenchmarkApply(b *testing.B) {
 	for _, callers := range []int{1, 64} {
 		b.Run(fmt.Sprint(callers), func(b *testing.B) {
-			s := open(b, Config{Dir: b.TempDir()})
+			s := open(b, Config{Disk: disk, Dir: b.TempDir()})
 			var next atomic.Int64
 			b.SetParallelism(callers)
 			b.RunParallel(func(pb *testing.PB) {

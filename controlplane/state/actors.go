@@ -1,6 +1,8 @@
 package state
 
 import (
+	"strings"
+
 	"google.golang.org/protobuf/proto"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -24,7 +26,7 @@ func (s *State) createActor(c *mobulav1.CreateActor) *mobulav1.CommandResult {
 				c.GetName(), c.GetNamespace(), holder.GetActorId()), holder)
 		}
 	}
-	node, refused := s.living(c.GetNode())
+	node, refused := s.liveNode(c.GetNode())
 	if refused != nil {
 		return refused
 	}
@@ -55,8 +57,8 @@ func (s *State) createActor(c *mobulav1.CreateActor) *mobulav1.CommandResult {
 	return about(ok(), actor)
 }
 
-// mayCreate says why a job cannot have another actor, or nothing. A job that has ended has those that outlive it for as long as one of them lives:
-// they come from each other.
+// mayCreate returns a refusal if a job cannot create another actor. A finished job may still create detached actors while one of its actors
+// is alive, because detached actors can create others.
 func (s *State) mayCreate(c *mobulav1.CreateActor) *mobulav1.CommandResult {
 	if c.GetDetached() && len(s.liveActorsByJob.keys(string(c.GetJobId()), 1)) > 0 {
 		return nil
@@ -71,12 +73,12 @@ func (s *State) markActorAlive(c *mobulav1.MarkActorAlive) *mobulav1.CommandResu
 	if refused != nil {
 		return refused
 	}
-	node, refused := s.living(c.GetNode())
+	node, refused := s.liveNode(c.GetNode())
 	if refused != nil {
 		return refused
 	}
 	if actor.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_ALIVE {
-		if string(actor.GetWorkerId()) == string(c.GetWorkerId()) && life(actor.GetNode()) == life(c.GetNode()) {
+		if string(actor.GetWorkerId()) == string(c.GetWorkerId()) && epochKey(actor.GetNode()) == epochKey(c.GetNode()) {
 			return about(ok(), actor)
 		}
 		return about(refuse(mobulav1.ResultCode_RESULT_CODE_CONFLICT, "incarnation %d of actor %x is alive in worker %x",
@@ -103,24 +105,24 @@ func (s *State) markActorDead(c *mobulav1.MarkActorDead) *mobulav1.CommandResult
 	}
 	if !c.GetNoRestart() && mayRestart(actor, c.GetCause().GetKind()) {
 		by := actor.GetNode()
-		if node, refused := s.living(c.GetCause().GetNode()); refused == nil {
+		if node, refused := s.liveNode(c.GetCause().GetNode()); refused == nil {
 			by = node.GetRef()
 		}
 		return about(ok(), s.restartActor(actor, c.GetCause(), by))
 	}
-	buried := s.buryActor(actor, c.GetCause())
+	markedDead := s.finalizeActor(actor, c.GetCause())
 	s.releaseName(actor)
-	return about(ok(), buried)
+	return about(ok(), markedDead)
 }
 
-// awaits reports whether c comes from the node that is to restart an actor, and tells of the end of the incarnation before: the loss of the node that hosted it
-// told as much.
+// awaits reports whether c comes from the node that must restart an actor, and reports the death of the previous incarnation. The loss of
+// the actor's node has already recorded that death.
 func (s *State) awaits(a *mobulav1.ActorRecord, c *mobulav1.MarkActorDead) bool {
 	return a.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_RESTARTING && c.GetIncarnation()+1 == a.GetIncarnation() &&
-		c.GetCause().GetNode() != nil && life(c.GetCause().GetNode()) == life(a.GetNode())
+		c.GetCause().GetNode() != nil && epochKey(c.GetCause().GetNode()) == epochKey(a.GetNode())
 }
 
-// restartActor begins an actor's next incarnation, to which a node sees, and returns its record.
+// restartActor starts an actor's next incarnation, which the node by must create, and returns the new record.
 func (s *State) restartActor(a *mobulav1.ActorRecord, cause *mobulav1.Cause, by *mobulav1.NodeRef) *mobulav1.ActorRecord {
 	next := proto.CloneOf(a)
 	next.Status, next.Cause, next.Node = mobulav1.ActorStatus_ACTOR_STATUS_RESTARTING, cause, by
@@ -134,7 +136,7 @@ func (s *State) restartActor(a *mobulav1.ActorRecord, cause *mobulav1.Cause, by 
 	return next
 }
 
-// mayRestart reports whether an actor has a restart left for a cause that is no fault or wish of its own.
+// mayRestart reports whether the cause allows a restart and the actor has a restart left.
 func mayRestart(a *mobulav1.ActorRecord, kind mobulav1.CauseKind) bool {
 	switch kind {
 	case mobulav1.CauseKind_CAUSE_KIND_CRASHED, mobulav1.CauseKind_CAUSE_KIND_KILLED, mobulav1.CauseKind_CAUSE_KIND_NODE_LOST:
@@ -146,8 +148,9 @@ func mayRestart(a *mobulav1.ActorRecord, kind mobulav1.CauseKind) bool {
 	}
 }
 
-// inheritActor gives an actor to another node. The loss of its own may be known already, and the actor buried.
-func (s *State) inheritActor(c *mobulav1.InheritActor) *mobulav1.CommandResult {
+// transferActor transfers the ownership of an actor to another node. The loss of the old owner may already be recorded, and the actor
+// marked dead.
+func (s *State) transferActor(c *mobulav1.InheritActor) *mobulav1.CommandResult {
 	actor, _ := s.actors.get(string(c.GetActorId()))
 	if _, refused := s.alive(c.GetActorId()); refused != nil && actor.GetCause().GetKind() != mobulav1.CauseKind_CAUSE_KIND_NODE_LOST {
 		return refused
@@ -155,30 +158,39 @@ func (s *State) inheritActor(c *mobulav1.InheritActor) *mobulav1.CommandResult {
 	if _, refused := s.running(actor.GetJobId()); refused != nil && !actor.GetDetached() {
 		return refused
 	}
-	heir, refused := s.living(c.GetNode())
+	newOwner, refused := s.liveNode(c.GetNode())
 	if refused != nil {
 		return refused
 	}
 	name, _ := s.names.get(pair(actor.GetNamespace(), actor.GetName()))
+	cause := &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_NODE_LOST, Message: epochText(actor.GetNode()) + " was lost", Node: actor.GetNode()}
+	// The node's record may describe a later epoch by now, so only the cause that endEpoch gave the actor says how the node stopped.
+	if orderly := epochText(actor.GetNode()) + shutDown; c.GetSpareShutdown() && strings.HasPrefix(actor.GetCause().GetMessage(), orderly) {
+		cause.Kind, cause.Message = mobulav1.CauseKind_CAUSE_KIND_DRAINED, orderly
+	}
 	switch from := string(c.GetFrom()); {
 	case actor.GetDetached() && (actor.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_DEAD || len(c.GetJobId()) != idSize),
 		!actor.GetDetached() && string(actor.GetHome().GetNodeId()) != from, string(actor.GetNode().GetNodeId()) != from:
 		return refuse(mobulav1.ResultCode_RESULT_CODE_CONFLICT, "actor %x is another node's, or lives there", c.GetActorId())
-	case !mayRestart(actor, mobulav1.CauseKind_CAUSE_KIND_NODE_LOST):
+	case !mayRestart(actor, cause.GetKind()):
 		return about(refuse(mobulav1.ResultCode_RESULT_CODE_ENDED, "actor %x has no restarts left", c.GetActorId()), actor)
 	case actor.GetName() != "" && string(name.GetActorId()) != string(c.GetActorId()):
 		return about(refuse(mobulav1.ResultCode_RESULT_CODE_ALREADY_EXISTS, "actor %x has lost its name %q", c.GetActorId(), actor.GetName()), actor)
 	}
-	cause := &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_NODE_LOST, Message: lifeText(actor.GetNode()) + " was lost", Node: actor.GetNode()}
 	actor = proto.CloneOf(actor)
-	actor.Home, actor.EndedUnixNs, actor.EndedRevision = heir.GetRef(), 0, 0
+	actor.Home, actor.EndedUnixNs, actor.EndedRevision = newOwner.GetRef(), 0, 0
 	if actor.GetDetached() {
 		actor.JobId = c.GetJobId()
 	}
-	return about(ok(), s.restartActor(actor, cause, heir.GetRef()))
+	actor = s.restartActor(actor, cause, newOwner.GetRef())
+	r := about(ok(), actor)
+	if c.GetSpareShutdown() {
+		r.Spared = actor.GetSpared()
+	}
+	return r
 }
 
-// endActor asks the actor's node to end its incarnation.
+// endActor asks the actor's node to kill the current incarnation.
 func (s *State) endActor(c *mobulav1.EndActor) *mobulav1.CommandResult {
 	actor, refused := s.alive(c.GetActorId())
 	if refused != nil {
@@ -191,14 +203,14 @@ func (s *State) endActor(c *mobulav1.EndActor) *mobulav1.CommandResult {
 		ActorId: actor.GetActorId(), Incarnation: actor.GetIncarnation(), Reason: c.GetReason(),
 	}}})
 	if c.GetNoRestart() {
-		actor = s.buryActor(actor, &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_KILLED, Message: c.GetReason()})
+		actor = s.finalizeActor(actor, &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_KILLED, Message: c.GetReason()})
 		s.releaseName(actor)
 	}
 	return about(ok(), actor)
 }
 
-// buryActor makes an actor dead for good and returns its last record. Its name is left to the caller.
-func (s *State) buryActor(a *mobulav1.ActorRecord, cause *mobulav1.Cause) *mobulav1.ActorRecord {
+// finalizeActor marks an actor permanently dead and returns its last record. The caller decides whether to release its name.
+func (s *State) finalizeActor(a *mobulav1.ActorRecord, cause *mobulav1.Cause) *mobulav1.ActorRecord {
 	next := proto.CloneOf(a)
 	next.Status, next.Cause = mobulav1.ActorStatus_ACTOR_STATUS_DEAD, cause
 	next.EndedUnixNs, next.EndedRevision = s.now, s.advance()
@@ -207,7 +219,7 @@ func (s *State) buryActor(a *mobulav1.ActorRecord, cause *mobulav1.Cause) *mobul
 	return next
 }
 
-// holder returns the living actor that has a name.
+// holder returns the live actor that has a name.
 func (s *State) holder(namespace, name string) (*mobulav1.ActorRecord, bool) {
 	record, exists := s.names.get(pair(namespace, name))
 	if !exists {
@@ -217,7 +229,7 @@ func (s *State) holder(namespace, name string) (*mobulav1.ActorRecord, bool) {
 	return actor, exists && actor.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_DEAD
 }
 
-// releaseName deletes an actor's name if it still leads to the actor.
+// releaseName deletes an actor's name if the name still refers to the actor.
 func (s *State) releaseName(a *mobulav1.ActorRecord) {
 	key := pair(a.GetNamespace(), a.GetName())
 	if record, exists := s.names.get(key); a.GetName() != "" && exists && string(record.GetActorId()) == string(a.GetActorId()) {
@@ -238,8 +250,8 @@ func (s *State) alive(id []byte) (*mobulav1.ActorRecord, *mobulav1.CommandResult
 	return actor, nil
 }
 
-// incarnation is alive, for a sender that speaks for one incarnation. It may be a later one than is known: a node that was lost did not come to tell of the end
-// of those between.
+// incarnation is like alive, for a command about one incarnation. That incarnation may be later than the recorded one, because a lost node
+// may not have reported the deaths in between.
 func (s *State) incarnation(id []byte, n uint32) (*mobulav1.ActorRecord, *mobulav1.CommandResult) {
 	actor, refused := s.alive(id)
 	switch {
@@ -256,13 +268,13 @@ func (s *State) incarnation(id []byte, n uint32) (*mobulav1.ActorRecord, *mobula
 	return actor, nil
 }
 
-// about adds to a result which actor it is about.
+// about adds an actor's id and incarnation to a result.
 func about(r *mobulav1.CommandResult, a *mobulav1.ActorRecord) *mobulav1.CommandResult {
 	r.ActorId, r.Incarnation = a.GetActorId(), a.GetIncarnation()
 	return r
 }
 
-// forgetActor deletes the record of a dead actor, by its key in deadActors, and its name if that still leads to it.
+// forgetActor deletes the record of a dead actor, given its key in deadActors. It also deletes the name if that still refers to the actor.
 func (s *State) forgetActor(key string) {
 	id := key[len(key)-idSize:]
 	actor, _ := s.actors.get(id)

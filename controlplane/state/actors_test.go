@@ -102,13 +102,13 @@ func deadFor(node, actor int, incarnation uint32, final bool) *mobulav1.Command 
 	return c
 }
 
-func TestActorOfALostNodeIsMadeAgainByItsHome(t *testing.T) {
+func TestActorOfALostNodeIsRestartedByItsOwner(t *testing.T) {
 	t.Parallel()
 	r := restarting(t)
 	if a := r.actor(20); a.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_RESTARTING || a.GetIncarnation() != 2 || !bytes.Equal(a.GetNode().GetNodeId(), id16(1)) {
 		t.Fatalf("its node is lost, and the actor is %v", a)
 	}
-	r.ok(deadFor(1, 20, 1, false)) // its home has noticed too
+	r.ok(deadFor(1, 20, 1, false)) // its owner has noticed too
 	if a := r.actor(20); a.GetIncarnation() != 2 || r.name("n") == nil {
 		t.Fatalf("when that is said twice, the actor is %v", a)
 	}
@@ -118,11 +118,11 @@ func TestActorOfALostNodeIsMadeAgainByItsHome(t *testing.T) {
 	}
 	r.ok(nodeDead(1, 1))
 	if a := r.actor(20); a.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_DEAD {
-		t.Errorf("its home is lost, and the actor is %v", a)
+		t.Errorf("its owner is lost, and the actor is %v", a)
 	}
 }
 
-func TestHomeMayGiveUpAnActorOfALostNode(t *testing.T) {
+func TestOwnerMayDeclareAnActorOfALostNodeDead(t *testing.T) {
 	t.Parallel()
 	r := restarting(t)
 	r.want(codeStale, deadFor(2, 20, 1, true)) // the lost node's own word comes too late
@@ -134,7 +134,7 @@ func TestHomeMayGiveUpAnActorOfALostNode(t *testing.T) {
 
 func TestRestartsForTheSakeOfDrainedNodesDoNotCount(t *testing.T) {
 	t.Parallel()
-	for name, homeFirst := range map[string]bool{"its home tells first": true, "its node has ended first": false} {
+	for name, ownerFirst := range map[string]bool{"its owner reports first": true, "its node has ended first": false} {
 		r := newRig(t)
 		r.ok(register(1, 1))
 		r.ok(register(2, 1))
@@ -148,11 +148,11 @@ func TestRestartsForTheSakeOfDrainedNodesDoNotCount(t *testing.T) {
 		r.ok(&mobulav1.Command{Kind: &mobulav1.Command_DrainNode{DrainNode: &mobulav1.DrainNode{Ref: ref(2, 1), Reason: "test"}}})
 		told := deadFor(1, 20, 1, false)
 		told.GetMarkActorDead().Cause.Kind = mobulav1.CauseKind_CAUSE_KIND_DRAINED
-		if homeFirst {
+		if ownerFirst {
 			r.ok(told)
 		}
 		r.ok(nodeDead(2, 1))
-		if !homeFirst {
+		if !ownerFirst {
 			r.ok(told)
 		}
 		if a := r.actor(20); a.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_RESTARTING || a.GetRestarts() != 1 || a.GetSpared() != 1 || a.GetIncarnation() != 2 {
@@ -169,12 +169,12 @@ func TestRestartsForTheSakeOfDrainedNodesDoNotCount(t *testing.T) {
 	}
 }
 
-func TestAnActorHasOneHeir(t *testing.T) {
+func TestAnActorGetsOnlyOneNewOwner(t *testing.T) {
 	t.Parallel()
-	inherit := func(actor, heir int) *mobulav1.Command {
-		return &mobulav1.Command{Kind: &mobulav1.Command_InheritActor{InheritActor: &mobulav1.InheritActor{ActorId: id16(actor), From: id16(2), Node: ref(heir, 1)}}}
+	transfer := func(actor, newOwner int) *mobulav1.Command {
+		return &mobulav1.Command{Kind: &mobulav1.Command_InheritActor{InheritActor: &mobulav1.InheritActor{ActorId: id16(actor), From: id16(2), Node: ref(newOwner, 1)}}}
 	}
-	for _, buried := range []bool{false, true} {
+	for _, markedDead := range []bool{false, true} {
 		r := newRig(t)
 		for node := 1; node <= 3; node++ {
 			r.ok(register(node, 1))
@@ -188,16 +188,16 @@ func TestAnActorHasOneHeir(t *testing.T) {
 		}
 		r.ok(actorAlive(elsewhere, 1, 3, 1))
 		r.ok(actorDead(ended, 1, exited))
-		if buried {
+		if markedDead {
 			r.ok(nodeDead(2, 1))
 		}
-		if got := r.ok(inherit(named, 1)); got.GetIncarnation() != 2 {
-			t.Errorf("the heir is told %v", got)
+		if got := r.ok(transfer(named, 1)); got.GetIncarnation() != 2 {
+			t.Errorf("the new owner is told %v", got)
 		}
-		r.want(mobulav1.ResultCode_RESULT_CODE_CONFLICT, inherit(named, 3))
-		r.want(mobulav1.ResultCode_RESULT_CODE_CONFLICT, inherit(elsewhere, 1))
-		r.want(codeEnded, inherit(ended, 1))
-		r.want(codeEnded, inherit(mortal, 1))
+		r.want(mobulav1.ResultCode_RESULT_CODE_CONFLICT, transfer(named, 3))
+		r.want(mobulav1.ResultCode_RESULT_CODE_CONFLICT, transfer(elsewhere, 1))
+		r.want(codeEnded, transfer(ended, 1))
+		r.want(codeEnded, transfer(mortal, 1))
 		r.apply(nodeDead(2, 1))
 		r.ok(actorAlive(named, 2, 1, 1))
 		if got := r.restore().name(string(id16(named))).GetActor(); got.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_ALIVE {

@@ -13,7 +13,7 @@ func (s *State) startJob(c *mobulav1.StartJob) *mobulav1.CommandResult {
 	if s.jobs.has(string(c.GetJobId())) {
 		return refuse(mobulav1.ResultCode_RESULT_CODE_ALREADY_EXISTS, "job %x exists", c.GetJobId())
 	}
-	node, refused := s.living(c.GetNode())
+	node, refused := s.liveNode(c.GetNode())
 	if refused != nil {
 		return refused
 	}
@@ -65,7 +65,7 @@ func (s *State) endWorkOf(id string) {
 	ended := &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_JOB_ENDED, Message: fmt.Sprintf("job %x ended", id)}
 	for _, key := range s.liveActorsByJob.keys(id, s.actors.len()) {
 		if actor, _ := s.actors.get(key[idSize:]); !actor.GetDetached() {
-			s.buryActor(actor, ended)
+			s.finalizeActor(actor, ended)
 			s.releaseName(actor)
 		}
 	}

@@ -1,12 +1,18 @@
 package state
 
-import mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+import (
+	"slices"
 
-// revisionLeap is how far Refound advances the revision: beyond all that can have been lost, so that no version of a key is given twice.
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+)
+
+// revisionLeap is how far ForceNewCluster advances the revision. It exceeds any number of lost writes, so that no version of a key is used
+// twice.
 const revisionLeap = 1 << 36
 
-// Merge returns one shard that has the records of all. The views may be of different moments, even within a split: shard 0 decides
-// which jobs and nodes live, and what belongs to others ends, at the time given. Remembered results and effects are those of shard 0.
+// Merge returns one shard with the records of all shards. The views may be from different moments, even from the middle of a split. Shard 0
+// decides which jobs and nodes are alive, and the work of all other jobs and nodes ends at the given time. Remembered results and effects
+// come from shard 0.
 func Merge(views Views, nowUnixNs int64) *State {
 	zero := views[0]
 	s := New(0, AllSlots())
@@ -27,7 +33,7 @@ func Merge(views Views, nowUnixNs int64) *State {
 		s.outbox.set(key, e)
 	}
 	for _, v := range views[1:] {
-		if v.slots != (Slots{}) { // Else it has not adopted, and its parent has the records.
+		if v.slots != (Slots{}) { // Otherwise it has not adopted its slots, and its parent has the records.
 			s.takeBack(v)
 		}
 	}
@@ -36,19 +42,19 @@ func Merge(views Views, nowUnixNs int64) *State {
 	return s
 }
 
-// takeBack replaces what the state has of a shard's slots by what that shard has.
+// takeBack replaces the state's records in a shard's slots with that shard's records.
 func (s *State) takeBack(v *View) {
-	slots := heritage(int(v.shard))
+	slots := initialSlots(int(v.shard))
 	s.revision = max(s.revision, v.revision)
 	s.dropSlots(slots)
 	for r := range v.inSlots(slots) {
 		s.store(r)
 	}
 	for id, node := range v.nodes.from("") {
-		if _, over := s.living(node.GetRef()); over != nil && !dead(node) {
-			waiting := s.outbox.clone() // What waits is for a later life.
+		if _, over := s.liveNode(node.GetRef()); over != nil && !dead(node) {
+			waiting := s.outbox.clone() // The waiting effects are for a later epoch.
 			newest, _ := s.nodes.get(id)
-			s.endLife(node, newest.GetCause().GetKind(), newest.GetCause().GetMessage())
+			s.endEpoch(node, newest.GetCause().GetKind(), newest.GetCause().GetMessage())
 			s.outbox = waiting
 		}
 	}
@@ -60,8 +66,31 @@ func (s *State) takeBack(v *View) {
 	s.sweeping += v.sweeping
 }
 
-// Refound makes a merged state the first one of a new control plane, which has the given layout.
-func Refound(s *State, layout *mobulav1.Layout) {
+// ForceNewCluster makes a merged state the initial state of a new control plane with the given layout.
+func ForceNewCluster(s *State, layout *mobulav1.Layout) {
 	s.layout = layout
 	s.revision += revisionLeap
+}
+
+// EndAllNodes records that every node of a merged state has shut down, which ends all jobs and actors too. It also deletes the keys of the
+// given namespaces.
+func EndAllNodes(s *State, nowUnixNs int64, why string, namespaces []string) {
+	s.now = nowUnixNs
+	var commands []*mobulav1.Command
+	for _, node := range s.nodes.from("") {
+		if !dead(node) {
+			cause := &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_EXITED, Message: why, Node: node.GetRef()}
+			commands = append(commands, &mobulav1.Command{Kind: &mobulav1.Command_MarkNodeDead{MarkNodeDead: &mobulav1.MarkNodeDead{Ref: node.GetRef(), Cause: cause}}})
+		}
+	}
+	for _, key := range s.keys.from("") {
+		if slices.Contains(namespaces, key.GetNamespace()) {
+			commands = append(commands, &mobulav1.Command{Kind: &mobulav1.Command_DeleteKey{DeleteKey: &mobulav1.DeleteKey{Namespace: key.GetNamespace(), Key: key.GetKey()}}})
+		}
+	}
+	for _, c := range commands {
+		c.Sequence = 1
+		s.applyCommand(c) // It is not refused, because it was made from a record of the state.
+	}
+	s.changes = nil
 }

@@ -7,15 +7,16 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// The mirror. What may be done to an actor depends on its job and its nodes, and it ends with them. So each shard beside 0 keeps a copy
-// of the tables of nodes and jobs, which Mirror commands bring up to date, and does to its own actors and lineage what shard 0 did to its.
-// Whoever uses such a shard first sees to it that its cluster revision has reached that of shard 0.
+// An actor depends on its job and its nodes, and dies with them. Every shard except shard 0 therefore keeps a mirror: a copy of the tables
+// of nodes and jobs, which Mirror commands update. The shard applies the same consequences to its own actors and lineage as shard 0 does.
+// Before using such a shard, a caller ensures that its cluster revision has reached that of shard 0.
 //
-// A node or job only moves forward (alive, draining, dead, next epoch), and a record that is not ahead of the copy is passed over. So any
-// server may send a Mirror, twice or late.
+// A node or job only moves forward (alive, draining, dead, next epoch), and a record that is not ahead of the copy is ignored. Any server
+// may therefore send a Mirror, twice or late.
 //
-// Shard 0 keeps a journal of the last changes, so that the others meet them one by one, with the same consequences. A copy that is further behind
-// gets the difference of the tables instead. The same lives end then, but a node may not be known to have been drained first, which costs its actors a restart.
+// Shard 0 keeps a journal of recent changes, so that the other shards apply them one by one, with the same consequences. A mirror that is
+// further behind receives the difference of the tables instead. The same epochs end then, but the mirror may miss that a node was drained
+// first, which costs its actors a restart.
 
 const (
 	// partBytes is about how much a Mirror or an Adopt holds.
@@ -52,7 +53,7 @@ func (s *State) setJournal(e *mobulav1.RecordEvent) {
 	}
 }
 
-// MirrorOf returns what a shard has to be told to know what shard 0 does.
+// MirrorOf returns the command that brings a shard's mirror up to date with shard 0.
 func MirrorOf(zero, shard *View) *mobulav1.Mirror {
 	from := ordinal(shard.clusterRevision + 1)
 	m := &mobulav1.Mirror{Revision: zero.clusterRevision, Limits: zero.limits}
@@ -65,7 +66,8 @@ func MirrorOf(zero, shard *View) *mobulav1.Mirror {
 	return m
 }
 
-// difference returns the first of the records in which shard 0 is ahead, what has ended last and in order, and whether there are more.
+// difference returns the first records in which shard 0 is ahead, and whether there are more. Dead nodes and finished jobs come last, in
+// the order in which they ended.
 func difference(zero, shard *View) ([]*mobulav1.Record, bool) {
 	records := append(changedNodes(zero, shard), changedJobs(zero, shard)...)
 	ended := func(r *mobulav1.Record) uint64 { return r.GetNode().GetEndedRevision() + r.GetJob().GetEndedRevision() }
@@ -115,7 +117,7 @@ func jobAhead(job, old *mobulav1.JobRecord) bool { return old == nil || (runs(ol
 
 func runs(j *mobulav1.JobRecord) bool { return j.GetStatus() == mobulav1.JobStatus_JOB_STATUS_RUNNING }
 
-// mirror takes changes of nodes and jobs, with their consequences here.
+// mirror applies changes of nodes and jobs, with their consequences for this shard.
 func (s *State) mirror(c *mobulav1.Mirror) *mobulav1.CommandResult {
 	if s.slots.Has(clusterSlot) || s.slots == (Slots{}) {
 		return refuse(mobulav1.ResultCode_RESULT_CODE_WRONG_SHARD, "shard %d keeps no mirror", s.shard)
@@ -146,10 +148,10 @@ func (s *State) mirrorNode(node *mobulav1.NodeRecord) {
 	s.setNode(node)
 	switch {
 	case !known || dead(old):
-	case life(old.GetRef()) != life(node.GetRef()):
+	case epochKey(old.GetRef()) != epochKey(node.GetRef()):
 		s.supersede(old, node.GetRef())
 	case dead(node):
-		s.endLife(old, node.GetCause().GetKind(), node.GetCause().GetMessage())
+		s.endEpoch(old, node.GetCause().GetKind(), node.GetCause().GetMessage())
 	}
 }
 

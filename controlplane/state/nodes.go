@@ -9,7 +9,10 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// registerNode begins a life of a node, and ends the one before if nobody has.
+// shutDown follows the name of an epoch in the cause of the jobs and actors that ended because the epoch was shut down in order.
+const shutDown = " shut down"
+
+// registerNode starts an epoch of a node, and ends the previous epoch if it is still alive.
 func (s *State) registerNode(c *mobulav1.RegisterNode) *mobulav1.CommandResult {
 	ref := &mobulav1.NodeRef{NodeId: c.GetRef().GetNodeId(), Epoch: c.GetRef().GetEpoch()}
 	old, exists := s.nodes.get(string(ref.GetNodeId()))
@@ -30,7 +33,7 @@ func (s *State) registerNode(c *mobulav1.RegisterNode) *mobulav1.CommandResult {
 	}
 	switch {
 	case exists && (ref.GetEpoch() < newest || (ref.GetEpoch() == newest && dead(old))):
-		r := refuse(mobulav1.ResultCode_RESULT_CODE_STALE, "%s is over, the newest epoch is %d", lifeText(ref), newest)
+		r := refuse(mobulav1.ResultCode_RESULT_CODE_STALE, "%s is over, the newest epoch is %d", epochText(ref), newest)
 		r.Epoch = newest
 		return r
 	case exists && ref.GetEpoch() == newest:
@@ -46,9 +49,9 @@ func (s *State) registerNode(c *mobulav1.RegisterNode) *mobulav1.CommandResult {
 	return r
 }
 
-// supersede ends a life of a node because a newer one begins.
+// supersede ends an epoch of a node because a newer one starts.
 func (s *State) supersede(old *mobulav1.NodeRecord, by *mobulav1.NodeRef) {
-	s.endLife(old, mobulav1.CauseKind_CAUSE_KIND_SUPERSEDED, fmt.Sprintf("the node started again with epoch %d", by.GetEpoch()))
+	s.endEpoch(old, mobulav1.CauseKind_CAUSE_KIND_SUPERSEDED, fmt.Sprintf("the node started again with epoch %d", by.GetEpoch()))
 }
 
 // drainNode stops new work on a node.
@@ -58,7 +61,7 @@ func (s *State) drainNode(c *mobulav1.DrainNode) *mobulav1.CommandResult {
 		newest, _ := s.nodes.get(string(ref.GetNodeId()))
 		ref = &mobulav1.NodeRef{NodeId: ref.GetNodeId(), Epoch: newest.GetRef().GetEpoch()}
 	}
-	node, refused := s.living(ref)
+	node, refused := s.liveNode(ref)
 	if refused != nil {
 		return refused
 	}
@@ -75,9 +78,9 @@ func (s *State) drainNode(c *mobulav1.DrainNode) *mobulav1.CommandResult {
 	return ok()
 }
 
-// markNodeDead ends a life of a node for good.
+// markNodeDead permanently ends an epoch of a node.
 func (s *State) markNodeDead(c *mobulav1.MarkNodeDead) *mobulav1.CommandResult {
-	node, refused := s.living(c.GetRef())
+	node, refused := s.liveNode(c.GetRef())
 	if refused != nil {
 		return refused
 	}
@@ -85,37 +88,37 @@ func (s *State) markNodeDead(c *mobulav1.MarkNodeDead) *mobulav1.CommandResult {
 	next.Status, next.Cause = mobulav1.NodeStatus_NODE_STATUS_DEAD, c.GetCause()
 	next.EndedUnixNs, next.EndedRevision = s.now, s.advance()
 	s.putNode(next)
-	s.endLife(node, c.GetCause().GetKind(), c.GetCause().GetMessage())
+	s.endEpoch(node, c.GetCause().GetKind(), c.GetCause().GetMessage())
 	return ok()
 }
 
-// endLife ends all that a life of a node carried: its actors are dead, but their names still lead to them, unless the node that had them made makes them again;
-// its jobs fail; its effects are moot.
-func (s *State) endLife(node *mobulav1.NodeRecord, kind mobulav1.CauseKind, why string) {
+// endEpoch applies the consequences of the end of a node's epoch. Its jobs fail, and its effects are dropped. Each of its actors restarts
+// if the actor's owner is alive and a restart is allowed. Otherwise the actor is marked dead but keeps its name.
+func (s *State) endEpoch(node *mobulav1.NodeRecord, kind mobulav1.CauseKind, why string) {
 	ref := node.GetRef()
-	text := lifeText(ref) + " was lost"
+	text := epochText(ref) + " was lost"
 	if kind == mobulav1.CauseKind_CAUSE_KIND_EXITED {
-		text = lifeText(ref) + " shut down"
+		text = epochText(ref) + shutDown
 	}
 	if why != "" {
 		text += ": " + why
 	}
 	cause := &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_NODE_LOST, Message: cut(text), Node: ref}
-	again := cause // why actors are made again
+	restartCause := cause // the cause of the actors' restarts
 	if node.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DRAINING {
-		again = &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_DRAINED, Message: cause.GetMessage(), Node: ref}
+		restartCause = &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_DRAINED, Message: cause.GetMessage(), Node: ref}
 	}
-	for _, key := range s.liveActorsByNode.keys(life(ref), s.actors.len()) {
+	for _, key := range s.liveActorsByNode.keys(epochKey(ref), s.actors.len()) {
 		actor, _ := s.actors.get(key[len(key)-idSize:])
-		home, refused := s.living(actor.GetHome())
-		if refused == nil && life(home.GetRef()) != life(ref) && mayRestart(actor, again.GetKind()) {
-			s.restartActor(actor, again, home.GetRef())
+		owner, refused := s.liveNode(actor.GetHome())
+		if refused == nil && epochKey(owner.GetRef()) != epochKey(ref) && mayRestart(actor, restartCause.GetKind()) {
+			s.restartActor(actor, restartCause, owner.GetRef())
 		} else {
-			s.buryActor(actor, cause)
+			s.finalizeActor(actor, cause)
 		}
 	}
 	if s.slots.Has(clusterSlot) { // Other shards are told of each job that ends.
-		for _, key := range s.liveJobsByNode.keys(life(ref), s.jobs.len()) {
+		for _, key := range s.liveJobsByNode.keys(epochKey(ref), s.jobs.len()) {
 			job, _ := s.jobs.get(key[len(key)-idSize:])
 			s.endJob(job, mobulav1.JobStatus_JOB_STATUS_FAILED, cause)
 		}
@@ -123,23 +126,23 @@ func (s *State) endLife(node *mobulav1.NodeRecord, kind mobulav1.CauseKind, why 
 	s.dropEffects(string(ref.GetNodeId()))
 }
 
-// living returns the record of a life of a node that has not ended, or says why there is none.
-func (s *State) living(ref *mobulav1.NodeRef) (*mobulav1.NodeRecord, *mobulav1.CommandResult) {
+// liveNode returns the record of a live epoch of a node, or a refusal.
+func (s *State) liveNode(ref *mobulav1.NodeRef) (*mobulav1.NodeRecord, *mobulav1.CommandResult) {
 	node, exists := s.nodes.get(string(ref.GetNodeId()))
 	switch {
 	case !exists || ref.GetEpoch() > node.GetRef().GetEpoch():
-		return nil, refuse(mobulav1.ResultCode_RESULT_CODE_NOT_FOUND, "%s is not registered", lifeText(ref))
+		return nil, refuse(mobulav1.ResultCode_RESULT_CODE_NOT_FOUND, "%s is not registered", epochText(ref))
 	case ref.GetEpoch() < node.GetRef().GetEpoch():
-		r := refuse(mobulav1.ResultCode_RESULT_CODE_STALE, "%s is over, the newest epoch is %d", lifeText(ref), node.GetRef().GetEpoch())
+		r := refuse(mobulav1.ResultCode_RESULT_CODE_STALE, "%s is over, the newest epoch is %d", epochText(ref), node.GetRef().GetEpoch())
 		r.Epoch = node.GetRef().GetEpoch()
 		return nil, r
 	case dead(node):
-		return nil, refuse(mobulav1.ResultCode_RESULT_CODE_ENDED, "%s is dead: %s", lifeText(ref), node.GetCause().GetMessage())
+		return nil, refuse(mobulav1.ResultCode_RESULT_CODE_ENDED, "%s is dead: %s", epochText(ref), node.GetCause().GetMessage())
 	}
 	return node, nil
 }
 
-// cut shortens a text to what a message may have, between characters.
+// cut truncates a text to MaxMessage bytes at a character boundary.
 func cut(text string) string {
 	return strings.ToValidUTF8(text[:min(len(text), MaxMessage)], "")
 }
@@ -151,8 +154,8 @@ func (s *State) putNode(n *mobulav1.NodeRecord) {
 	s.keepForMirrors()
 }
 
-// prune forgets the oldest of what has ended, as far as the limits want. It runs after each command, so that at most a few records are
-// over the limit.
+// prune deletes the oldest dead nodes, finished jobs and dead actors that exceed the limits. It runs after each command, so that at most a
+// few records are over the limit.
 func (s *State) prune() {
 	for s.deadNodes.len() > int(s.limits.GetDeadNodes()) {
 		key := s.deadNodes.first()

@@ -50,7 +50,7 @@ func TestRestartOfANodeReportsWhatDiedWithIt(t *testing.T) {
 	if got := r.name("held"); !bytes.Equal(got.GetActorId(), id16(21)) {
 		t.Errorf("claimed name leads to %v", got)
 	}
-	// Whoever still speaks for the old life is told so.
+	// A command for the old epoch is refused as stale.
 	for _, zombie := range []*mobulav1.Command{register(1, 1), startJob(13, 1, 1), nodeDead(1, 1)} {
 		if got := r.want(codeStale, zombie); got.GetEpoch() != 2 {
 			t.Errorf("zombie learns epoch %d", got.GetEpoch())

@@ -182,7 +182,7 @@ func TestReplicasAgree(t *testing.T) {
 	})
 }
 
-// checkIndexes compares derived tables that were kept up to date with ones that were built anew.
+// checkIndexes compares derived tables that were kept up to date with ones that were rebuilt from scratch.
 func checkIndexes(t *rapid.T, kept, built *State) {
 	for name, pair := range map[string][2]*tree[struct{}]{
 		"liveActorsByJob":  {&kept.liveActorsByJob, &built.liveActorsByJob},

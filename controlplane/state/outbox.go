@@ -20,9 +20,9 @@ func (s *State) roomForEffects(n int) *mobulav1.CommandResult {
 	return nil
 }
 
-// ackEffects forgets what a node has carried out.
+// ackEffects deletes the effects that a node has applied.
 func (s *State) ackEffects(c *mobulav1.AckEffects) *mobulav1.CommandResult {
-	node, refused := s.living(c.GetNode())
+	node, refused := s.liveNode(c.GetNode())
 	if refused != nil {
 		return refused
 	}
@@ -37,7 +37,7 @@ func (s *State) ackEffects(c *mobulav1.AckEffects) *mobulav1.CommandResult {
 	return ok()
 }
 
-// dropEffects forgets all that waits for a node, because its life is over.
+// dropEffects deletes all effects for a node whose epoch has ended.
 func (s *State) dropEffects(node string) {
 	for _, key := range s.outbox.keys(node, s.outbox.len()) {
 		s.advance()

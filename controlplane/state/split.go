@@ -22,8 +22,8 @@ func validateSplit(c *mobulav1.Split) error {
 	return nil
 }
 
-// heritage returns the slots with which a shard begins.
-func heritage(shard int) Slots { return SlotsOf(shard, shard+1) }
+// initialSlots returns the slots that a new shard starts with.
+func initialSlots(shard int) Slots { return SlotsOf(shard, shard+1) }
 
 // split gives up the slots of a child, and drops their records when it has them.
 func (s *State) split(c *mobulav1.Split) *mobulav1.CommandResult {
@@ -31,7 +31,7 @@ func (s *State) split(c *mobulav1.Split) *mobulav1.CommandResult {
 		return refuse(mobulav1.ResultCode_RESULT_CODE_WRONG_SHARD, "shard %d is not the parent of shard %d", s.shard, c.GetChild())
 	}
 	s.advance()
-	given := heritage(int(c.GetChild()))
+	given := initialSlots(int(c.GetChild()))
 	for i := range s.slots {
 		s.slots[i] &^= given[i]
 	}
@@ -67,7 +67,8 @@ func (v *View) inSlots(slots Slots) iter.Seq[*mobulav1.Record] {
 	}
 }
 
-// Adoption returns the commands that make a child of a parent which has given up its slots. They share the records with the view.
+// Adoption returns the commands that initialize a child from a parent that has given up the child's slots. They share the records with the
+// view.
 func Adoption(parent *View, child int, attempt uint64) []*mobulav1.Adopt {
 	parts, size := []*mobulav1.Adopt{{Attempt: attempt}}, 0
 	add := func(r *mobulav1.SnapshotRecord) {
@@ -83,7 +84,7 @@ func Adoption(parent *View, child int, attempt uint64) []*mobulav1.Adopt {
 			add(&mobulav1.SnapshotRecord{Kind: &mobulav1.SnapshotRecord_Record{Record: r}})
 		}
 	}
-	slots := heritage(child)
+	slots := initialSlots(child)
 	for r := range parent.inSlots(slots) {
 		add(&mobulav1.SnapshotRecord{Kind: &mobulav1.SnapshotRecord_Record{Record: r}})
 	}
@@ -100,7 +101,7 @@ func Adoption(parent *View, child int, attempt uint64) []*mobulav1.Adopt {
 	return parts
 }
 
-// adopt takes a part of what the shard begins with. A part that is malformed ends its attempt.
+// adopt loads one part of the shard's initial state. A malformed part aborts the attempt.
 func (s *State) adopt(c *mobulav1.Adopt) *mobulav1.CommandResult {
 	same := c.GetAttempt() == s.adoptAttempt
 	switch {
@@ -114,7 +115,7 @@ func (s *State) adopt(c *mobulav1.Adopt) *mobulav1.CommandResult {
 	}
 	s.adoptParts++
 	for _, r := range c.GetRecords() {
-		if err := s.inherit(r); err != nil {
+		if err := s.loadAdopted(r); err != nil {
 			s.startAfresh()
 			return refuse(mobulav1.ResultCode_RESULT_CODE_INVALID_ARGUMENT, "%v", err)
 		}
@@ -124,7 +125,7 @@ func (s *State) adopt(c *mobulav1.Adopt) *mobulav1.CommandResult {
 
 func (s *State) startAfresh() { s.tables, s.indexes = New(s.shard, Slots{}).tables, indexes{} }
 
-func (s *State) inherit(r *mobulav1.SnapshotRecord) error {
+func (s *State) loadAdopted(r *mobulav1.SnapshotRecord) error {
 	if r.GetHeader() == nil {
 		return s.load(r)
 	}

@@ -145,15 +145,15 @@ func (s *State) applyBatch(b *mobulav1.Batch) *mobulav1.BatchResult {
 		return &mobulav1.BatchResult{Results: results}
 	}
 	client := s.openClient(b)
-	// A command for another shard takes those after it along, so that they stay in order. That is decided before, and never becomes, a
-	// remembered result: the results of a slot move with it.
-	var astray *mobulav1.CommandResult
+	// After a command for another shard, all later commands are refused too, so that they stay in order. This check comes before the lookup
+	// of remembered results and is never remembered, because the results of a slot move with the slot.
+	var wrongShard *mobulav1.CommandResult
 	for _, c := range b.GetCommands() {
-		if astray == nil && !s.owns(c) {
-			astray = refuse(mobulav1.ResultCode_RESULT_CODE_WRONG_SHARD, "shard %d does not own a slot of command %d", s.shard, c.GetSequence())
+		if wrongShard == nil && !s.owns(c) {
+			wrongShard = refuse(mobulav1.ResultCode_RESULT_CODE_WRONG_SHARD, "shard %d does not own a slot of command %d", s.shard, c.GetSequence())
 		}
-		if astray != nil {
-			results = append(results, astray)
+		if wrongShard != nil {
+			results = append(results, wrongShard)
 		} else {
 			results = append(results, s.applyOnce(client, c))
 		}
@@ -197,7 +197,7 @@ func (s *State) dispatch(c *mobulav1.Command) *mobulav1.CommandResult {
 	case *mobulav1.Command_MarkActorDead:
 		return s.markActorDead(k.MarkActorDead)
 	case *mobulav1.Command_InheritActor:
-		return s.inheritActor(k.InheritActor)
+		return s.transferActor(k.InheritActor)
 	case *mobulav1.Command_EndActor:
 		return s.endActor(k.EndActor)
 	case *mobulav1.Command_PutFunctions:

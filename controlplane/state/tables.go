@@ -12,8 +12,8 @@ import (
 // have an index, so the two agree.
 type indexes struct {
 	liveActorsByJob  tree[struct{}] // job, actor
-	liveActorsByNode tree[struct{}] // life, actor
-	liveJobsByNode   tree[struct{}] // life, job
+	liveActorsByNode tree[struct{}] // node epoch, actor
+	liveJobsByNode   tree[struct{}] // node epoch, job
 	lineageByJob     tree[struct{}] // job, task
 	idleClients      tree[struct{}] // last batch, client
 	deadNodes        tree[struct{}] // revision of the end, node
@@ -32,11 +32,11 @@ func pair(namespace, name string) string { return namespace + "\x00" + name }
 // ordinal is n so that keys sort as numbers do.
 func ordinal(n uint64) string { return string(binary.BigEndian.AppendUint64(nil, n)) }
 
-// life is the key of one life of a node.
-func life(n *mobulav1.NodeRef) string { return string(n.GetNodeId()) + ordinal(n.GetEpoch()) }
+// epochKey returns the key of one epoch of a node.
+func epochKey(n *mobulav1.NodeRef) string { return string(n.GetNodeId()) + ordinal(n.GetEpoch()) }
 
-// lifeText names a life of a node for people.
-func lifeText(n *mobulav1.NodeRef) string {
+// epochText names an epoch of a node in messages.
+func epochText(n *mobulav1.NodeRef) string {
 	return fmt.Sprintf("node %x epoch %d", n.GetNodeId(), n.GetEpoch())
 }
 
@@ -66,7 +66,7 @@ func (s *State) setNode(r *mobulav1.NodeRecord) {
 func (s *State) indexJob(r *mobulav1.JobRecord, in bool) {
 	id := string(r.GetJobId())
 	if r.GetStatus() == mobulav1.JobStatus_JOB_STATUS_RUNNING {
-		index(&s.liveJobsByNode, life(r.GetNode())+id, in)
+		index(&s.liveJobsByNode, epochKey(r.GetNode())+id, in)
 	} else {
 		index(&s.endedJobs, ordinal(r.GetEndedRevision())+id, in)
 	}
@@ -88,7 +88,7 @@ func (s *State) indexActor(r *mobulav1.ActorRecord, in bool) {
 		return
 	}
 	index(&s.liveActorsByJob, string(r.GetJobId())+id, in)
-	index(&s.liveActorsByNode, life(r.GetNode())+id, in)
+	index(&s.liveActorsByNode, epochKey(r.GetNode())+id, in)
 }
 
 func (s *State) setActor(r *mobulav1.ActorRecord) {

@@ -54,7 +54,7 @@ func validateCommand(c *mobulav1.Command) error {
 	case *mobulav1.Command_DrainNode:
 		return first(checkNode(k.DrainNode.GetRef()), checkMessage("reason", k.DrainNode.GetReason()))
 	case *mobulav1.Command_MarkNodeDead:
-		return first(checkLife(k.MarkNodeDead.GetRef()), checkCause(k.MarkNodeDead.GetCause()))
+		return first(checkEpoch(k.MarkNodeDead.GetRef()), checkCause(k.MarkNodeDead.GetCause()))
 	case *mobulav1.Command_StartJob:
 		return validateStartJob(k.StartJob)
 	case *mobulav1.Command_FinishJob:
@@ -63,13 +63,13 @@ func validateCommand(c *mobulav1.Command) error {
 		return validateCreateActor(k.CreateActor)
 	case *mobulav1.Command_MarkActorAlive:
 		m := k.MarkActorAlive
-		return first(checkID("actor_id", m.GetActorId()), checkIncarnation(m.GetIncarnation()), checkLife(m.GetNode()), checkID("worker_id", m.GetWorkerId()))
+		return first(checkID("actor_id", m.GetActorId()), checkIncarnation(m.GetIncarnation()), checkEpoch(m.GetNode()), checkID("worker_id", m.GetWorkerId()))
 	case *mobulav1.Command_MarkActorDead:
 		m := k.MarkActorDead
 		return first(checkID("actor_id", m.GetActorId()), checkIncarnation(m.GetIncarnation()), checkCause(m.GetCause()))
 	case *mobulav1.Command_InheritActor:
 		m := k.InheritActor
-		return first(checkID("actor_id", m.GetActorId()), checkID("from", m.GetFrom()), checkLife(m.GetNode()))
+		return first(checkID("actor_id", m.GetActorId()), checkID("from", m.GetFrom()), checkEpoch(m.GetNode()))
 	case *mobulav1.Command_EndActor:
 		return first(checkID("actor_id", k.EndActor.GetActorId()), checkMessage("reason", k.EndActor.GetReason()))
 	case *mobulav1.Command_PutFunctions:
@@ -83,7 +83,7 @@ func validateCommand(c *mobulav1.Command) error {
 	case *mobulav1.Command_DeleteLineage:
 		return validateDeleteLineage(k.DeleteLineage)
 	case *mobulav1.Command_AckEffects:
-		return checkLife(k.AckEffects.GetNode())
+		return checkEpoch(k.AckEffects.GetNode())
 	case *mobulav1.Command_SetLimits:
 		return validateLimits(k.SetLimits.GetLimits())
 	case *mobulav1.Command_SetLayout:
@@ -130,7 +130,7 @@ func validateRegisterNode(c *mobulav1.RegisterNode) error {
 }
 
 func validateStartJob(c *mobulav1.StartJob) error {
-	return first(checkID("job_id", c.GetJobId()), checkNamespace(c.GetNamespace()), checkText("program", c.GetProgram()), checkLife(c.GetNode()))
+	return first(checkID("job_id", c.GetJobId()), checkNamespace(c.GetNamespace()), checkText("program", c.GetProgram()), checkEpoch(c.GetNode()))
 }
 
 func validateFinishJob(c *mobulav1.FinishJob) error {
@@ -143,7 +143,7 @@ func validateFinishJob(c *mobulav1.FinishJob) error {
 }
 
 func validateCreateActor(c *mobulav1.CreateActor) error {
-	if err := first(checkID("actor_id", c.GetActorId()), checkID("job_id", c.GetJobId()), checkName("class", c.GetClass()), checkLife(c.GetNode())); err != nil {
+	if err := first(checkID("actor_id", c.GetActorId()), checkID("job_id", c.GetJobId()), checkName("class", c.GetClass()), checkEpoch(c.GetNode())); err != nil {
 		return err
 	}
 	switch {
@@ -236,8 +236,8 @@ func checkID(field string, id []byte) error {
 // checkNode checks a reference whose epoch may be 0.
 func checkNode(n *mobulav1.NodeRef) error { return checkID("node_id", n.GetNodeId()) }
 
-// checkLife checks a reference to one life of a node.
-func checkLife(n *mobulav1.NodeRef) error {
+// checkEpoch checks a reference to one epoch of a node.
+func checkEpoch(n *mobulav1.NodeRef) error {
 	if n.GetEpoch() == 0 {
 		return first(checkNode(n), invalid("epoch is 0, it starts at 1"))
 	}

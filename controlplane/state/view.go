@@ -210,13 +210,13 @@ func wanted(record *mobulav1.Record, req *mobulav1.ListRecordsRequest) bool {
 	return (live || !req.GetLiveOnly()) && (len(req.GetJobId()) == 0 || job == string(req.GetJobId()))
 }
 
-// Alive reports whether a life of a node has not ended.
+// Alive reports whether an epoch of a node is alive.
 func (v *View) Alive(ref *mobulav1.NodeRef) bool {
 	node, ok := v.nodes.get(string(ref.GetNodeId()))
 	return ok && node.GetRef().GetEpoch() == ref.GetEpoch() && !dead(node)
 }
 
-// Effects yields what waits for a node, after the effect with the given number.
+// Effects yields the pending effects for a node, after the effect with the given number.
 func (v *View) Effects(node []byte, after uint64) iter.Seq[*mobulav1.Effect] {
 	return func(yield func(*mobulav1.Effect) bool) {
 		id := string(node)

@@ -15,9 +15,10 @@ import (
 
 // Times, in election timeouts.
 const (
-	// steadyAfter is how long a server must have been well before it is given a lead, and the least time between two such moves of a shard.
+	// steadyAfter is how long a server must have been healthy before it receives a leadership, and the minimum time between two such
+	// transfers of a shard.
 	steadyAfter = 6
-	// rememberEvery is how often the progress of the other servers is written down.
+	// rememberEvery is how often the progress of the other servers is saved.
 	rememberEvery = 20
 )
 
@@ -27,40 +28,41 @@ const (
 	leaving = mobulav1.ServerStatus_SERVER_STATUS_LEAVING
 )
 
-// keeper makes the layout come true, as far as that is up to this server. Each turn looks afresh, and what fails is found again by the next.
-type keeper struct {
+// reconciler does this server's part in bringing the shards in line with the layout. Each pass starts from the current state, so the next
+// pass retries whatever failed.
+type reconciler struct {
 	*Server
 	remembered time.Time
-	moved      [MaxShards]time.Time // When a shard was last handed over for balance.
+	moved      [MaxShards]time.Time // When each shard's leadership was last transferred.
 	complaint  string               // The last error that was logged.
 }
 
-func newKeeper(s *Server) *keeper { return &keeper{Server: s, remembered: time.Now()} }
+func newReconciler(s *Server) *reconciler { return &reconciler{Server: s, remembered: time.Now()} }
 
-func (k *keeper) run() {
+func (k *reconciler) run() {
 	for {
 		woken, pause := k.wake.Wait(), k.net.ElectionTimeout/2
 		before := k.layout()
-		err := k.turn(k.running)
+		err := k.reconcile(k.running)
 		switch {
 		case errors.Is(err, ErrDamaged):
-			k.giveUp(err)
+			k.abort(err)
 		case err != nil && err.Error() != k.complaint && k.running.Err() == nil:
 			k.complaint = err.Error()
 			k.cfg.Logger.Info("a change of the control plane's servers or shards has to wait", "error", err)
 		case err == nil && k.layout() != before:
 			pause = 0
-		case err == nil && !settled(before):
+		case err == nil && !converged(before):
 			pause /= 10
 		}
-		if !k.rest(woken, pause) {
+		if !k.idle(woken, pause) {
 			return
 		}
 	}
 }
 
-// settled reports whether a layout asks for no change.
-func settled(l *mobulav1.Layout) bool {
+// converged reports whether a layout requires no further change.
+func converged(l *mobulav1.Layout) bool {
 	return len(withStatus(l, voting)) == len(l.GetServers()) && !slices.ContainsFunc(l.GetShards(), func(r *mobulav1.ShardRecord) bool { return !r.GetServing() })
 }
 
@@ -82,7 +84,7 @@ func recordOf(l *mobulav1.Layout, server string) *mobulav1.ServerRecord {
 	return nil
 }
 
-func (k *keeper) turn(ctx context.Context) error {
+func (k *reconciler) reconcile(ctx context.Context) error {
 	zero := k.zero().Stale()
 	layout := zero.Layout()
 	k.meet(layout)
@@ -101,21 +103,21 @@ func (k *keeper) turn(ctx context.Context) error {
 			errs = append(errs, k.lead(ctx, number))
 		}
 		if g.Leads() && number < zero.Shards() {
-			errs = append(errs, k.router.Mirror(ctx, zero, number)) // For watches and stale reads; other calls see to it themselves.
+			errs = append(errs, k.router.Mirror(ctx, zero, number)) // For watches and stale reads. Other calls update the mirror themselves.
 		}
 	}
-	if k.zero().Leads() && !settled(layout) {
+	if k.zero().Leads() && !converged(layout) {
 		errs = append(errs, k.router.Edit(ctx, k.conclude), k.router.Split(ctx))
 	}
 	return errors.Join(errs...)
 }
 
-// meet tells the mesh who the servers are. What a server says of its own address counts for more than a layout that may be old.
-func (k *keeper) meet(l *mobulav1.Layout) {
+// meet tells the mesh which servers exist. A server's own report of its address takes precedence over the layout, which may be stale.
+func (k *reconciler) meet(l *mobulav1.Layout) {
 	known := k.mesh.Known()
 	lost := func(server string) bool {
 		r := k.health.of(server)
-		return k.Led() && !r.answered && !r.since.IsZero() && time.Since(r.since) > steadyAfter*k.net.ElectionTimeout
+		return k.HasLeader() && !r.answered && !r.since.IsZero() && time.Since(r.since) > steadyAfter*k.net.ElectionTimeout
 	}
 	for _, r := range l.GetServers() {
 		if known[r.GetId()].Address == "" || lost(r.GetId()) {
@@ -130,7 +132,7 @@ func (k *keeper) meet(l *mobulav1.Layout) {
 }
 
 // remember saves new addresses at once, and progress now and then.
-func (k *keeper) remember() {
+func (k *reconciler) remember() {
 	same := maps.EqualFunc(k.dir.read().Peers, k.mesh.Known(), func(a, b peer.Known) bool { return a.Address == b.Address })
 	if !same || time.Since(k.remembered) > rememberEvery*k.net.ElectionTimeout {
 		k.remembered = time.Now()
@@ -146,8 +148,8 @@ func inAny(groups []*group.Group, server string) bool {
 	})
 }
 
-// conclude notes in the layout which servers have joined, or left, all shards.
-func (k *keeper) conclude(l *mobulav1.Layout) error {
+// conclude updates the layout for servers that have joined or left all shards.
+func (k *reconciler) conclude(l *mobulav1.Layout) error {
 	groups := k.groups()
 	if len(groups) <= len(l.GetShards()) {
 		return nil
@@ -163,14 +165,14 @@ func (k *keeper) conclude(l *mobulav1.Layout) error {
 	}
 	for _, server := range withStatus(l, leaving) {
 		if !inAny(groups, server) {
-			bury(l, server)
+			markRemoved(l, server)
 		}
 	}
 	return nil
 }
 
-// bury makes a server one of the removed.
-func bury(l *mobulav1.Layout, server string) {
+// markRemoved moves a server to the layout's list of removed servers.
+func markRemoved(l *mobulav1.Layout, server string) {
 	l.Servers = slices.DeleteFunc(l.Servers, func(r *mobulav1.ServerRecord) bool { return r.GetId() == server })
 	if !slices.Contains(l.GetRemoved(), server) {
 		l.Removed = append(l.Removed[max(0, len(l.Removed)+1-state.MaxRemoved):], server)
@@ -183,11 +185,11 @@ type step struct {
 	server string
 }
 
-// lead takes the next step for a shard that this server leads. Its members are changed only by a layout that is known to be the newest.
-func (k *keeper) lead(ctx context.Context, number int) error {
-	if heir := k.successor(k.layout(), number); heir != "" {
+// lead takes the next step for a shard that this server leads. It changes the members only after a linearizable read of the layout.
+func (k *reconciler) lead(ctx context.Context, number int) error {
+	if target := k.successor(k.layout(), number); target != "" {
 		k.moved[number] = time.Now()
-		return k.groups()[number].HandOver(ctx, heir)
+		return k.groups()[number].TransferLeadership(ctx, target)
 	}
 	if k.nextStep(k.layout(), number) == nil {
 		return nil
@@ -202,14 +204,14 @@ func (k *keeper) lead(ctx context.Context, number int) error {
 	return nil
 }
 
-// nextStep returns the change that brings a group's members closer to the layout, or nil. A server gets its vote only when it has caught up,
-// and loses it only if a majority of the rest answers.
-func (k *keeper) nextStep(l *mobulav1.Layout, number int) *step {
+// nextStep returns the change that brings a group's members closer to the layout, or nil. A server becomes a voter only when it has caught
+// up, and is removed only if a majority of the remaining voters answers.
+func (k *reconciler) nextStep(l *mobulav1.Layout, number int) *step {
 	g, wanted := k.groups()[number], withStatus(l, joining, voting)
 	voters, learners := g.Local().Members()
 	answers := func(server string) bool { return server == k.mesh.Self() || g.KeepsUp(server) }
 	for _, server := range slices.Concat(voters, learners) {
-		// Shard 0 is left last: it is how a server learns that it shall hand the others over.
+		// A server leaves shard 0 last, because shard 0 tells it to transfer the leadership of the other shards.
 		stays := slices.Contains(wanted, server) || server == k.mesh.Self() || (number == 0 && inAny(k.groups()[1:], server))
 		if !stays && majorityWithout(voters, server, answers) {
 			return &step{g.Remove, server}
@@ -220,7 +222,7 @@ func (k *keeper) nextStep(l *mobulav1.Layout, number int) *step {
 		case slices.Contains(voters, server):
 		case !slices.Contains(learners, server):
 			k.meet(l)
-			k.remember() // From here on the server may need that one to start.
+			k.remember() // From now on this server may need the new one in order to start.
 			return &step{g.AddLearner, server}
 		case g.KeepsUp(server):
 			return &step{g.Promote, server}
@@ -244,21 +246,21 @@ func majorityWithout(voters []string, out string, answers func(string) bool) boo
 	return balance > 0
 }
 
-// successor returns the server that should lead a shard instead of this one, if any. The shards go round the servers that are well, from the leader
-// of shard 0 on. That one is not moved for balance: it has the nodes' loads in its memory.
-func (k *keeper) successor(l *mobulav1.Layout, number int) string {
+// successor returns the server that should lead a shard instead of this one, if any. The shards are assigned round-robin to the healthy
+// servers, starting with the leader of shard 0. Shard 0 is never moved for balance, because its leader holds the nodes' loads in memory.
+func (k *reconciler) successor(l *mobulav1.Layout, number int) string {
 	g, self, steady := k.groups()[number], k.mesh.Self(), steadyAfter*k.net.ElectionTimeout
 	servers := withStatus(l, voting)
 	if recordOf(l, self).GetStatus() == leaving || !k.health.fit(self) || g.Local().Full() != nil {
-		return g.Heir(func(server string) bool { return slices.Contains(servers, server) && k.health.fit(server) })
+		return g.TransferTarget(func(server string) bool { return slices.Contains(servers, server) && k.health.fit(server) })
 	}
 	servers = slices.DeleteFunc(servers, func(server string) bool {
 		return server != self && (!k.health.of(server).answered || !k.health.fit(server))
 	})
 	first := slices.Index(servers, k.zero().Leader())
-	if first < 0 || !settled(l) || time.Since(k.moved[number]) < steady {
+	if first < 0 || !converged(l) || time.Since(k.moved[number]) < steady {
 		return ""
 	}
 	due := servers[(first+number)%len(servers)]
-	return g.Heir(func(server string) bool { return server == due && time.Since(k.health.of(server).since) >= steady })
+	return g.TransferTarget(func(server string) bool { return server == due && time.Since(k.health.of(server).since) >= steady })
 }

@@ -13,14 +13,14 @@ import (
 )
 
 const (
-	// roomsMax is the most nodes in an answer.
-	roomsMax = 100
-	// tasksMax is the most tasks for which room is kept at a time.
+	// nodesMax is the maximum number of nodes in a response.
+	nodesMax = 100
+	// tasksMax is the maximum number of tasks for which one request sets capacity aside.
 	tasksMax = 1 << 20
 )
 
-// FindRoom names nodes for work.
-func (m *Members) FindRoom(r *mobulav1.FindRoomRequest) (*mobulav1.FindRoomResponse, error) {
+// SelectNodes selects nodes with capacity for work.
+func (m *Members) SelectNodes(r *mobulav1.FindRoomRequest) (*mobulav1.FindRoomResponse, error) {
 	q, err := queryOf(r)
 	if err != nil {
 		return nil, err
@@ -28,8 +28,8 @@ func (m *Members) FindRoom(r *mobulav1.FindRoomRequest) (*mobulav1.FindRoomRespo
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	found := m.cluster.Find(q)
-	if len(found) == 0 { // one that has just joined may not have beaten yet
-		m.meet()
+	if len(found) == 0 { // A node that has just joined may not have sent a heartbeat yet.
+		m.syncNodes()
 		found = m.cluster.Find(q)
 	}
 	resp := &mobulav1.FindRoomResponse{}
@@ -42,11 +42,11 @@ func (m *Members) FindRoom(r *mobulav1.FindRoomRequest) (*mobulav1.FindRoomRespo
 	return resp, nil
 }
 
-// queryOf checks a request.
+// queryOf validates a request and converts it.
 func queryOf(r *mobulav1.FindRoomRequest) (*placement.Query, error) {
 	q := &placement.Query{
 		Demand: r.GetDemand(), Fallbacks: r.GetFallbacks(),
-		Nodes: int(min(max(r.GetNodes(), 1), roomsMax)), Tasks: int(min(max(r.GetTasks(), 1), tasksMax)),
+		Nodes: int(min(max(r.GetNodes(), 1), nodesMax)), Tasks: int(min(max(r.GetTasks(), 1), tasksMax)),
 	}
 	if len(r.GetDemand()) > state.MaxLabels || len(r.GetLabels()) > state.MaxLabels || len(r.GetFallbacks()) > state.MaxLabels {
 		return nil, status.Errorf(codes.InvalidArgument, "more than %d resources, labels or fallbacks", state.MaxLabels)
@@ -85,7 +85,7 @@ func queryOf(r *mobulav1.FindRoomRequest) (*placement.Query, error) {
 	return q, nil
 }
 
-// checkDemand refuses resources that come twice, and amounts below zero.
+// checkDemand rejects duplicate resources and negative amounts.
 func checkDemand(demand []*mobulav1.Quantity) error {
 	seen := make(map[string]bool, len(demand))
 	for _, d := range demand {
