@@ -23,7 +23,7 @@ type Actor = Task
 // Object names a value: result number index of a task, or a put.
 type Object [ObjectSize]byte
 
-// Node names a node, in all its lives.
+// Node identifies a node, across all its epochs.
 type Node [16]byte
 
 // Job names the work of one driver.

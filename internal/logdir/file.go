@@ -23,7 +23,7 @@ type File struct {
 	mark  []byte // the line that says who writes, repeated at the head of the next file
 }
 
-// Create returns a log of that name. One that exists, from an earlier life of the node, goes on.
+// Create returns the log with the given name. If a previous epoch of the node left such a log, it is continued.
 func (d *Dir) Create(name string) *File { return &File{dir: d, name: name} }
 
 // TaskMark returns the line that says which task, "" for none, writes what follows, and what it is called.

@@ -258,14 +258,14 @@ func names(t *testing.T, d *Dir, pattern string) string {
 	return strings.Join(list, " ")
 }
 
-func TestALogGoesOnInTheNextLifeOfTheNode(t *testing.T) {
+func TestALogContinuesAfterTheNodeRestarts(t *testing.T) {
 	t.Parallel()
 	d := openDir(t, Limits{FileBytes: 100})
 	var want string
 	for i := range 5 {
 		f := d.Create("node.log")
 		for j := range 6 {
-			line := fmt.Sprintf("life %d line %d\n", i, j)
+			line := fmt.Sprintf("boot %d line %d\n", i, j)
 			want += line
 			if _, err := f.Write([]byte(line)); err != nil {
 				t.Fatal(err)

@@ -11,6 +11,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/mobula-dev/mobula/internal/descriptor"
 )
 
 var (
@@ -84,13 +86,18 @@ func (m *Mapper) mapFile(segment uint32, f *os.File, length uint64, check func(*
 	if _, ok := (*m.table.Load())[segment]; ok {
 		return nil
 	}
-	data, err := unix.Mmap(int(f.Fd()), 0, int(length), unix.PROT_READ, unix.MAP_SHARED)
+	data, err := mapShared(f, length, unix.PROT_READ)
 	if err != nil {
 		return fmt.Errorf("map segment %d: %w", segment, os.NewSyscallError("mmap", err))
 	}
 	advise(data)
 	m.replace(func(t map[uint32]*mapping) { t[segment] = &mapping{data: data} })
 	return nil
+}
+
+// mapShared maps the first length bytes of a file.
+func mapShared(f *os.File, length uint64, protection int) ([]byte, error) {
+	return descriptor.Get(f, func(fd int) ([]byte, error) { return unix.Mmap(fd, 0, int(length), protection, unix.MAP_SHARED) })
 }
 
 // replace changes a copy of the table. mu is held.

@@ -8,6 +8,8 @@ import (
 	"sync"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/mobula-dev/mobula/internal/descriptor"
 )
 
 // neededSeals are those without which a reader is in danger: a file that shrinks kills whoever reads behind its new end.
@@ -78,7 +80,7 @@ func seal(f *os.File) error {
 }
 
 func setSeals(f *os.File, seals int) error {
-	_, err := unix.FcntlInt(f.Fd(), unix.F_ADD_SEALS, seals)
+	_, err := descriptor.Fcntl(f, unix.F_ADD_SEALS, seals)
 	return os.NewSyscallError("fcntl F_ADD_SEALS", err)
 }
 
@@ -92,7 +94,7 @@ func checkSeals(f *os.File) error {
 	if err != nil {
 		return err
 	}
-	seals, err := unix.FcntlInt(f.Fd(), unix.F_GET_SEALS, 0)
+	seals, err := descriptor.Fcntl(f, unix.F_GET_SEALS, 0)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrUntrusted, os.NewSyscallError("fcntl F_GET_SEALS", err))
 	}
@@ -103,7 +105,7 @@ func checkSeals(f *os.File) error {
 		return fmt.Errorf("%w: seals are %#x, without %#x", ErrUntrusted, seals, missing)
 	}
 	var fs unix.Statfs_t
-	if err := retry(func() error { return unix.Fstatfs(int(f.Fd()), &fs) }); err != nil {
+	if err := descriptor.Use(f, func(fd int) error { return retry(func() error { return unix.Fstatfs(fd, &fs) }) }); err != nil {
 		return fmt.Errorf("%w: %w", ErrUntrusted, os.NewSyscallError("fstatfs", err))
 	}
 	if fs.Type != unix.TMPFS_MAGIC {
@@ -126,7 +128,9 @@ func back(f *os.File, data []byte, offset, n uint64) error {
 	if k.hugeByFault && populate(data, offset, n) == nil {
 		return nil
 	}
-	err = retry(func() error { return unix.Fallocate(int(f.Fd()), 0, int64(offset), int64(n)) })
+	err = descriptor.Use(f, func(fd int) error {
+		return retry(func() error { return unix.Fallocate(fd, 0, int64(offset), int64(n)) })
+	})
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrNoMemory, os.NewSyscallError("fallocate", err))
 	}

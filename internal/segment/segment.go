@@ -101,7 +101,7 @@ func newSegment(f *os.File, length uint64) (*Segment, error) {
 	if err := f.Truncate(int64(length)); err != nil {
 		return nil, err
 	}
-	data, err := unix.Mmap(int(f.Fd()), 0, int(length), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+	data, err := mapShared(f, length, unix.PROT_READ|unix.PROT_WRITE)
 	if err != nil {
 		return nil, os.NewSyscallError("mmap", err)
 	}

@@ -3,18 +3,17 @@ package telemetry
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"net/url"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
 	"go.opentelemetry.io/otel"
 )
-
-// userAgent is how the exporter names itself to the collector.
-const userAgent = "mobula-otlp-exporter"
 
 // exportTimeoutMS is the default of OTEL_EXPORTER_OTLP_TIMEOUT in milliseconds.
 const exportTimeoutMS = 10_000
@@ -23,7 +22,7 @@ const exportTimeoutMS = 10_000
 type delivery struct {
 	// headers go with every request.
 	headers map[string]string
-	// timeout bounds the answer of the collector; 0 sets no bound.
+	// timeout bounds one attempt to send a batch; 0 sets no bound.
 	timeout time.Duration
 	// gzip is whether batches are compressed.
 	gzip bool
@@ -34,6 +33,9 @@ type delivery struct {
 // readDelivery reads how batches are sent to an end point. What the user's trust or identity rests on is an error when it cannot be had.
 func readDelivery(endpoint string) (delivery, error) {
 	d := delivery{headers: readHeaders(), timeout: readTimeout()}
+	if u, err := url.Parse(endpoint); err == nil && u.User != nil {
+		addBasicAuth(d.headers, u.User)
+	}
 	switch name, compression := exporterEnv("COMPRESSION"); compression {
 	case "gzip":
 		d.gzip = true
@@ -44,6 +46,17 @@ func readDelivery(endpoint string) (delivery, error) {
 	var err error
 	d.tls, err = readTLS(strings.HasPrefix(endpoint, "https:"))
 	return d, err
+}
+
+// addBasicAuth sends the user and password of the endpoint's URL as an Authorization header, unless headers already has one.
+func addBasicAuth(headers map[string]string, user *url.Userinfo) {
+	for name := range headers {
+		if strings.EqualFold(name, "Authorization") {
+			return
+		}
+	}
+	password, _ := user.Password()
+	headers["Authorization"] = "Basic " + base64.StdEncoding.EncodeToString([]byte(user.Username()+":"+password))
 }
 
 // readTimeout reads the time limit.
@@ -67,16 +80,53 @@ func readHeaders() map[string]string {
 		return headers
 	}
 	for i, pair := range strings.Split(raw, ",") {
-		name, value, ok := strings.Cut(pair, "=")
-		name = strings.TrimSpace(name)
-		value, err := url.PathUnescape(value)
-		if !ok || err != nil || name == "" || strings.Trim(name, tokenChars) != "" {
+		name, value, ok := parseHeader(pair)
+		if !ok {
 			otel.Handle(fmt.Errorf("%s: header %d is not like name=value: it is left out", variable, i+1))
 			continue
 		}
-		headers[name] = strings.TrimSpace(value)
+		headers[name] = value
 	}
 	return headers
+}
+
+// parseHeader parses one "name=value" pair.
+func parseHeader(pair string) (name, value string, ok bool) {
+	name, value, ok = strings.Cut(pair, "=")
+	name = strings.TrimSpace(name)
+	value, err := url.PathUnescape(value)
+	return name, strings.TrimSpace(value), ok && err == nil && name != "" && strings.Trim(name, tokenChars) == ""
+}
+
+// cleanEnv removes malformed headers from the environment and adds the scheme to an endpoint that needs one, until restore is called.
+//
+// OpenTelemetry's exporters always parse these variables, and print what they cannot parse. That would show the secret in a malformed
+// header, and report an error for the valid endpoint "10.0.0.1:4317". The cleaned values mean the same as the user's values, so other
+// goroutines may read either. Well-formed variables are not written.
+func cleanEnv() (restore func()) {
+	original := map[string]string{}
+	replace := func(name, value string) {
+		if value != env(name) {
+			original[name] = os.Getenv(name)
+			_ = os.Setenv(name, value) // The name is a constant, and the value comes from the environment.
+		}
+	}
+	for _, prefix := range []string{"OTEL_EXPORTER_OTLP_", "OTEL_EXPORTER_OTLP_TRACES_"} {
+		pairs := slices.DeleteFunc(strings.Split(env(prefix+"HEADERS"), ","), func(pair string) bool {
+			_, _, ok := parseHeader(pair)
+			return !ok
+		})
+		replace(prefix+"HEADERS", strings.Join(pairs, ","))
+		endpoint := env(prefix + "ENDPOINT")
+		if _, err := url.Parse(endpoint); err != nil && !strings.Contains(endpoint, "://") {
+			replace(prefix+"ENDPOINT", schemeOfBare()+"://"+endpoint)
+		}
+	}
+	return func() {
+		for name, value := range original {
+			_ = os.Setenv(name, value) // The variable had this value before.
+		}
+	}
 }
 
 // readTLS reads the certificates: the collector's authority and our own identity. It returns nil when neither is set.

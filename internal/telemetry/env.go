@@ -78,7 +78,7 @@ func readEndpoint() (protocol, endpoint string, err error) {
 	case "":
 		protocol = protocolGRPC
 		// 4318 is the port that is registered for OTLP over HTTP.
-		if strings.HasSuffix(raw, ":4318") || strings.Contains(raw, ":4318/") {
+		if strings.HasSuffix(raw, ":4318") || strings.Contains(raw, ":4318/") || strings.Contains(raw, ":4318?") {
 			protocol = protocolHTTP
 		}
 	default:

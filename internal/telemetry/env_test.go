@@ -23,6 +23,7 @@ func TestEnvironmentDecides(t *testing.T) {
 		"end point":                  {env: map[string]string{endpoint: " http://c:4317 "}, wantProtocol: "grpc", want: "http://c:4317"},
 		"end point for traces wins":  {env: map[string]string{endpoint: "http://c:4317", tracesEndpoint: "https://d:1"}, wantProtocol: "grpc", want: "https://d:1"},
 		"port of HTTP":               {env: map[string]string{endpoint: "http://c:4318"}, wantProtocol: "http/protobuf", want: "http://c:4318/v1/traces"},
+		"port of HTTP and a query":   {env: map[string]string{endpoint: "http://u:p@c:4318?t=1"}, wantProtocol: "http/protobuf", want: "http://u:p@c:4318/v1/traces?t=1"},
 		"base path of HTTP":          {env: map[string]string{endpoint: "https://c/otlp/", protocol: "http/protobuf"}, wantProtocol: "http/protobuf", want: "https://c/otlp/v1/traces"},
 		"path for traces is as it is": {
 			env:          map[string]string{tracesEndpoint: "http://c:4318/in", "OTEL_EXPORTER_OTLP_TRACES_PROTOCOL": "http/json"},

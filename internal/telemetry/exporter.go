@@ -4,146 +4,92 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
+	"reflect"
+	"slices"
 	"sync"
 	"time"
 
 	"go.opentelemetry.io/otel"
+	"go.opentelemetry.io/otel/exporters/otlp/otlptrace"
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
-	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
-	"google.golang.org/protobuf/proto"
 )
 
-// The exporter is our own, because OpenTelemetry's link the collector's service, with its gateway and all that this needs: some 0.75 MB in every
-// user's program. The service's request, ExportTraceServiceRequest, has the wire form of TracesData, which costs nothing of that.
-
-// requestMax is the largest batch in bytes, before compression, that is sent: OpenTelemetry's default.
-const requestMax = 64 << 20
-
-// The pauses between attempts are OpenTelemetry's: each half as long again as the one before, up to backoffMax, and drawn from within
-// half of that above and below. There is none when retryMax have passed since the first attempt.
+// The pause between two attempts to send a batch grows from pauseFirst to pauseMax. OpenTelemetry's defaults of 5 and 30 seconds are too
+// long: a program that exits waits only closeTimeout for its spans, and a collector often restarts within a second.
 const (
-	backoffFirst = 5 * time.Second
-	backoffMax   = 30 * time.Second
-	retryMax     = time.Minute
+	pauseFirst = 250 * time.Millisecond
+	pauseMax   = 3 * time.Second
 )
 
-// sender sends batches to one collector. Its methods do not overlap.
-type sender interface {
-	// send makes one attempt. The error is a *retryError when another one may help.
-	send(ctx context.Context, batch *tracepb.TracesData) (reply, error)
-	// close lets go of the connections.
-	close() error
-}
-
-// reply is what a collector says about a batch that it took.
-type reply struct {
-	// rejected counts the spans that it did not take after all.
-	rejected int64
-	// message says why; without rejected spans it is a warning.
-	message string
-}
-
-// retryError is a failure that may pass.
-type retryError struct {
+// rejectedError reports that the collector accepted only a part of a batch.
+type rejectedError struct {
 	error
-	// after is the shortest wait before the next attempt that the collector asks for.
-	after time.Duration
+	// rejected is the number of spans that the collector did not accept.
+	rejected int64
 }
 
-// Unwrap returns the failure.
-func (e *retryError) Unwrap() error { return e.error }
-
-// rejectedError is the failure of a part of a batch; the collector took the rest.
-type rejectedError struct{ reply }
-
-// Error returns the collector's words.
-func (e *rejectedError) Error() string {
-	return fmt.Sprintf("the collector rejected %d spans: %s", e.rejected, e.message)
-}
-
-// otlpExporter exports spans over OTLP. Its methods do not overlap: the queue's goroutine calls them.
+// otlpExporter is OpenTelemetry's exporter, with errors that tell the queue how many spans were lost.
 type otlpExporter struct {
-	sender sender
-	// timeout bounds an export with all its attempts; 0 leaves that to the caller's context.
-	timeout time.Duration
-	// warn reports the collector's first warning; later ones would say the same with every batch.
+	*otlptrace.Exporter
+	// warn reports the collector's first warning. Later warnings would repeat it with every batch.
 	warn sync.Once
 }
 
-// newExporter makes the exporter of the settings. It connects with the first batch, not before.
-func newExporter(s settings) (sdktrace.SpanExporter, error) {
+// newExporter creates the exporter that the settings describe. It connects when it sends the first batch.
+func newExporter(ctx context.Context, s settings) (sdktrace.SpanExporter, error) {
 	d, err := readDelivery(s.endpoint)
 	if err != nil {
 		return nil, err
 	}
-	if s.protocol != protocolGRPC {
-		h, err := newHTTPSender(s, d)
-		if err != nil {
-			return nil, fmt.Errorf("make OTLP exporter over HTTP: %w", err)
-		}
-		// As in OpenTelemetry's exporter, the time limit is that of each attempt.
-		return &otlpExporter{sender: h}, nil
+	newClient := newHTTPClient
+	if s.protocol == protocolGRPC {
+		newClient = newGRPCClient
 	}
-	g, err := newGRPCSender(s, d)
+	restore := cleanEnv()
+	client, err := newClient(s, d)
+	restore()
 	if err != nil {
-		return nil, fmt.Errorf("make OTLP exporter over gRPC: %w", err)
+		return nil, fmt.Errorf("create OTLP exporter: %w", err)
 	}
-	return &otlpExporter{sender: g, timeout: d.timeout}, nil
+	exporter, err := otlptrace.New(context.WithoutCancel(ctx), client)
+	if err != nil {
+		return nil, fmt.Errorf("start OTLP exporter: %w", err)
+	}
+	return &otlpExporter{Exporter: exporter}, nil
 }
 
-// ExportSpans sends one batch, if need be with several attempts.
+// ExportSpans sends one batch. It retries until the collector accepts or refuses the batch, or until ctx is done.
 func (e *otlpExporter) ExportSpans(ctx context.Context, spans []sdktrace.ReadOnlySpan) error {
-	batch := encode(spans)
-	if size := proto.Size(batch); size > requestMax {
-		return fmt.Errorf("batch has %d bytes, more than %d", size, requestMax)
-	}
-	if e.timeout > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, e.timeout)
-		defer cancel()
-	}
-	r, err := e.deliver(ctx, batch)
+	err := e.Exporter.ExportSpans(ctx, spans)
+	rejected, partial := rejectedSpans(err)
 	switch {
-	case err != nil:
+	case !partial:
 		return err
-	case r.rejected > 0:
-		return &rejectedError{r}
-	case r.message != "":
-		e.warn.Do(func() { otel.Handle(fmt.Errorf("the OTLP collector took the spans and warns: %.300q", r.message)) })
-	}
-	return nil
-}
-
-// Shutdown closes the connections to the collector.
-func (e *otlpExporter) Shutdown(context.Context) error { return e.sender.close() }
-
-// deliver sends the batch until the collector takes it, refuses it for good, or the time is up.
-func (e *otlpExporter) deliver(ctx context.Context, batch *tracepb.TracesData) (reply, error) {
-	begin := time.Now()
-	for interval := backoffFirst; ; interval = min(interval*3/2, backoffMax) {
-		r, err := e.sender.send(ctx, batch)
-		retry, ok := errors.AsType[*retryError](err)
-		if !ok {
-			return r, err
-		}
-		if ctx.Err() != nil || retry.after > retryMax-time.Since(begin) {
-			return reply{}, err
-		}
-		if !pause(ctx, max(retry.after, interval/2+rand.N(interval))) { //nolint:gosec // a pause has to be unlike others, not secret
-			return reply{}, err
-		}
+	case rejected > 0:
+		return &rejectedError{error: err, rejected: rejected}
+	default:
+		e.warn.Do(func() {
+			otel.Handle(fmt.Errorf("the OTLP collector accepted the spans with a warning: %.300q", err.Error()))
+		})
+		return nil
 	}
 }
 
-// pause waits, and says whether ctx lasted that long.
-func pause(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
+// rejectedSpans finds a partial success among the causes of err, and returns the number of spans that the collector rejected. The
+// exporters keep that error's type in their internal packages, so only reflection can read it. A test checks this for each protocol.
+func rejectedSpans(err error) (rejected int64, partial bool) {
+	for causes := []error{err}; len(causes) > 0; causes = causes[1:] {
+		cause := causes[0]
+		if v := reflect.ValueOf(cause); v.Kind() == reflect.Struct && v.Type().Name() == "PartialSuccess" {
+			if count := v.FieldByName("RejectedItems"); count.CanInt() {
+				return count.Int(), true
+			}
+		}
+		if joined, ok := cause.(interface{ Unwrap() []error }); ok {
+			causes = slices.Concat(causes, joined.Unwrap())
+		} else if next := errors.Unwrap(cause); next != nil {
+			causes = append(causes, next)
+		}
 	}
+	return 0, false
 }

@@ -3,133 +3,129 @@ package telemetry
 import (
 	"bytes"
 	"compress/gzip"
+	"crypto/tls"
 	"encoding/base64"
 	"encoding/hex"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
-	"github.com/google/go-cmp/cmp"
-	sdktrace "go.opentelemetry.io/otel/sdk/trace"
-	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 	collectorpb "go.opentelemetry.io/proto/otlp/collector/trace/v1"
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
-	"pgregory.net/rapid"
 )
 
-// post sends one span over HTTP, in one attempt, to a collector that answers as handler does.
-func post(t *testing.T, handler http.HandlerFunc) (reply, error) {
+// flushToHTTP sends three spans to a collector that answers as handler does. The endpoint has a user and a query.
+func flushToHTTP(t *testing.T, handler http.HandlerFunc) (Stats, error) {
 	t.Helper()
 	server := httptest.NewServer(handler)
-	defer server.Close()
-	h, err := newHTTPSender(settings{protocol: protocolHTTP, endpoint: server.URL + "/v1/traces"}, delivery{timeout: 10 * time.Second})
-	if err != nil {
-		t.Fatal(err)
+	t.Cleanup(server.Close)
+	t.Setenv("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "http://me:s3cret%2F@"+server.Listener.Addr().String()+"/a%2Fb?token=s3cret&x=%20")
+	t.Setenv("OTEL_EXPORTER_OTLP_PROTOCOL", protocolHTTP)
+	tracer := mustOpen(t, Config{})
+	for range 3 {
+		tracer.Emit(&Span{Op: Queue, Start: 1, End: 2})
 	}
-	r, err := h.send(t.Context(), encode([]sdktrace.ReadOnlySpan{sampled()}))
-	if err := h.close(); err != nil {
-		t.Error(err)
-	}
-	return r, err
+	err := tracer.Flush(waitContext(t))
+	return tracer.Stats(), err
 }
 
-func TestAnswersOverHTTPAreThoseOfTheSpecification(t *testing.T) {
-	t.Parallel()
-	partial := wire(&collectorpb.ExportTraceServiceResponse{
-		PartialSuccess: &collectorpb.ExportTracePartialSuccess{RejectedSpans: 2, ErrorMessage: "why"},
-	})
-	tests := map[string]struct {
-		status             int
-		kind, after, body  string
-		want               reply
-		retry, fail        bool
-		wantAfter          time.Duration
-		wantErrorToContain string
-	}{
-		"taken":                       {status: 200, kind: typeProtobuf},
-		"taken, says a proxy":         {status: 202, kind: "text/html", body: "<b>"},
-		"partly taken":                {status: 200, kind: typeProtobuf, body: partial, want: reply{2, "why"}},
-		"partly taken, JSON":          {status: 200, kind: typeJSON + "; charset=utf-8", body: `{"partialSuccess":{"rejectedSpans":"2","errorMessage":"why"}}`, want: reply{2, "why"}},
-		"partly taken, JSON's number": {status: 200, kind: typeJSON, body: `{"partialSuccess":{"rejectedSpans":2}}`, want: reply{rejected: 2}},
-		"taken, JSON":                 {status: 200, kind: typeJSON, body: `{"partialSuccess":null}`},
-		"taken, empty JSON":           {status: 200, kind: typeJSON},
-		"garbage":                     {status: 200, kind: typeProtobuf, body: "\x0a", fail: true},
-		"garbage, JSON":               {status: 200, kind: typeJSON, body: "{", fail: true},
-		"garbage, JSON's number":      {status: 200, kind: typeJSON, body: `{"partialSuccess":{"rejectedSpans":1.5}}`, fail: true},
-		"endless":                     {status: 200, kind: typeProtobuf, body: strings.Repeat("\x00", responseMax+1), fail: true},
-		"bad request":                 {status: 400, after: "5", body: "no such field", fail: true, wantErrorToContain: "400 Bad Request: no such field"},
-		"internal":                    {status: 500, fail: true},
-		"too many":                    {status: 429, after: "7", retry: true, wantAfter: 7 * time.Second},
-		"unavailable":                 {status: 503, after: "soon", retry: true, wantErrorToContain: "503 Service Unavailable"},
-		"bad gateway":                 {status: 502, retry: true},
-		"gateway timeout":             {status: 504, after: "-1", retry: true},
+func TestAnswersOverHTTPAreCounted(t *testing.T) { //nolint:paralleltest // It sets variables.
+	const protobuf = "application/x-protobuf"
+	partial := func(rejected int64) string {
+		b, err := proto.Marshal(&collectorpb.ExportTraceServiceResponse{
+			PartialSuccess: &collectorpb.ExportTracePartialSuccess{RejectedSpans: rejected, ErrorMessage: "why"},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(b)
 	}
-	for name, test := range tests {
+	for name, test := range map[string]struct {
+		// status, kind and body are the first answer. Later requests succeed.
+		status     int
+		kind, body string
+		failed     uint64
+		wantError  string
+	}{
+		"accepted":                {status: 200, kind: protobuf},
+		"accepted by a proxy":     {status: 202, kind: "text/html", body: "<b>"},
+		"accepted with a warning": {status: 200, kind: protobuf, body: partial(0)},
+		"partly accepted":         {200, protobuf, partial(2), 2, "export 2 spans"},
+		"too many rejected":       {200, protobuf, partial(1 << 62), 3, "export 3 spans"},
+		"partly accepted, JSON":   {200, "application/json; charset=utf-8", `{"partialSuccess":{"rejectedSpans":"2","errorMessage":"why"}}`, 2, "why"},
+		"bad request":             {400, "text/plain", "no such field", 3, "no such field"},
+		"too many requests":       {status: 429},
+		"unavailable":             {status: 503},
+	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			got, err := post(t, func(w http.ResponseWriter, _ *http.Request) {
-				w.Header().Set("Content-Type", test.kind)
-				if test.after != "" {
-					w.Header().Set("Retry-After", test.after)
+			clearEnv(t)
+			var requests atomic.Int32
+			got, err := flushToHTTP(t, func(w http.ResponseWriter, _ *http.Request) {
+				if requests.Add(1) == 1 {
+					w.Header().Set("Content-Type", test.kind)
+					w.WriteHeader(test.status)
+					_, _ = io.WriteString(w, test.body) // The counts show whether the body arrived.
 				}
-				w.WriteHeader(test.status)
-				_, _ = io.WriteString(w, test.body) // the client may have had enough
 			})
-			retry, ok := errors.AsType[*retryError](err)
-			if ok != test.retry || (err != nil) != (test.retry || test.fail) || got != test.want {
-				t.Fatalf("got %+v, %v, want %+v", got, err, test)
+			if want := (Stats{Exported: 3 - test.failed, Failed: test.failed}); got != want {
+				t.Errorf("stats are %+v, want %+v", got, want)
 			}
-			if ok && retry.after != test.wantAfter || err != nil && !strings.Contains(err.Error(), test.wantErrorToContain) {
-				t.Errorf("error is %v, want it to wait %v and to say %q", err, test.wantAfter, test.wantErrorToContain)
+			if text := fmt.Sprint(err); (err != nil) != (test.failed > 0) || !strings.Contains(text, test.wantError) || strings.Contains(text, "s3cret") {
+				t.Errorf("Flush returned %v, want %q and no secret", err, test.wantError)
 			}
 		})
 	}
 }
 
-func TestRetryAfterIsReadAsSecondsOrDate(t *testing.T) {
-	t.Parallel()
-	for header, want := range map[string]time.Duration{
-		"": 0, "0": 0, "90": 90 * time.Second, "-1": 0, "99999999999999999999": 0, "1.5": 0, "Thu, 01 Jan 1970 00:00:00 GMT": 0,
+func TestUserAndQueryOfTheEndpointReachTheCollector(t *testing.T) { //nolint:paralleltest // It sets variables.
+	for headers, authorization := range map[string]string{
+		"":                         "Basic " + base64.StdEncoding.EncodeToString([]byte("me:s3cret/")),
+		"authorization=Bearer%20x": "Bearer x",
 	} {
-		if got := retryAfter(header); got != want {
-			t.Errorf("%q is %v, want %v", header, got, want)
+		clearEnv(t)
+		t.Setenv("OTEL_EXPORTER_OTLP_HEADERS", headers)
+		_, err := flushToHTTP(t, func(w http.ResponseWriter, r *http.Request) {
+			switch {
+			case r.Header.Get("Authorization") != authorization:
+				http.Error(w, r.Header.Get("Authorization"), http.StatusUnauthorized)
+			case r.RequestURI == "/a%2Fb?token=s3cret&x=%20":
+				http.Redirect(w, r, "/moved", http.StatusTemporaryRedirect)
+			case r.RequestURI != "/moved":
+				http.Error(w, r.RequestURI, http.StatusNotFound)
+			}
+		})
+		if err != nil {
+			t.Errorf("with the headers %q: %v", headers, err)
 		}
-	}
-	if got := retryAfter(time.Now().Add(time.Hour).UTC().Format(http.TimeFormat)); got < 59*time.Minute || got > time.Hour {
-		t.Errorf("date in an hour is %v", got)
 	}
 }
 
-func TestAttemptThatTimesOutOverHTTPMayBeRepeatedAndOneThatIsRefusedMayNot(t *testing.T) {
-	t.Parallel()
-	release := make(chan struct{})
-	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { <-release }))
-	h, err := newHTTPSender(settings{protocol: protocolHTTP, endpoint: server.URL}, delivery{timeout: time.Millisecond})
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, err = h.send(t.Context(), &tracepb.TracesData{})
-	if _, ok := errors.AsType[*retryError](err); !ok {
-		t.Errorf("time out gives %v, want one that may pass", err)
-	}
-	close(release)
-	server.Close()
-	h.client.Timeout = 10 * time.Second
-	_, err = h.send(t.Context(), &tracepb.TracesData{})
-	if _, ok := errors.AsType[*retryError](err); ok || err == nil {
-		t.Errorf("refused connection gives %v, want one that lasts", err)
-	}
-	if err := h.close(); err != nil {
-		t.Error(err)
+func TestUnknownCertificateOverHTTPIsNotRetried(t *testing.T) {
+	clearEnv(t)
+	var hellos atomic.Int32
+	server := httptest.NewUnstartedServer(http.NotFoundHandler())
+	server.Config.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)
+	server.TLS = &tls.Config{MinVersion: tls.VersionTLS12, GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+		hellos.Add(1)
+		return nil, nil //nolint:nilnil // crypto/tls then keeps the server's configuration.
+	}}
+	server.StartTLS()
+	defer server.Close()
+	t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", server.URL+"?token=s3cret")
+	t.Setenv("OTEL_EXPORTER_OTLP_PROTOCOL", protocolHTTP)
+	tracer := mustOpen(t, Config{})
+	tracer.Emit(&Span{Op: Queue, Start: 1, End: 2})
+	text := fmt.Sprint(tracer.Flush(waitContext(t)))
+	if !strings.Contains(text, "certificate") || strings.Contains(text, "s3cret") || hellos.Load() != 1 {
+		t.Errorf("Flush returned %s after %d attempts, want an error about the certificate after one attempt", text, hellos.Load())
 	}
 }
 
@@ -144,7 +140,7 @@ func TestExportsJSONOverHTTPSWithBothSidesCertificates(t *testing.T) {
 			return
 		}
 		b, err := io.ReadAll(z)
-		if err != nil || r.URL.Path != "/in" || r.Header.Get("Content-Type") != typeJSON || r.Header.Get("X-Key") != "s" {
+		if err != nil || r.URL.Path != "/in" || r.Header.Get("Content-Type") != "application/json" || r.Header.Get("X-Key") != "s" {
 			http.Error(w, fmt.Sprint(err, r.URL, r.Header), http.StatusBadRequest)
 			return
 		}
@@ -164,55 +160,9 @@ func TestExportsJSONOverHTTPSWithBothSidesCertificates(t *testing.T) {
 	t.Setenv("OTEL_EXPORTER_OTLP_COMPRESSION", "gzip")
 	id.setEnv(t)
 	exportOne(t)
-	if spans := got.Load().GetResourceSpans()[0].GetScopeSpans()[0].GetSpans(); len(spans) != 1 || spans[0].GetName() != "queue" {
+	if spans := got.Load().GetResourceSpans()[0].GetScopeSpans()[0].GetSpans(); len(spans) != 1 || spans[0].GetName() != "queue" || len(spans[0].GetTraceId()) != 16 {
 		t.Errorf("collector got %v", spans)
 	}
-}
-
-func TestJSONHasHexadecimalIDsAndNumbersForEnums(t *testing.T) {
-	t.Parallel()
-	span := &tracepb.Span{
-		TraceId: bytes.Repeat([]byte{0xab}, 16), SpanId: bytes.Repeat([]byte{1}, 8), ParentSpanId: bytes.Repeat([]byte{0xff}, 8),
-		Kind: tracepb.Span_SPAN_KIND_SERVER, EndTimeUnixNano: 1 << 60,
-	}
-	b, err := marshalJSON(&tracepb.TracesData{ResourceSpans: []*tracepb.ResourceSpans{{ScopeSpans: []*tracepb.ScopeSpans{{Spans: []*tracepb.Span{span}}}}}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	var got, want any
-	if err := json.Unmarshal(b, &got); err != nil {
-		t.Fatal(err)
-	}
-	if err := json.Unmarshal([]byte(`{"resourceSpans":[{"scopeSpans":[{"spans":[{
-		"traceId":"abababababababababababababababab","spanId":"0101010101010101","parentSpanId":"ffffffffffffffff",
-		"kind":2,"endTimeUnixNano":"1152921504606846976"}]}]}]}`), &want); err != nil {
-		t.Fatal(err)
-	}
-	if diff := cmp.Diff(want, got); diff != "" {
-		t.Errorf("JSON differs (-want +got):\n%s", diff)
-	}
-}
-
-func TestJSONIsTheBatch(t *testing.T) {
-	t.Parallel()
-	rapid.Check(t, func(t *rapid.T) {
-		batch := encode(tracetest.SpanStubs(rapid.SliceOfN(rapid.Custom(drawStub), 0, 2).Draw(t, "spans")).Snapshots())
-		before := proto.CloneOf(batch)
-		b, err := marshalJSON(batch)
-		if err != nil {
-			t.Fatal(err)
-		}
-		got, err := unmarshalJSON(b)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if diff := difference(batch, got); diff != "" {
-			t.Fatalf("JSON has another batch (-sent +got):\n%s", diff)
-		}
-		if diff := difference(before, batch); diff != "" {
-			t.Fatalf("the batch was changed:\n%s", diff)
-		}
-	})
 }
 
 // unmarshalJSON reads OTLP's JSON by way of protobuf's.

@@ -28,8 +28,6 @@ const (
 	Submit Op = iota + 1
 	// Queue is the wait at a node, from the arrival of the call to its dispatch to a worker or to another node, where it queues again.
 	Queue
-	// Fetch is the fetch of arguments that are not where the task runs.
-	Fetch
 	// Run is the run of the user's function.
 	Run
 )
@@ -41,8 +39,6 @@ func (o Op) String() string {
 		return "submit"
 	case Queue:
 		return "queue"
-	case Fetch:
-		return "fetch"
 	case Run:
 		return "run"
 	default:
@@ -87,9 +83,6 @@ type Attributes struct {
 	CallSite string
 	// Queued is how long the task waited at the node for resources, a worker and its turn, for a Queue and a Run.
 	Queued time.Duration
-	// Objects and Bytes are how much a Fetch fetched.
-	Objects int
-	Bytes   uint64
 	// Link is the traceparent of a related span: for a call of an actor's method, that of the actor's creation.
 	Link string
 }
@@ -170,15 +163,12 @@ func (a *Attributes) keyValues(own *own) []attribute.KeyValue {
 	str("mobula.name", a.Name)
 	str("mobula.call_site", a.CallSite)
 	num("mobula.queue_ns", int64(a.Queued))
-	num("mobula.fetch.objects", int64(a.Objects))
-	num("mobula.fetch.bytes", int64(a.Bytes))
 	return kvs
 }
 
-// name returns the name of a span: the operation and the function without its directories, such as "run linalg.Multiply". A fetch is
-// just that, whatever the function.
+// name returns the name of a span: the operation and the function without its directories, such as "run linalg.Multiply".
 func (a *Attributes) name(op Op) string {
-	if a.Function == "" || op == Fetch {
+	if a.Function == "" {
 		return op.String()
 	}
 	// The type arguments of a generic function have paths of their own.

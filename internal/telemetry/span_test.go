@@ -67,7 +67,7 @@ func drawSpan(t *rapid.T) Span {
 	text := rapid.StringN(0, 2*textMax, -1)
 	moment := rapid.Int64Range(0, 1<<62)
 	s := Span{
-		Op:          rapid.SampledFrom([]Op{Submit, Queue, Fetch, Run}).Draw(t, "op"),
+		Op:          rapid.SampledFrom([]Op{Submit, Queue, Run}).Draw(t, "op"),
 		Traceparent: goodParent,
 		Tracestate:  rapid.SampledFrom([]string{"", "a=1,b=2", "="}).Draw(t, "tracestate"),
 		Start:       moment.Draw(t, "start"),
@@ -80,7 +80,6 @@ func drawSpan(t *rapid.T) Span {
 			Name:        text.Draw(t, "name"),
 			CallSite:    text.Draw(t, "callSite"),
 			Queued:      time.Duration(moment.Draw(t, "queued")),
-			Bytes:       rapid.Uint64().Draw(t, "bytes"),
 			Incarnation: rapid.Uint32().Draw(t, "incarnation"),
 			Link:        rapid.SampledFrom([]string{"", goodParent, "forged"}).Draw(t, "link"),
 		},

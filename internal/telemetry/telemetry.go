@@ -100,7 +100,7 @@ func Open(ctx context.Context, cfg Config) (*Tracer, error) {
 	if !on {
 		return off, nil
 	}
-	exporter, err := newExporter(s)
+	exporter, err := newExporter(ctx, s)
 	if err != nil {
 		return off, fmt.Errorf("open tracing: %w", err)
 	}

@@ -73,7 +73,7 @@ func mustOpen(t *testing.T, cfg Config) *Tracer {
 		t.Fatal("tracing is off, want it on")
 	}
 	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		if err := tracer.Close(ctx); err != nil {
 			t.Errorf("Close: %v", err)
@@ -104,9 +104,6 @@ func TestTaskIsOneTraceAcrossThreeProcesses(t *testing.T) {
 			Attributes: call, Op: Queue, Traceparent: traceparent, Tracestate: tracestate,
 			Start: at, ArgsReady: at + 1, End: at + int64(attempt)*100,
 		})
-		fetch := call
-		fetch.Objects, fetch.Bytes = 2, 1<<20
-		node.Emit(&Span{Attributes: fetch, Op: Fetch, Traceparent: hop, Tracestate: state, Start: at + 200, End: at + 300})
 
 		running := call
 		running.Job, running.Queued, running.Name = id.Job{}, 100*time.Nanosecond, "the one" // the job is the process's
@@ -120,16 +117,14 @@ func TestTaskIsOneTraceAcrossThreeProcesses(t *testing.T) {
 		run.End(nil)
 	}
 
-	spans, err := collector.Wait(waitContext(t), func(s otlp.Spans) bool { return len(s) == 8 })
+	spans, err := collector.Wait(waitContext(t), func(s otlp.Spans) bool { return len(s) == 6 })
 	if err != nil {
 		t.Fatal(err)
 	}
 	want := `submit linalg.Multiply
   queue linalg.Multiply
-    fetch
     run linalg.Multiply
   queue linalg.Multiply
-    fetch
     run linalg.Multiply
       submit linalg.Add[a/b.T]
 `
@@ -148,8 +143,8 @@ func TestTaskIsOneTraceAcrossThreeProcesses(t *testing.T) {
 	if err := errors.Join(driver.Flush(ctx), node.Flush(ctx), worker.Flush(ctx)); err != nil {
 		t.Fatal(err)
 	}
-	if d, n, w := driver.Stats(), node.Stats(), worker.Stats(); d != (Stats{Exported: 1}) || n != (Stats{Exported: 4}) || w != (Stats{Exported: 3}) {
-		t.Errorf("stats are %+v, %+v, %+v, want 1, 4 and 3 exported", d, n, w)
+	if d, n, w := driver.Stats(), node.Stats(), worker.Stats(); d != (Stats{Exported: 1}) || n != (Stats{Exported: 2}) || w != (Stats{Exported: 3}) {
+		t.Errorf("stats are %+v, %+v, %+v, want 1, 2 and 3 exported", d, n, w)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/descriptor"
 	"github.com/mobula-dev/mobula/internal/records"
 )
 
@@ -130,13 +131,6 @@ func (c *Conn) send(kind mobulav1.FrameKind, m Message, f *os.File, after func()
 		c.after = append(c.after, after)
 	}
 	return nil
-}
-
-// Pending returns how many bytes wait to be taken by a writer.
-func (c *Conn) Pending() int {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return len(c.out)
 }
 
 // Kick lets the connection's own goroutine write what is pending.
@@ -317,7 +311,10 @@ func (c *Conn) writeFiles() (int, error) {
 	if !ok {
 		return 0, errors.New("descriptors need a Unix socket")
 	}
-	n, _, err := uc.WriteMsgUnix(c.tail[:end], syscall.UnixRights(int(first.file.Fd())), nil)
+	n, err := descriptor.Get(first.file, func(fd int) (int, error) {
+		n, _, err := uc.WriteMsgUnix(c.tail[:end], syscall.UnixRights(fd), nil)
+		return n, err
+	})
 	if n > 0 {
 		closeFile(first.file)
 		c.files = c.files[1:]

@@ -4,14 +4,14 @@ import (
 	"fmt"
 	"os"
 
-	"golang.org/x/sys/unix"
+	"github.com/mobula-dev/mobula/internal/descriptor"
 )
 
 // Dup returns another descriptor of a file, for SendFile.
 func Dup(f *os.File) (*os.File, error) {
-	fd, err := unix.FcntlInt(f.Fd(), unix.F_DUPFD_CLOEXEC, 0)
+	dup, err := descriptor.Dup(f)
 	if err != nil {
-		return nil, fmt.Errorf("duplicate descriptor: %w", os.NewSyscallError("fcntl", err))
+		return nil, fmt.Errorf("duplicate descriptor: %w", err)
 	}
-	return os.NewFile(uintptr(fd), f.Name()), nil
+	return dup, nil
 }

@@ -113,3 +113,13 @@ func (c *Conn) DropFiles() {
 	}
 	c.received = nil
 }
+
+// DropBuffers frees the buffers of a closed connection. Only the goroutine that reads may call it, and it must not read again.
+func (c *Conn) DropBuffers() {
+	c.in, c.inAt = nil, 0
+	c.writeMu.Lock()
+	defer c.writeMu.Unlock()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.out, c.tail, c.spare, c.cipher = nil, nil, nil, nil
+}

@@ -7,33 +7,34 @@ import (
 	"github.com/mobula-dev/mobula/internal/segment"
 )
 
-// Request asks for a segment with room for one object.
+// Request asks for a segment with space for one object.
 type Request struct {
-	// Session asks.
+	// Session is the requesting session.
 	Session Session
 	// ID is the request's number within its session.
 	ID uint64
 	// Bytes is the size of the object.
 	Bytes uint64
-	// CallSite is the place in the source that waits.
+	// CallSite is the source location that made the request.
 	CallSite string
-	// Deadline is when the request is refused; the zero time is without.
+	// Deadline is the time at which the request is refused. The zero time means no deadline.
 	Deadline time.Time
-	// Alone says that the object has a segment for itself, however small it is.
-	Alone bool
+	// Dedicated means that the object gets its own segment, however small it is.
+	Dedicated bool
 }
 
 // waiter is a request that could not be granted at once.
 type waiter struct {
 	Request
 	client *session
-	own    time.Time // the deadline that the request came with
+	own    time.Time // the request's original deadline
 }
 
-// RequestGrant asks for a segment: the effect Granted or Refused answers, at once or later, but for sessions that end or withdraw.
+// RequestGrant requests a segment. The effect Granted or Refused answers it, at once or later, unless the session closes or withdraws
+// the request.
 //
-// Jobs take turns; within a job requests are served in the order in which they came. The request whose turn it is is not passed by
-// smaller ones, or a large one would never be served; how long it can hold up others is bounded by its deadline.
+// Jobs take turns, and the requests of one job are served in order. Smaller requests do not overtake the request whose turn it is,
+// because a large request could then starve. Its deadline bounds how long it can delay the others.
 func (s *Store) RequestGrant(now time.Time, r Request) error {
 	c, err := s.client(r.Session)
 	if err != nil {
@@ -54,17 +55,17 @@ func (s *Store) RequestGrant(now time.Time, r Request) error {
 	case len(c.job.waiters) >= s.cfg.WaitersMax:
 		s.refuse(wt, QueueFull)
 	default:
-		s.mayWait(now)
+		s.startGrace(now)
 		s.enqueue(now, wt)
 		s.admit()
-		s.recall()
+		s.recallEmptySegments()
 	}
 	s.collect(now)
 	return nil
 }
 
-// Withdraw takes back a request that waits. One that was answered already is no error: answers cross withdrawals, and the client
-// gives back what it does not want.
+// Withdraw cancels a waiting request. Withdrawing an answered request is not an error, because the answer may be in flight. The client
+// then gives back the segment that it does not want.
 func (s *Store) Withdraw(sid Session, request uint64) {
 	if c := s.sessions[sid]; c != nil && c.waiters[request] != nil {
 		s.dequeue(c.waiters[request])
@@ -72,7 +73,7 @@ func (s *Store) Withdraw(sid Session, request uint64) {
 	}
 }
 
-// Waiting returns how many requests of a session wait.
+// Waiting returns the number of waiting requests of a session.
 func (s *Store) Waiting(sid Session) int {
 	if c := s.sessions[sid]; c != nil {
 		return len(c.waiters)
@@ -80,7 +81,8 @@ func (s *Store) Waiting(sid Session) int {
 	return 0
 }
 
-// Tick refuses requests whose time is over and repeats the call to collect garbage. The caller calls it at the time that Next said.
+// Tick refuses expired requests, resumes spilling and repeats the request to collect garbage. The caller must call it at the time that
+// Next returns.
 func (s *Store) Tick(now time.Time) {
 	if !s.earliest.IsZero() && !now.Before(s.earliest) {
 		s.expire(now)
@@ -90,14 +92,14 @@ func (s *Store) Tick(now time.Time) {
 		s.diskRetry = time.Time{}
 		s.admit()
 	}
-	s.graceOver(now)
-	if s.waiting > 0 && s.cfg.DiskBytes > 0 && s.diskRetry.IsZero() && s.spillFrom.IsZero() && len(s.moving) == 0 {
-		s.spillOldest() // what was to come does not: its writer is busy
+	s.endGrace(now)
+	if s.waiting > 0 && s.cfg.DiskBytes > 0 && s.diskRetry.IsZero() && s.spillFrom.IsZero() && len(s.spills) == 0 {
+		s.spillOldest() // the projected free space has not come back, because its writer is busy
 	}
 	s.collect(now)
 }
 
-// Next returns when Tick is to be called; the zero time if there is no need.
+// Next returns the time at which to call Tick, or the zero time if no call is needed.
 func (s *Store) Next() time.Time {
 	if s.waiting == 0 {
 		return time.Time{}
@@ -112,34 +114,36 @@ func (s *Store) Next() time.Time {
 	return next
 }
 
-// Progress says whether anything runs that could make room, before each Tick. While it does, requests wait for its end, however long it takes; their
-// own deadlines hold all the same. When nothing does, and nothing is freed for StuckMax, what waits is held by who waits: the request whose turn
-// it is is refused, and the next one soon after if that does not help.
+// Progress reports, before each Tick, whether any work is running that could free space. While such work runs, WaitMax does not expire
+// requests, but their own deadlines still do.
+//
+// If nothing runs and nothing is freed for StuckMax, the waiters themselves hold the memory. The request whose turn it is is then
+// refused. If that does not help, the next request is refused soon after.
 func (s *Store) Progress(now time.Time, running bool) {
 	switch {
 	case s.waiting == 0:
-		s.stuck = time.Time{}
-	case running || len(s.moving) > 0:
-		s.stuck, s.earliest = time.Time{}, time.Time{}
+		s.stuckSince = time.Time{}
+	case running || len(s.spills) > 0:
+		s.stuckSince, s.earliest = time.Time{}, time.Time{}
 		for _, j := range s.turns {
 			for _, wt := range j.waiters {
-				wt.Deadline = s.latest(now, wt.own)
+				wt.Deadline = s.effectiveDeadline(now, wt.own)
 				s.noteDeadline(wt.Deadline)
 			}
 		}
-	case s.stuck.IsZero():
-		s.stuck = now
-	case now.Sub(s.stuck) >= s.cfg.StuckMax:
+	case s.stuckSince.IsZero():
+		s.stuckSince = now
+	case now.Sub(s.stuckSince) >= s.cfg.StuckMax:
 		wt := s.turns[0].waiters[0]
 		s.dequeue(wt)
-		s.refuse(wt, Held)
-		s.stuck = now.Add(s.cfg.CollectInterval - s.cfg.StuckMax)
+		s.refuse(wt, Stuck)
+		s.stuckSince = now.Add(s.cfg.CollectInterval - s.cfg.StuckMax)
 		s.admit()
 	}
 }
 
-// latest returns when a request is refused at the latest that has a deadline of its own.
-func (s *Store) latest(now, own time.Time) time.Time {
+// effectiveDeadline returns the earlier of a request's own deadline and WaitMax from now.
+func (s *Store) effectiveDeadline(now, own time.Time) time.Time {
 	if latest := now.Add(s.cfg.WaitMax); own.IsZero() || latest.Before(own) {
 		return latest
 	}
@@ -167,7 +171,7 @@ func (s *Store) noteDeadline(d time.Time) {
 }
 
 func (s *Store) enqueue(now time.Time, wt *waiter) {
-	wt.Deadline = s.latest(now, wt.own)
+	wt.Deadline = s.effectiveDeadline(now, wt.own)
 	s.noteDeadline(wt.Deadline)
 	j := wt.client.job
 	if len(j.waiters) == 0 {
@@ -178,7 +182,7 @@ func (s *Store) enqueue(now time.Time, wt *waiter) {
 	s.waiting++
 }
 
-// dequeue takes a waiter out of its queue, and its job out of the turns if it was its last.
+// dequeue removes a waiter from its job's queue. If the queue becomes empty, it removes the job from turns.
 func (s *Store) dequeue(wt *waiter) {
 	j := wt.client.job
 	i := slices.Index(j.waiters, wt)
@@ -194,13 +198,13 @@ func (s *Store) dequeue(wt *waiter) {
 	}
 }
 
-// admit grants what fits, and sees to it that more will.
+// admit grants the requests that fit, and starts spilling to make space for the rest.
 func (s *Store) admit() {
 	s.grantWaiting()
 	s.spill()
 }
 
-// grantWaiting grants as long as the request whose turn it is fits.
+// grantWaiting grants requests for as long as the request whose turn it is fits.
 func (s *Store) grantWaiting() {
 	for len(s.turns) > 0 {
 		j := s.turns[0]
@@ -213,7 +217,7 @@ func (s *Store) grantWaiting() {
 			return
 		}
 		s.dequeue(wt)
-		if len(j.waiters) > 0 { // to the end of the line
+		if len(j.waiters) > 0 { // move the job to the back
 			copy(s.turns, s.turns[1:])
 			s.turns[len(s.turns)-1] = j
 		}
@@ -221,26 +225,26 @@ func (s *Store) grantWaiting() {
 	}
 }
 
-// lengthFor returns how long a segment for an object shall be: shared, or of the object's own length when it is large or when there
-// is no room for more.
+// lengthFor returns the length of the segment for a request, and whether it fits. A small object gets a shared segment if there is space
+// for one. Otherwise the segment is just large enough for the object.
 func (s *Store) lengthFor(r Request) (uint64, bool) {
 	room, need := s.cfg.CapacityBytes-s.used, segment.RoundUp(r.Bytes)
-	if !r.Alone && r.Bytes <= s.cfg.SegmentBytes/2 && s.cfg.SegmentBytes <= room {
+	if !r.Dedicated && r.Bytes <= s.cfg.SegmentBytes/2 && s.cfg.SegmentBytes <= room {
 		return s.cfg.SegmentBytes, true
 	}
 	return need, need <= room
 }
 
 func (s *Store) grant(wt *waiter, length uint64) {
-	s.last++
-	sg := &seg{id: s.last, length: length, memory: length, owner: wt.client, job: wt.client.job}
+	s.lastSegment++
+	sg := &seg{id: s.lastSegment, length: length, memory: length, owner: wt.client, job: wt.client.job}
 	s.segments[sg.id] = sg
 	wt.client.segments[sg.id] = sg
 	wt.client.segmentBytes += length
 	sg.job.segments++
 	sg.job.segmentBytes += length
 	s.used += length
-	s.stuck = time.Time{}
+	s.stuckSince = time.Time{}
 	s.totals.granted++
 	s.effects = append(s.effects, Effect{Kind: Granted, Session: wt.client.id, Request: wt.ID, Segment: sg.id, Length: length})
 }

@@ -62,7 +62,7 @@ func (s *Store) checkSegments() error {
 		switch {
 		case sg.owner == nil && len(sg.places) == 0:
 			return fmt.Errorf("segment %d has neither writer nor objects", number)
-		case sg.owner != nil && sg.registered && len(sg.places) == 0 && s.waiting > 0 && !sg.told:
+		case sg.owner != nil && sg.registered && len(sg.places) == 0 && s.waiting > 0 && !sg.giveBackHandled:
 			return fmt.Errorf("empty segment %d is kept while somebody waits", number)
 		case sg.memory > sg.length || sg.owner != nil && sg.memory < sg.length:
 			return fmt.Errorf("segment %d of %d bytes is accounted with %d", number, sg.length, sg.memory)
@@ -79,7 +79,7 @@ func (s *Store) checkSegments() error {
 		objectBytes != s.totals.objectBytes || pinnedBytes != s.totals.pinnedBytes {
 		return fmt.Errorf("used %d of %d, counted %d; %d objects, counted %d", used, s.cfg.CapacityBytes, s.used, objects, len(s.objects))
 	}
-	for _, m := range s.moving {
+	for _, m := range s.spills {
 		j := perJob[m.from.job]
 		j.segments++
 		perJob[m.from.job] = j
@@ -100,9 +100,9 @@ func (s *Store) checkSegments() error {
 // checkDisk recounts what lies in files and what is on its way there, and the order of use.
 func (s *Store) checkDisk() error {
 	var disk, diskBytes uint64
-	for _, m := range s.moving {
+	for _, m := range s.spills {
 		disk += m.length
-		if !m.from.moving {
+		if !m.from.spilling {
 			return fmt.Errorf("segment %d is not said to move", m.from.id)
 		}
 	}
@@ -178,7 +178,7 @@ func (s *Store) checkSessions() error {
 		}
 	}
 	for _, o := range s.objects {
-		if pins[o]+o.lent != o.pins {
+		if pins[o]+o.argPins != o.pins {
 			return fmt.Errorf("object %v has %d pins, counted %d", o.id, pins[o], o.pins)
 		}
 	}

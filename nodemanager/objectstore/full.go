@@ -11,7 +11,7 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 )
 
-// Reason says why a request was refused.
+// Reason is the reason why a request was refused.
 type Reason uint8
 
 const (
@@ -21,56 +21,56 @@ const (
 	TimedOut
 	// QueueFull: too many requests of the job are waiting.
 	QueueFull
-	// Held: nothing runs that could make room, so it would never come.
-	Held
+	// Stuck: no running work could free space, so the request would wait forever.
+	Stuck
 )
 
-// holdersMax is how many of each sort a FullError names.
+// holdersMax bounds the length of each list in a FullError.
 const holdersMax = 5
 
-// FullError is a request that was refused. It says who holds the store.
+// FullError reports a refused request, and lists the largest users of the store.
 type FullError struct {
-	// Reason says why.
+	// Reason is the reason for the refusal.
 	Reason Reason
 	// Requested is the size of the object.
 	Requested uint64
-	// CallSite is the place in the source that asked.
+	// CallSite is the source location that made the request.
 	CallSite string
-	// Capacity is that of the store, Used what is accounted of all segments, Objects what lies in them.
+	// Capacity is the store's capacity, Used is the accounted size of all segments, and Objects is the size of the objects in them.
 	Capacity, Used, Objects uint64
-	// Jobs, Sessions and Largest are those with most, in falling order.
+	// Jobs, Sessions and Largest list the largest users and objects, in descending order.
 	Jobs     []JobUse
 	Sessions []SessionUse
 	Largest  []ObjectInfo
-	// Places are those in the source that have made most, in falling order.
-	Places []PlaceUse
-	// Disk is how much lies on disk, Trouble why no more goes there; nil when nothing is wrong with it.
+	// CallSites lists the source locations that have created the most bytes, in descending order.
+	CallSites []CallSiteUse
+	// Disk is the size of the spilled objects. DiskErr is the reason why no more can be spilled, or nil.
 	Disk    uint64
-	Trouble *DiskError
+	DiskErr *DiskError
 }
 
-// PlaceUse is what one place in the source has made.
-type PlaceUse struct {
-	// CallSite is the place, Name the function that made the objects there; empty for puts.
+// CallSiteUse sums up the objects that one source location has created.
+type CallSiteUse struct {
+	// CallSite is the source location. Name is the function that produced the objects, or empty for puts.
 	CallSite, Name string
-	// Objects is how many there are, Bytes their size.
+	// Objects is the number of objects, and Bytes is their total size.
 	Objects int
 	Bytes   uint64
 }
 
-// JobUse is what a job occupies.
+// JobUse is the memory that a job occupies.
 type JobUse struct {
 	Job id.Job
-	// SegmentBytes is what is accounted of its segments, ObjectBytes what lies in them.
+	// SegmentBytes is the accounted size of the job's segments, and ObjectBytes is the size of the objects in them.
 	SegmentBytes, ObjectBytes uint64
 }
 
-// SessionUse is what a session is answerable for.
+// SessionUse is the memory that is attributed to a session.
 type SessionUse struct {
 	Session Session
 	Job     id.Job
-	// SegmentBytes is the length of the segments that it writes, FreeBytes what is not used in them, HeldBytes the objects that were
-	// made for it, PinnedBytes those that it reads.
+	// SegmentBytes is the length of the segments that the session writes, and FreeBytes is their unused part. HeldBytes is the size of the
+	// objects that were created for the session, and PinnedBytes is the size of those that it reads.
 	SegmentBytes, FreeBytes, HeldBytes, PinnedBytes uint64
 }
 
@@ -84,8 +84,8 @@ func (e *FullError) Error() string {
 		fmt.Fprintf(&b, "object store had no room for an object of %s in time", size(e.Requested))
 	case QueueFull:
 		fmt.Fprintf(&b, "too many requests wait for room in the object store; refused one for %s", size(e.Requested))
-	case Held:
-		fmt.Fprintf(&b, "object store has no room for an object of %s, and nothing runs that would make any: it is full of values to which there are refs", size(e.Requested))
+	case Stuck:
+		fmt.Fprintf(&b, "object store has no room for an object of %s, and no running task can free any: it is full of values that are still referenced", size(e.Requested))
 	default:
 		fmt.Fprintf(&b, "object store refused an object of %s for reason %d", size(e.Requested), e.Reason)
 	}
@@ -93,8 +93,8 @@ func (e *FullError) Error() string {
 		fmt.Fprintf(&b, " from %s", e.CallSite)
 	}
 	fmt.Fprintf(&b, " (capacity %s, segments %s, objects in them %s)", size(e.Capacity), size(e.Used), size(e.Objects))
-	if e.Trouble != nil {
-		fmt.Fprintf(&b, "; values of %s lie on disk, and no more go there: %v", size(e.Disk), e.Trouble)
+	if e.DiskErr != nil {
+		fmt.Fprintf(&b, "; %s is spilled to disk, and no more can be spilled: %v", size(e.Disk), e.DiskErr)
 	}
 	for _, j := range e.Jobs {
 		fmt.Fprintf(&b, "\n  job %v: objects of %s in segments of %s", j.Job, size(j.ObjectBytes), size(j.SegmentBytes))
@@ -103,7 +103,7 @@ func (e *FullError) Error() string {
 		fmt.Fprintf(&b, "\n  session %d: holds %s, reads %s, writes segments of %s with %s free",
 			c.Session, size(c.HeldBytes), size(c.PinnedBytes), size(c.SegmentBytes), size(c.FreeBytes))
 	}
-	for _, p := range e.Places {
+	for _, p := range e.CallSites {
 		fmt.Fprintf(&b, "\n  %s at %s: %d objects of %s together", cmp.Or(p.Name, "put"), cmp.Or(p.CallSite, "an unknown place"), p.Objects, size(p.Bytes))
 	}
 	for i := range e.Largest {
@@ -114,7 +114,7 @@ func (e *FullError) Error() string {
 	return b.String()
 }
 
-// size formats a number of bytes for people.
+// size formats a number of bytes for a message.
 func size(n uint64) string {
 	if n < 1<<10 {
 		return fmt.Sprintf("%d B", n)
@@ -130,7 +130,7 @@ func size(n uint64) string {
 func (s *Store) fullError(wt *waiter, why Reason) *FullError {
 	e := &FullError{
 		Reason: why, Requested: wt.Bytes, CallSite: wt.CallSite,
-		Capacity: s.cfg.CapacityBytes, Used: s.used, Objects: s.totals.objectBytes, Disk: s.totals.diskBytes, Trouble: s.diskTrouble,
+		Capacity: s.cfg.CapacityBytes, Used: s.used, Objects: s.totals.objectBytes, Disk: s.totals.diskBytes, DiskErr: s.diskErr,
 	}
 	jobs := slices.SortedFunc(maps.Values(s.jobs), func(a, b *job) int {
 		return cmp.Or(cmp.Compare(b.segmentBytes, a.segmentBytes), bytes.Compare(a.id[:], b.id[:]))
@@ -143,28 +143,28 @@ func (s *Store) fullError(wt *waiter, why Reason) *FullError {
 	for _, c := range s.largest(holdersMax) {
 		e.Sessions = append(e.Sessions, c.use())
 	}
-	e.Largest, e.Places = s.largestObjects(holdersMax), s.largestPlaces(holdersMax)
+	e.Largest, e.CallSites = s.largestObjects(holdersMax), s.largestCallSites(holdersMax)
 	return e
 }
 
-// largestPlaces looks at every object once, as largestObjects does, and keeps the n places that have made most.
-func (s *Store) largestPlaces(n int) []PlaceUse {
+// largestCallSites visits every object once, and returns the n call sites that have created the most bytes.
+func (s *Store) largestCallSites(n int) []CallSiteUse {
 	type place struct{ callSite, name string }
-	uses := make(map[place]*PlaceUse)
+	uses := make(map[place]*CallSiteUse)
 	for _, o := range s.objects {
 		at := place{o.meta.CallSite, o.meta.Name}
 		u := uses[at]
 		if u == nil {
-			u = &PlaceUse{CallSite: at.callSite, Name: at.name}
+			u = &CallSiteUse{CallSite: at.callSite, Name: at.name}
 			uses[at] = u
 		}
 		u.Objects++
 		u.Bytes += o.block.Size
 	}
-	all := slices.SortedFunc(maps.Values(uses), func(a, b *PlaceUse) int {
+	all := slices.SortedFunc(maps.Values(uses), func(a, b *CallSiteUse) int {
 		return cmp.Or(cmp.Compare(b.Bytes, a.Bytes), cmp.Compare(a.CallSite, b.CallSite), cmp.Compare(a.Name, b.Name))
 	})
-	top := make([]PlaceUse, min(n, len(all)))
+	top := make([]CallSiteUse, min(n, len(all)))
 	for i := range top {
 		top[i] = *all[i]
 	}
@@ -178,7 +178,8 @@ func (c *session) use() SessionUse {
 	}
 }
 
-// largestObjects looks at every object once and keeps the n largest: some hundred nanoseconds for each, on a path that ends a put.
+// largestObjects visits every object once, and returns the n largest. It costs a few hundred nanoseconds per object, and runs only when
+// a request is refused.
 func (s *Store) largestObjects(n int) []ObjectInfo {
 	larger := func(a, b *object) int {
 		return cmp.Or(cmp.Compare(b.block.Size, a.block.Size), bytes.Compare(a.id[:], b.id[:]))

@@ -105,7 +105,7 @@ func (m *model) apply(t *rapid.T, effects []Effect) {
 		case Orphaned:
 			orphans = append(orphans, e.Segment)
 		case Collect:
-			if m.clients[e.Session] == nil || e.Length == 0 || (!m.now.Equal(m.collected) && m.now.Before(m.collected.Add(time.Second/usefulFactor))) {
+			if m.clients[e.Session] == nil || e.Length == 0 || (!m.now.Equal(m.collected) && m.now.Before(m.collected.Add(time.Second/activeFactor))) {
 				t.Fatalf("collect %+v", e)
 			}
 			m.collected = m.now
@@ -162,7 +162,7 @@ func (m *model) drain(t *rapid.T) {
 		for _, sid := range sortedKeys(m.clients, compareNumbers[Session]) {
 			m.unpinAll(t, sid)
 		}
-		m.landAll(t)
+		m.finishAllSpills(t)
 		m.check(t)
 		for _, number := range sortedKeys(m.segments, compareNumbers[uint32]) {
 			if err := m.store.GiveBack(m.segments[number].owner, number); err != nil {
@@ -179,16 +179,16 @@ func (m *model) drain(t *rapid.T) {
 		m.kill(sid)
 	}
 	m.freeAll()
-	m.landAll(t)
+	m.finishAllSpills(t)
 	m.check(t)
 	if s := m.store; s.used != 0 || len(s.jobs)+len(s.objects)+len(s.segments)+len(s.sessions)+len(s.turns) != 0 {
 		t.Fatal("something is left")
 	}
 }
 
-func (m *model) landAll(t *rapid.T) {
+func (m *model) finishAllSpills(t *rapid.T) {
 	for m.check(t); len(m.spills) > 0; m.check(t) {
-		m.land(t)
+		m.finishSpill(t)
 	}
 }
 
@@ -197,7 +197,7 @@ func (m *model) freeAll() {
 		if o := m.objects[oid]; o.held {
 			o.held = false
 			m.store.Free(oid)
-			m.settle(oid)
+			m.applyEffects(oid)
 		}
 	}
 }
@@ -212,6 +212,6 @@ func (m *model) unpinAll(t *rapid.T, sid Session) {
 				t.Fatal(err)
 			}
 		}
-		m.settle(oid)
+		m.applyEffects(oid)
 	}
 }

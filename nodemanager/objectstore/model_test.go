@@ -99,7 +99,7 @@ func TestStoreAgreesWithTheModel(t *testing.T) {
 			action func(*rapid.T)
 		}{
 			{1, m.open}, {8, m.request}, {1, m.withdraw}, {8, m.announce}, {12, m.seal}, {2, m.reseal}, {6, m.pin}, {4, m.unpin},
-			{6, m.free}, {4, m.giveBack}, {4, m.tick}, {1, m.die}, {6, m.land},
+			{6, m.free}, {4, m.giveBack}, {4, m.tick}, {1, m.die}, {6, m.finishSpill},
 		} {
 			actions = append(actions, slices.Repeat([]func(*rapid.T){a.action}, a.weight)...)
 		}
@@ -305,7 +305,7 @@ func (m *model) unpin(t *rapid.T) {
 	if err := m.store.Unpin(sid, oid); err != nil {
 		t.Fatal(err)
 	}
-	m.settle(oid)
+	m.applyEffects(oid)
 	if c.pins[oid] == 0 && !errors.Is(m.store.Unpin(sid, oid), ErrNotPinned) {
 		t.Fatal("unpinned too often")
 	}
@@ -320,11 +320,11 @@ func (m *model) free(t *rapid.T) {
 	if !m.store.Free(oid) || m.store.Free(oid) {
 		t.Fatal("freed never or twice")
 	}
-	m.settle(oid)
+	m.applyEffects(oid)
 }
 
-// settle does to the model what the end of an object's last hold or pin must do.
-func (m *model) settle(oid id.Object) {
+// applyEffects does to the model what the end of an object's last hold or pin must do.
+func (m *model) applyEffects(oid id.Object) {
 	o := m.objects[oid]
 	if o.held || m.pinned(oid) {
 		return
@@ -342,8 +342,8 @@ func (m *model) settle(oid id.Object) {
 	m.endIfOrphan(o.block.Segment)
 }
 
-// land answers a Spill: the file is there, or the disk did not take it.
-func (m *model) land(t *rapid.T) {
+// finishSpill answers a Spill: the file is there, or the disk did not take it.
+func (m *model) finishSpill(t *rapid.T) {
 	if len(m.spills) == 0 {
 		return
 	}
@@ -351,7 +351,7 @@ func (m *model) land(t *rapid.T) {
 	e := m.spills[i]
 	m.spills = slices.Delete(m.spills, i, i+1)
 	if rapid.IntRange(0, 3).Draw(t, "trouble") == 0 {
-		m.store.NotSpilled(m.now, e.Segment, &DiskError{Full: true, Reason: "no room"})
+		m.store.SpillFailed(m.now, e.Segment, &DiskError{Full: true, Reason: "no room"})
 		return
 	}
 	f := &modelSegmentState{length: e.Length, registered: true, file: true, blocks: map[segment.Block]bool{}}
@@ -456,7 +456,7 @@ func (m *model) kill(sid Session) {
 		}
 	}
 	for _, oid := range sortedKeys(c.pins, compareObjects) {
-		m.settle(oid)
+		m.applyEffects(oid)
 	}
 	m.store.SessionGone(sid)
 	m.store.SessionGone(sid)

@@ -15,43 +15,43 @@ import (
 var (
 	// ErrUnknownObject means that the store does not have the object.
 	ErrUnknownObject = errors.New("object is not in the store")
-	// ErrExists means that the object was sealed before, elsewhere: the first copy counts (Lookup says where it lies), also if it was
-	// freed and only still being read, and the writer is told that the space of this one is free.
+	// ErrExists means that the object was already sealed at another location. The first copy is kept, even if it was freed and is only still
+	// being read, and Lookup returns its location. The writer is told that the space of the second copy is free.
 	ErrExists = errors.New("object is in the store already")
-	// ErrNotPinned means that a session unpins what it did not pin.
+	// ErrNotPinned means that a session tried to unpin an object that it has not pinned.
 	ErrNotPinned = errors.New("object is not pinned by the session")
 )
 
-// Meta is what is told about an object when it is sealed, for people who ask who fills the store.
+// Meta describes a sealed object, for reports on what fills the store.
 type Meta struct {
-	// Holder is the session for which the object was made, which is asked to collect garbage; 0, or one
-	// that has ended, is the writer.
+	// Holder is the session for which the object was created, and which is asked to collect garbage. If it is 0 or a closed session, the
+	// writer is used.
 	Holder Session
-	// CallSite is the place in the source that made it.
+	// CallSite is the source location that created the object.
 	CallSite string
-	// Name is the function that made it; empty for a put.
+	// Name is the function that produced the object, or empty for a put.
 	Name string
 }
 
 // object is a sealed object.
 type object struct {
-	id      id.Object
-	block   segment.Block
-	seg     *seg
-	meta    Meta
-	pins    uint64 // of all sessions, and of lent it is
-	freed   bool   // nobody holds it; it goes with the last pin, unless it is
-	spare   bool   // one of the store's spares
-	revived bool   // it was one
+	id     id.Object
+	block  segment.Block
+	seg    *seg
+	meta   Meta
+	pins   uint64 // pins of all sessions, plus argPins
+	freed  bool   // it has no holds, and is removed with its last pin unless it is cached
+	cached bool   // it is a cached copy
+	reused bool   // it has had a cache hit
 
-	lent uint64 // tasks that run with it as an argument
+	argPins uint64 // number of running tasks that have it as an argument
 
-	next, previous *object // in the segment, in no order
-	sum            uint32  // of its bytes, in a file
+	next, previous *object // the segment's unordered list of objects
+	sum            uint32  // checksum of a spilled object
 	file           FileState
 }
 
-// memory returns how much memory of the store the object takes.
+// memory returns how much of the store's memory the object uses.
 func (o *object) memory() uint64 {
 	if o.seg.file {
 		return 0
@@ -59,35 +59,36 @@ func (o *object) memory() uint64 {
 	return o.block.Size
 }
 
-// FileState says what is known of an object that lies in a file.
+// FileState is the verification state of a spilled object.
 type FileState uint8
 
 const (
-	// Unread: nobody has looked whether its bytes are still what was written. Whoever pins it does, and says so with Read.
-	Unread FileState = iota
-	// Intact: they are.
+	// Unverified: the checksum has not been checked. The caller that pins the object checks it and calls Verified.
+	Unverified FileState = iota
+	// Intact: the checksum matches.
 	Intact
-	// Damaged: they are not.
+	// Damaged: the checksum does not match.
 	Damaged
 )
 
-// Placement is where a reader finds an object.
+// Placement tells a reader where to find an object.
 type Placement struct {
-	// Block is the place.
+	// Block is the object's location.
 	Block segment.Block
-	// Share says that the session has not been given the segment yet: Descriptor must be sent before the place is.
+	// Share means that the session does not have the segment yet. Descriptor must be sent before the location.
 	Share bool
-	// Length is that of the segment.
+	// Length is the length of the segment.
 	Length uint64
-	// Descriptor is the segment's. It stays open until the effect CloseDescriptor.
+	// Descriptor is the segment's descriptor. It stays open until the effect CloseDescriptor.
 	Descriptor Descriptor
-	// File says that the segment is a file on disk; State and Sum are then what is known of the object and the checksum of its bytes.
+	// File means that the segment is a spill file. State and Sum are then the object's verification state and checksum.
 	File  bool
 	State FileState
 	Sum   uint32
 }
 
-// Seal enters an object that its writer has completed. It may be repeated. The error is ErrExists if the object lies elsewhere.
+// Seal adds an object that its writer has completed. It is idempotent. It returns ErrExists if the object is already stored at another
+// location.
 func (s *Store) Seal(sid Session, oid id.Object, b segment.Block, m Meta) error {
 	c, err := s.client(sid)
 	if err != nil {
@@ -106,9 +107,9 @@ func (s *Store) Seal(sid Session, oid id.Object, b segment.Block, m Meta) error 
 		return err
 	}
 	if before != nil {
-		s.unspare(before)
-		before.freed = false // it is wanted again
-		s.tellFreed(c, b)
+		s.uncache(before)
+		before.freed = false // the object is held again
+		s.queueFreed(c, b)
 		return fmt.Errorf("seal object %v: %w", oid, ErrExists)
 	}
 	h := s.sessions[m.Holder]
@@ -119,9 +120,9 @@ func (s *Store) Seal(sid Session, oid id.Object, b segment.Block, m Meta) error 
 	o := &object{id: oid, block: b, seg: sg, meta: m}
 	s.objects[oid] = o
 	sg.places = slices.Insert(sg.places, i, place{offset: b.Offset, end: b.End()})
-	sg.enter(o)
-	s.use(sg)
-	sg.told = false
+	sg.link(o)
+	s.markUsed(sg)
+	sg.giveBackHandled = false
 	sg.job.objectBytes += b.Size
 	c.liveBytes += b.Size
 	s.totals.sealed++
@@ -129,14 +130,14 @@ func (s *Store) Seal(sid Session, oid id.Object, b segment.Block, m Meta) error 
 	return nil
 }
 
-// Pin keeps an object for a session that is going to read it, until Unpin or the session's end. Pins count. The session may be of another
-// job than the object: who may read what is not the store's to say.
+// Pin keeps an object in place for a session that will read it, until Unpin is called or the session closes. Pins are counted. The
+// session may belong to another job than the object, because the store does not check access.
 func (s *Store) Pin(sid Session, oid id.Object) (Placement, error) {
-	p, c, o, err := s.show(sid, oid)
+	p, c, o, err := s.placementFor(sid, oid)
 	if err != nil {
 		return Placement{}, err
 	}
-	s.keep(o)
+	s.addPin(o)
 	if c.pins[o] == 0 {
 		c.pinnedBytes += o.memory()
 		s.totals.pinned++
@@ -145,52 +146,52 @@ func (s *Store) Pin(sid Session, oid id.Object) (Placement, error) {
 	return p, nil
 }
 
-// Lend is Pin for an argument of a task that runs: it stays where it is until Return, whatever the session itself pins and unpins.
-func (s *Store) Lend(sid Session, oid id.Object) (Placement, error) {
-	p, _, o, err := s.show(sid, oid)
+// PinArg is like Pin, for an argument of a running task. The object stays in place until UnpinArg, regardless of the session's own pins.
+func (s *Store) PinArg(sid Session, oid id.Object) (Placement, error) {
+	p, _, o, err := s.placementFor(sid, oid)
 	if err != nil {
 		return Placement{}, err
 	}
-	s.keep(o)
-	o.lent++
+	s.addPin(o)
+	o.argPins++
 	return p, nil
 }
 
-// Return ends a Lend; it does nothing when that had failed.
-func (s *Store) Return(oid id.Object) {
+// UnpinArg reverses PinArg. It does nothing if PinArg failed.
+func (s *Store) UnpinArg(oid id.Object) {
 	o := s.objects[oid]
-	if o == nil || o.lent == 0 {
+	if o == nil || o.argPins == 0 {
 		return
 	}
-	o.lent--
-	s.let(o, 1)
+	o.argPins--
+	s.dropPins(o, 1)
 	s.admit()
 }
 
-// keep counts one reader of an object more, let n less.
-func (s *Store) keep(o *object) {
+// addPin adds one pin to an object. dropPins removes n pins.
+func (s *Store) addPin(o *object) {
 	if o.pins == 0 {
 		o.seg.pinned++
 		s.totals.pinnedBytes += o.memory()
 	}
 	o.pins++
-	s.use(o.seg)
+	s.markUsed(o.seg)
 }
 
-func (s *Store) let(o *object, n uint64) {
+func (s *Store) dropPins(o *object, n uint64) {
 	if o.pins -= n; o.pins > 0 {
 		return
 	}
 	s.totals.pinnedBytes -= o.memory()
 	o.seg.pinned--
-	s.use(o.seg)
-	if o.freed && !o.spare {
+	s.markUsed(o.seg)
+	if o.freed && !o.cached {
 		s.remove(o)
 	}
 }
 
-// show returns where a session finds an object.
-func (s *Store) show(sid Session, oid id.Object) (p Placement, c *session, o *object, err error) {
+// placementFor returns an object's placement for a session, and registers the session as a reader of the segment.
+func (s *Store) placementFor(sid Session, oid id.Object) (p Placement, c *session, o *object, err error) {
 	if c, err = s.client(sid); err != nil {
 		return p, c, o, err
 	}
@@ -234,11 +235,11 @@ func (s *Store) unpin(c *session, o *object, n uint32) {
 		delete(c.pins, o)
 		c.pinnedBytes -= o.memory()
 	}
-	s.let(o, uint64(n))
+	s.dropPins(o, uint64(n))
 }
 
-// Free says that nobody holds an object any more. It goes at once, or when the last reader has unpinned it. Free reports whether
-// the store had it.
+// Free records that an object has no holds any more. The object is removed at once, or when its last pin is dropped. Free reports
+// whether the store had the object.
 func (s *Store) Free(oid id.Object) bool {
 	o := s.objects[oid]
 	if o == nil || o.freed {
@@ -252,20 +253,20 @@ func (s *Store) Free(oid id.Object) bool {
 	return true
 }
 
-// remove takes out an object that nobody holds or reads.
+// remove removes an object that has no holds and no pins.
 func (s *Store) remove(o *object) {
 	delete(s.objects, o.id)
 	s.totals.freed++
-	s.stuck = time.Time{}
-	s.leave(o)
+	s.stuckSince = time.Time{}
+	s.removeFromSegment(o)
 }
 
-// leave takes an object out of its segment.
-func (s *Store) leave(o *object) {
+// removeFromSegment takes an object out of its segment.
+func (s *Store) removeFromSegment(o *object) {
 	sg := o.seg
 	i := sg.indexOf(o.block.Offset)
 	sg.places = slices.Delete(sg.places, i, i+1)
-	sg.exit(o)
+	sg.unlink(o)
 	if sg.file {
 		s.totals.diskBytes -= o.block.Size
 		if len(sg.places) == 0 {
@@ -282,29 +283,29 @@ func (s *Store) leave(o *object) {
 	s.totals.objectBytes -= o.block.Size
 	if sg.owner != nil {
 		sg.owner.liveBytes -= o.block.Size
-		s.tellFreed(sg.owner, o.block)
+		s.queueFreed(sg.owner, o.block)
 		if s.waiting > 0 && len(sg.places) == 0 {
-			s.tellGiveBack(sg)
+			s.queueGiveBack(sg)
 		}
 	} else if len(sg.places) == 0 {
 		s.drop(sg)
 	}
 }
 
-// tellFreed has the writer told that a block is free, together with others.
-func (s *Store) tellFreed(c *session, b segment.Block) {
-	s.touch(c)
+// queueFreed adds a block to the batch of freed blocks that is reported to its writer.
+func (s *Store) queueFreed(c *session, b segment.Block) {
+	s.markDirty(c)
 	c.freed = append(c.freed, b)
 }
 
-// touch notes that a session has to be told something.
-func (s *Store) touch(c *session) {
+// markDirty records that a session has a pending notification.
+func (s *Store) markDirty(c *session) {
 	if len(c.freed) == 0 && !c.giveBack {
 		s.dirty = append(s.dirty, c)
 	}
 }
 
-// sortedObjects returns objects in order of their ids, so that effects do not depend on the order of maps.
+// sortedObjects returns objects in order of their ids, so that effects do not depend on map order.
 func sortedObjects(objects iter.Seq[*object]) []*object {
 	return slices.SortedFunc(objects, func(a, b *object) int { return bytes.Compare(a.id[:], b.id[:]) })
 }

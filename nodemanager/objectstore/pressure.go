@@ -8,35 +8,36 @@ import (
 )
 
 const (
-	// collectFan is how many sessions are asked to collect at a time: those that hold most, not the whole machine.
-	collectFan = 4
-	// scarceFactor is how much rarer sessions are asked when memory is scarce but nobody waits.
+	// collectSessionsMax is how many sessions are asked to collect garbage at a time. Only the largest holders are asked.
+	collectSessionsMax = 4
+	// scarceFactor multiplies the collection interval when memory is scarce but no request waits.
 	scarceFactor = 10
-	// usefulFactor is how much sooner they are asked again when there are news.
-	usefulFactor = 10
+	// activeFactor divides the collection interval when there was activity since the last collection.
+	activeFactor = 10
 )
 
-// recall has the writers told, when somebody waits, that segments in which nothing lies shall be given back. A writer keeps them for
-// its next object, whose pages then need not be found and cleared: worth it only while there is room. Unlike a garbage collection
-// this costs the clients nothing else, so it is done at once, for every segment once.
-func (s *Store) recall() {
+// recallEmptySegments asks writers to give back their empty segments if a request is waiting. A writer normally keeps an empty segment
+// for its next object, to avoid allocating and clearing pages, but that pays only while there is space. Unlike garbage collection, a
+// recall costs clients nothing else, so it happens at once, and once per segment.
+func (s *Store) recallEmptySegments() {
 	if s.waiting == 0 {
 		return
 	}
 	for _, number := range slices.Sorted(maps.Keys(s.segments)) {
-		if sg := s.segments[number]; sg.owner != nil && sg.registered && !sg.told && len(sg.places) == 0 {
-			s.tellGiveBack(sg)
+		if sg := s.segments[number]; sg.owner != nil && sg.registered && !sg.giveBackHandled && len(sg.places) == 0 {
+			s.queueGiveBack(sg)
 		}
 	}
 }
 
-func (s *Store) tellGiveBack(sg *seg) {
-	sg.told = true
-	s.touch(sg.owner)
+func (s *Store) queueGiveBack(sg *seg) {
+	sg.giveBackHandled = true
+	s.markDirty(sg.owner)
 	sg.owner.giveBack = true
 }
 
-// collect asks the sessions that could give back most to do so: a collector does not see the gigabyte behind a small handle.
+// collect asks the sessions that could give back the most memory to collect garbage. A client's garbage collector does not know that a
+// small handle keeps a gigabyte alive.
 func (s *Store) collect(now time.Time) {
 	if s.waiting == 0 && s.used <= s.cfg.CapacityBytes/5*4 {
 		return
@@ -44,35 +45,35 @@ func (s *Store) collect(now time.Time) {
 	if !s.lastCollect.IsZero() && now.Before(s.lastCollect.Add(s.collectInterval())) {
 		return
 	}
-	s.lastCollect, s.newsBefore = now, s.news()
-	for _, c := range s.largest(collectFan) {
+	s.lastCollect, s.activityBefore = now, s.activity()
+	for _, c := range s.largest(collectSessionsMax) {
 		s.effects = append(s.effects, Effect{Kind: Collect, Session: c.id, Length: c.reclaimable()})
 	}
 }
 
-// collectInterval returns how long after the last time sessions are asked again.
+// collectInterval returns the current minimum time between two requests to collect garbage.
 func (s *Store) collectInterval() time.Duration {
 	switch {
 	case s.waiting == 0:
 		return s.cfg.CollectInterval * scarceFactor
-	case s.news() > s.newsBefore: // who finds the store full again shall not wait for the clock
-		return s.cfg.CollectInterval / usefulFactor
+	case s.activity() > s.activityBefore: // collecting is likely to help, so a waiter should not wait a full interval
+		return s.cfg.CollectInterval / activeFactor
 	default:
 		return s.cfg.CollectInterval
 	}
 }
 
-// news counts what makes it worth asking again soon: something was freed or let go, so that asking helps, or has been read since, which clients let go when
-// they are asked.
-func (s *Store) news() uint64 { return s.totals.freed + s.totals.unpinned + s.totals.pinned }
+// activity counts the events that make another collection worthwhile. Frees and unpins show that collecting helps. New pins are ones
+// that clients may drop when they are asked.
+func (s *Store) activity() uint64 { return s.totals.freed + s.totals.unpinned + s.totals.pinned }
 
-// reclaimable is what a session could give back at most: what it holds, what it reads and does not hold, and what is free in its
-// segments. What it both holds and reads counts twice, which makes it no less worth asking.
+// reclaimable returns an upper bound of the memory that a session could give back: the objects that it holds, those that it pins, and
+// the free space in its segments. An object that is both held and pinned counts twice, which is harmless for choosing whom to ask.
 func (c *session) reclaimable() uint64 {
 	return c.heldBytes + c.pinnedBytes + c.segmentBytes - c.liveBytes
 }
 
-// largest returns the n sessions that could give back most, those with nothing left out.
+// largest returns up to n sessions that could give back the most memory. It omits sessions that could give back none.
 func (s *Store) largest(n int) []*session {
 	all := make([]*session, 0, len(s.sessions))
 	for _, c := range s.sessions {

@@ -8,29 +8,29 @@ import (
 	"github.com/mobula-dev/mobula/internal/segment"
 )
 
-// seg is one segment, from its grant on.
+// seg is a segment that has been granted, or a spill file.
 type seg struct {
-	id         uint32
-	length     uint64
-	memory     uint64   // what is accounted: its length, and when its writer is dead what it has
-	owner      *session // nil when it is dead: nothing new comes in
-	job        *job
-	registered bool
-	descriptor Descriptor
-	told       bool    // since the last object: to be given back if it is empty, or needed by its writer when somebody else waited
-	places     []place // of its objects, by offset
-	readers    map[Session]struct{}
+	id              uint32
+	length          uint64
+	memory          uint64   // accounted size: the length or, once the writer is dead, the allocated memory
+	owner           *session // the writer; nil once it is dead, after which no objects are added
+	job             *job
+	registered      bool
+	descriptor      Descriptor
+	giveBackHandled bool    // since the last seal, it was recalled, or was registered while a request waited
+	places          []place // locations of its objects, sorted by offset
+	readers         map[Session]struct{}
 
-	first        *object // of its objects, by which the others are found
-	pinned       int     // objects that are being read
-	older, newer *seg    // by the last use
-	moving       bool    // objects are on their way to disk
-	file         bool    // it lies on disk, and counts for no memory
-	disk         uint64  // what it takes there
+	first        *object // head of the list of its objects
+	pinned       int     // number of pinned objects
+	older, newer *seg    // the store's LRU list
+	spilling     bool    // some of its objects are being written to disk
+	file         bool    // it is a spill file and uses none of the store's memory
+	disk         uint64  // disk space of a spill file
 }
 
-// enter and exit keep the list of a segment's objects.
-func (sg *seg) enter(o *object) {
+// link adds an object to the segment's list, and unlink removes it.
+func (sg *seg) link(o *object) {
 	o.previous, o.next = nil, sg.first
 	if sg.first != nil {
 		sg.first.previous = o
@@ -38,7 +38,7 @@ func (sg *seg) enter(o *object) {
 	sg.first = o
 }
 
-func (sg *seg) exit(o *object) {
+func (sg *seg) unlink(o *object) {
 	if o.previous != nil {
 		o.previous.next = o.next
 	} else {
@@ -50,11 +50,11 @@ func (sg *seg) exit(o *object) {
 	o.next, o.previous = nil, nil
 }
 
-// place is where an object lies in its segment. It has no pointers, so that the collector need not be told when places move.
+// place is the location of an object in its segment. It has no pointers, so moving places needs no write barriers.
 type place struct{ offset, end uint64 }
 
-// Register enters the descriptor of a segment that was granted, which the caller has checked (segment.Check). The store owns the
-// descriptor from then on; after an error it is still the caller's.
+// Register adds the descriptor of a granted segment, which the caller has checked with segment.Check. On success the store owns the
+// descriptor. After an error the caller still owns it.
 func (s *Store) Register(sid Session, number uint32, length uint64, d Descriptor) error {
 	c, err := s.client(sid)
 	if err != nil {
@@ -67,13 +67,13 @@ func (s *Store) Register(sid Session, number uint32, length uint64, d Descriptor
 	case sg.registered:
 		return protocolError(sid, "announces segment %d again", number)
 	case sg.length != length:
-		return protocolError(sid, "announces segment %d of %d bytes, granted were %d", number, length, sg.length)
+		return protocolError(sid, "announces segment %d of %d bytes, but %d were granted", number, length, sg.length)
 	}
-	sg.registered, sg.descriptor, sg.told = true, d, s.waiting > 0
+	sg.registered, sg.descriptor, sg.giveBackHandled = true, d, s.waiting > 0
 	return nil
 }
 
-// GiveBack ends an empty segment, or a grant that was not used.
+// GiveBack removes an empty segment or an unused grant.
 func (s *Store) GiveBack(sid Session, number uint32) error {
 	c, err := s.client(sid)
 	if err != nil {
@@ -84,14 +84,14 @@ func (s *Store) GiveBack(sid Session, number uint32) error {
 		return protocolError(sid, "gives back segment %d, which it does not have", number)
 	}
 	if len(sg.places) > 0 {
-		return protocolError(sid, "gives back segment %d, in which %d objects lie", number, len(sg.places))
+		return protocolError(sid, "gives back segment %d, which still contains %d objects", number, len(sg.places))
 	}
 	s.drop(sg)
 	s.admit()
 	return nil
 }
 
-// Shrink accounts for what a segment really has behind it, in answer to the effect Orphaned. It may be gone by then.
+// Shrink answers the effect Orphaned with the memory that is really allocated to a segment. The segment may be gone by then.
 func (s *Store) Shrink(number uint32, memory uint64) {
 	sg := s.segments[number]
 	if sg == nil || sg.owner != nil || memory >= sg.memory {
@@ -103,7 +103,7 @@ func (s *Store) Shrink(number uint32, memory uint64) {
 	s.admit()
 }
 
-// drop ends a segment without objects.
+// drop removes a segment that has no objects.
 func (s *Store) drop(sg *seg) {
 	if len(sg.places) > 0 {
 		panic("invariant: a segment with objects is dropped")
@@ -127,10 +127,10 @@ func (s *Store) drop(sg *seg) {
 	s.used -= sg.memory
 	sg.job.segments--
 	sg.job.segmentBytes -= sg.memory
-	s.forget(sg.job)
+	s.removeJobIfEmpty(sg.job)
 }
 
-// checkBlock reports whether an object may lie at a place where nothing lies yet, and its index among the segment's objects.
+// checkBlock checks that a block is valid and overlaps no object, and returns its index in places.
 func (sg *seg) checkBlock(sid Session, b segment.Block) (index int, err error) {
 	switch {
 	case b.Size == 0 || b.Offset%blockAlign != 0:
@@ -138,7 +138,7 @@ func (sg *seg) checkBlock(sid Session, b segment.Block) (index int, err error) {
 	case b.Offset > sg.length || b.Size > sg.length-b.Offset:
 		return 0, protocolError(sid, "block %v reaches beyond its segment of %d bytes", b, sg.length)
 	case len(sg.places) >= objectsPerSegmentMax:
-		return 0, protocolError(sid, "segment %d has %d objects, which is the most", sg.id, len(sg.places))
+		return 0, protocolError(sid, "segment %d has %d objects, which is the maximum", sg.id, len(sg.places))
 	}
 	i := sg.indexOf(b.Offset)
 	if i > 0 && sg.places[i-1].end > b.Offset {
@@ -150,7 +150,7 @@ func (sg *seg) checkBlock(sid Session, b segment.Block) (index int, err error) {
 	return i, nil
 }
 
-// indexOf returns the index of the first object that starts at the offset or behind it.
+// indexOf returns the index of the first object that starts at or after the offset.
 func (sg *seg) indexOf(offset uint64) int {
 	i, _ := slices.BinarySearchFunc(sg.places, offset, func(p place, at uint64) int { return cmp.Compare(p.offset, at) })
 	return i

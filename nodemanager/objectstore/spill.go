@@ -7,68 +7,70 @@ import (
 	"github.com/mobula-dev/mobula/internal/segment"
 )
 
-// When requests wait for room, values that nobody reads move to disk, segment by segment, those used longest ago first:
+// While requests wait for space, unpinned objects are spilled to disk one segment at a time, least recently used first:
 //
-//	Sealed ─(effect Spill)─► moving ─Spilled─► Sealed, in a file that counts for no memory
-//	                            └─ NotSpilled, or pinned or freed meanwhile ─► as it was
+//	Sealed ─(effect Spill)─► spilling ─Spilled─► Sealed, in a file that uses none of the store's memory
+//	                            └─ SpillFailed, or pinned or freed in the meantime ─► unchanged
 //
-// A file is a segment like others to who reads it: the same descriptors, pins and ends. It is read through the kernel's cache of files, which is
-// memory as long as there is some, so that nothing has to come back, and no reader can wait for room.
+// To a reader, a spill file is a segment like any other, with the same descriptors, pins and notifications. It is read through the
+// kernel's page cache, which uses memory while some is available. Objects are therefore never restored to the store, and a reader never
+// waits for space.
 const (
-	// movesMax is how many segments are on their way to disk at a time: one is copied while another is written.
-	movesMax = 2
-	// aheadShare: while requests wait, this part of the capacity is kept free beyond what they need, so that the disk works on while clients write.
-	aheadShare = 16
-	// collectGrace is how long clients have to find garbage before anything moves: a program that has let go of its values wants none of them on disk.
+	// spillsMax is how many segments are spilled at a time. One is copied while another is written to disk.
+	spillsMax = 2
+	// While requests wait, spilling frees 1/headroomShare of the capacity beyond their need, so that the disk keeps working while clients
+	// write.
+	headroomShare = 16
+	// collectGrace is how long clients get to collect garbage before spilling starts, so that unreferenced values are not written to disk.
 	collectGrace = 100 * time.Millisecond
-	// graceless is for how long there is none after one that brought nothing.
-	graceless = 10 * time.Second
-	// DefaultDiskRetry is how long nothing is moved to a disk that took nothing.
+	// noGracePeriod is how long collectGrace is skipped after a grace period that did not free enough.
+	noGracePeriod = 10 * time.Second
+	// DefaultDiskRetry is how long spilling pauses after a failed write.
 	DefaultDiskRetry = 5 * time.Second
 )
 
-// Move is the way of one object to disk.
+// Move describes the spilling of one object.
 type Move struct {
-	// Object says which.
+	// Object is the object's id.
 	Object id.Object
-	// From is where it lies in memory, To where in the file.
+	// From is the object's location in memory, and To is its location in the file.
 	From, To segment.Block
 }
 
-// DiskError is why values do not move to disk.
+// DiskError is the reason why objects cannot be spilled.
 type DiskError struct {
-	// Full says that there is no room; otherwise something else is wrong with the disk.
+	// Full means that there is no space. Otherwise the disk has another problem.
 	Full bool
-	// Reason says it for people.
+	// Reason is the message for users.
 	Reason string
 }
 
 // Error implements error.
 func (e *DiskError) Error() string { return e.Reason }
 
-// spilling is a segment that is on its way to disk.
-type spilling struct {
+// pendingSpill is a spill of one segment that is in progress.
+type pendingSpill struct {
 	from    *seg
 	objects []*object
 	moves   []Move
-	length  uint64 // of the file
-	whole   bool   // nothing is left in the segment afterwards
+	length  uint64 // length of the file
+	whole   bool   // the segment will be empty afterwards
 }
 
-// spill has values moved to disk when requests wait for room, and a little longer.
+// spill starts spills while requests wait for space, and afterwards until the headroom is free.
 func (s *Store) spill() {
-	if s.cfg.DiskBytes == 0 || !s.diskRetry.IsZero() || !s.spillFrom.IsZero() || !s.pressed && s.waiting == 0 {
+	if s.cfg.DiskBytes == 0 || !s.diskRetry.IsZero() || !s.spillFrom.IsZero() || !s.recentPressure && s.waiting == 0 {
 		return
 	}
-	goal := s.cfg.CapacityBytes / aheadShare
+	goal := s.cfg.CapacityBytes / headroomShare
 	if s.waiting > 0 {
-		s.pressed = true
+		s.recentPressure = true
 		goal += segment.RoundUp(s.turns[0].waiters[0].Bytes)
 	}
-	s.diskTrouble = nil
-	for len(s.moving) < movesMax {
-		if s.coming() >= goal {
-			s.pressed = s.waiting > 0
+	s.diskErr = nil
+	for len(s.spills) < spillsMax {
+		if s.projectedFree() >= goal {
+			s.recentPressure = s.waiting > 0
 			return
 		}
 		if !s.spillOldest() {
@@ -77,44 +79,44 @@ func (s *Store) spill() {
 	}
 }
 
-// Scarce reports whether memory is, or soon may be, so short that a session should be shown no more than it asks for: what it has been shown cannot move
-// to disk before it has unpinned it.
-func (s *Store) Scarce() bool {
-	return s.cfg.DiskBytes > 0 && (s.pressed || s.waiting > 0 || s.totals.objectBytes-s.spareBytes > s.cfg.CapacityBytes/2)
+// UnderPressure reports whether memory is short or may soon be short. A session should then be given only the objects that it asks for,
+// because an object that it has been given cannot be spilled until it is unpinned.
+func (s *Store) UnderPressure() bool {
+	return s.cfg.DiskBytes > 0 && (s.recentPressure || s.waiting > 0 || s.totals.objectBytes-s.cachedBytes > s.cfg.CapacityBytes/2)
 }
 
-// mayWait begins the time that clients have to find garbage, when a request is the first that waits.
-func (s *Store) mayWait(now time.Time) {
+// startGrace starts the grace period for garbage collection, if no other request is waiting.
+func (s *Store) startGrace(now time.Time) {
 	switch {
 	case s.waiting > 0 || s.cfg.DiskBytes == 0:
 	case now.Before(s.noGrace):
-		s.noGrace = now.Add(graceless)
+		s.noGrace = now.Add(noGracePeriod)
 	default:
 		s.spillFrom = now.Add(collectGrace)
 	}
 }
 
-// graceOver has values move if that time is over.
-func (s *Store) graceOver(now time.Time) {
+// endGrace starts spilling if the grace period is over.
+func (s *Store) endGrace(now time.Time) {
 	if s.spillFrom.IsZero() || now.Before(s.spillFrom) {
 		return
 	}
 	s.spillFrom = time.Time{}
 	if s.waiting > 0 {
-		s.noGrace = now.Add(graceless)
+		s.noGrace = now.Add(noGracePeriod)
 		s.admit()
 	}
 }
 
-// coming returns how much room there is, or will be when what is under way has ended.
-func (s *Store) coming() uint64 {
+// projectedFree returns how much space will be free once empty segments are given back and pending spills have finished.
+func (s *Store) projectedFree() uint64 {
 	room := s.cfg.CapacityBytes - s.used
 	for _, sg := range s.segments {
 		if sg.owner != nil && sg.registered && len(sg.places) == 0 {
-			room += sg.length // which its writer gives back, or uses again
+			room += sg.length // its writer will give it back or reuse it
 		}
 	}
-	for _, m := range s.moving {
+	for _, m := range s.spills {
 		if m.whole {
 			room += m.from.memory
 		}
@@ -122,8 +124,8 @@ func (s *Store) coming() uint64 {
 	return room
 }
 
-// spillOldest begins to move the objects of the segment that was used longest ago. One in which something is read stays, unless its
-// writer waits for room itself: it can use the space between.
+// spillOldest starts spilling the least recently used segment, and reports whether it found one. A segment with pinned objects is
+// skipped, unless its writer is the next waiter, which can reuse the space between the pinned objects.
 func (s *Store) spillOldest() bool {
 	for sg := s.oldest; sg != nil; sg = sg.newer {
 		if sg.pinned == 0 && s.spillSegment(sg) {
@@ -141,13 +143,13 @@ func (s *Store) spillOldest() bool {
 	return false
 }
 
-// spillSegment begins to move what can be moved of a segment, and reports whether that is anything.
+// spillSegment starts spilling the objects of a segment that are neither pinned nor freed, and reports whether it started a spill.
 func (s *Store) spillSegment(sg *seg) bool {
-	if sg.file || sg.moving || sg.job.memoryOnly > 0 {
+	if sg.file || sg.spilling || sg.job.memoryOnly > 0 {
 		return false
 	}
-	m := &spilling{from: sg}
-	number := s.last + 1
+	m := &pendingSpill{from: sg}
+	number := s.lastSegment + 1
 	for o := sg.first; o != nil; o = o.next {
 		if o.pins > 0 || o.freed {
 			continue
@@ -160,26 +162,26 @@ func (s *Store) spillSegment(sg *seg) bool {
 		return false
 	}
 	if s.disk+m.length > s.cfg.DiskBytes {
-		s.diskTrouble = &DiskError{Full: true, Reason: "values on disk would take more than the " + size(s.cfg.DiskBytes) + " that they may"}
+		s.diskErr = &DiskError{Full: true, Reason: "spilled values would exceed the limit of " + size(s.cfg.DiskBytes)}
 		return false
 	}
-	s.last = number
+	s.lastSegment = number
 	m.whole = len(m.objects) == len(sg.places)
-	sg.moving = true
+	sg.spilling = true
 	s.disk += m.length
-	sg.job.segments++ // the file, so that the job stays
-	s.moving[number] = m
+	sg.job.segments++ // count the file, so that the job is kept
+	s.spills[number] = m
 	s.effects = append(s.effects, Effect{Kind: Spill, Segment: number, Length: m.length, Descriptor: sg.descriptor, Moves: m.moves})
 	return true
 }
 
-// Spilled answers the effect Spill: the objects lie in the file d, with these checksums, in the order of the moves. What was freed or pinned meanwhile
-// stays as it is. The store owns the descriptor from then on.
+// Spilled answers the effect Spill. The objects are in the file d, and sums are their checksums in the order of the moves. Objects that
+// were freed or pinned in the meantime are left unchanged. The store owns the descriptor from then on.
 func (s *Store) Spilled(number uint32, d Descriptor, sums []uint32) {
-	m := s.moving[number]
-	delete(s.moving, number)
-	m.from.moving = false
-	s.diskTrouble = nil
+	m := s.spills[number]
+	delete(s.spills, number)
+	m.from.spilling = false
+	s.diskErr = nil
 	f := &seg{id: number, length: m.length, job: m.from.job, registered: true, file: true, disk: m.length, descriptor: d}
 	s.segments[number] = f
 	var unused []segment.Block
@@ -188,14 +190,14 @@ func (s *Store) Spilled(number uint32, d Descriptor, sums []uint32) {
 			unused = append(unused, m.moves[i].To)
 			continue
 		}
-		s.leave(o)
+		s.removeFromSegment(o)
 		o.seg, o.block, o.sum = f, m.moves[i].To, sums[i]
 		f.places = append(f.places, place{offset: o.block.Offset, end: o.block.End()})
-		f.enter(o)
+		f.link(o)
 		s.totals.diskBytes += o.block.Size
 		s.totals.spilled += o.block.Size
 	}
-	s.stuck = time.Time{}
+	s.stuckSince = time.Time{}
 	if len(f.places) == 0 {
 		s.drop(f)
 	} else if len(unused) > 0 {
@@ -204,29 +206,37 @@ func (s *Store) Spilled(number uint32, d Descriptor, sums []uint32) {
 	s.admit()
 }
 
-// NotSpilled answers the effect Spill when the disk did not take the file. It is tried again after a while.
-func (s *Store) NotSpilled(now time.Time, number uint32, trouble *DiskError) {
-	m := s.moving[number]
-	delete(s.moving, number)
-	m.from.moving = false
+// SpillFailed answers the effect Spill if the file could not be written. Spilling resumes after Config.DiskRetry.
+func (s *Store) SpillFailed(now time.Time, number uint32, diskErr *DiskError) {
+	m := s.spills[number]
+	delete(s.spills, number)
+	m.from.spilling = false
 	s.disk -= m.length
 	m.from.job.segments--
-	s.forget(m.from.job)
-	s.diskTrouble, s.diskRetry = trouble, now.Add(s.cfg.DiskRetry)
+	s.removeJobIfEmpty(m.from.job)
+	s.diskErr, s.diskRetry = diskErr, now.Add(s.cfg.DiskRetry)
 	s.admit()
 }
 
-// Unread returns where an object lies in a file whose bytes nobody has looked at; false if it is not such a one.
-func (s *Store) Unread(oid id.Object) (p Placement, ok bool) {
+// Unverified returns the placement of a spilled object whose checksum has not been checked. It returns false for any other object.
+func (s *Store) Unverified(oid id.Object) (p Placement, ok bool) {
 	o := s.objects[oid]
-	if o == nil || !o.seg.file || o.file != Unread {
+	if o == nil || !o.seg.file || o.file != Unverified {
 		return Placement{}, false
 	}
 	return Placement{Block: o.block, Length: o.seg.length, Descriptor: o.seg.descriptor, File: true, Sum: o.sum}, true
 }
 
-// Read notes that the bytes of an object in a file were found to be what was written, or not.
-func (s *Store) Read(oid id.Object, intact bool) {
+// FileState returns the verification state of a spilled object. For any other object it returns Unverified.
+func (s *Store) FileState(oid id.Object) FileState {
+	if o := s.objects[oid]; o != nil {
+		return o.file
+	}
+	return Unverified
+}
+
+// Verified records whether the checksum of a spilled object matches.
+func (s *Store) Verified(oid id.Object, intact bool) {
 	if o := s.objects[oid]; o != nil && o.seg.file {
 		o.file = Intact
 		if !intact {
@@ -235,7 +245,7 @@ func (s *Store) Read(oid id.Object, intact bool) {
 	}
 }
 
-// punch gives the room of objects in a file back to its disk.
+// punch releases the disk space of blocks in a spill file.
 func (s *Store) punch(f *seg, blocks ...segment.Block) {
 	for _, b := range blocks {
 		f.disk -= segment.RoundUp(b.Size)
@@ -244,8 +254,8 @@ func (s *Store) punch(f *seg, blocks ...segment.Block) {
 	s.effects = append(s.effects, Effect{Kind: Punch, Segment: f.id, Descriptor: f.descriptor, Blocks: blocks})
 }
 
-// use makes a segment the one that was used last.
-func (s *Store) use(sg *seg) {
+// markUsed makes a segment the most recently used one.
+func (s *Store) markUsed(sg *seg) {
 	if sg.file || s.newest == sg {
 		return
 	}
@@ -259,7 +269,7 @@ func (s *Store) use(sg *seg) {
 	s.newest = sg
 }
 
-// unlink takes a segment out of the order of use, if it is there.
+// unlink removes a segment from the LRU list, if it is in the list.
 func (s *Store) unlink(sg *seg) {
 	if sg.older != nil {
 		sg.older.newer = sg.newer

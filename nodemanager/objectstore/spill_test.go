@@ -58,7 +58,7 @@ func kinds(effects []Effect, kind EffectKind) []Effect {
 	return slices.DeleteFunc(slices.Clone(effects), func(e Effect) bool { return e.Kind != kind })
 }
 
-func TestWhatWasUsedLongestAgoMovesFirstAndAfterGarbageWasLookedFor(t *testing.T) {
+func TestLeastRecentlyUsedSegmentSpillsFirstAfterGarbageCollection(t *testing.T) {
 	t.Parallel()
 	s, now := fullStore(t, Config{DiskBytes: 1 << 30})
 	if _, err := s.Pin(1, newObject(0)); err != nil {
@@ -87,11 +87,11 @@ func TestWhatWasUsedLongestAgoMovesFirstAndAfterGarbageWasLookedFor(t *testing.T
 		t.Fatalf("after the move: %+v", e)
 	}
 	p, err := s.Pin(1, newObject(1))
-	if err != nil || !p.File || p.Sum != 7 || p.State != Unread || p.Block.Segment != moves[0].Segment {
+	if err != nil || !p.File || p.Sum != 7 || p.State != Unverified || p.Block.Segment != moves[0].Segment {
 		t.Fatalf("found at %+v, %v", p, err)
 	}
-	s.Read(newObject(1), true)
-	if p, ok := s.Unread(newObject(1)); ok {
+	s.Verified(newObject(1), true)
+	if p, ok := s.Unverified(newObject(1)); ok {
 		t.Errorf("it is to be read again: %+v", p)
 	}
 	if err := s.check(); err != nil {
@@ -99,7 +99,7 @@ func TestWhatWasUsedLongestAgoMovesFirstAndAfterGarbageWasLookedFor(t *testing.T
 	}
 }
 
-func TestNothingMovesThatSomebodyReadsOrCannotReadOnDisk(t *testing.T) {
+func TestPinnedAndMemoryOnlyObjectsAreNotSpilled(t *testing.T) {
 	t.Parallel()
 	for name, prepare := range map[string]func(*Store) error{
 		"pinned": func(s *Store) error {
@@ -110,10 +110,10 @@ func TestNothingMovesThatSomebodyReadsOrCannotReadOnDisk(t *testing.T) {
 			}
 			return errs
 		},
-		"lent": func(s *Store) error {
+		"pinned as an argument": func(s *Store) error {
 			var errs error
 			for n := range uint64(4) {
-				_, err := s.Lend(1, newObject(n))
+				_, err := s.PinArg(1, newObject(n))
 				errs = errors.Join(errs, err)
 			}
 			return errs
@@ -137,13 +137,13 @@ func TestNothingMovesThatSomebodyReadsOrCannotReadOnDisk(t *testing.T) {
 	}
 }
 
-func TestAFullDiskIsSaidWithWhoHoldsTheStore(t *testing.T) {
+func TestAFullDiskIsReportedWithTheHolders(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		disk uint64
 		want string
 	}{
-		"by its limit": {disk: spillObject / 2, want: "more than the 32.0 KiB"},
+		"by its limit": {disk: spillObject / 2, want: "exceed the limit of 32.0 KiB"},
 		"by itself":    {disk: 1 << 30, want: "no space left"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -159,11 +159,11 @@ func TestAFullDiskIsSaidWithWhoHoldsTheStore(t *testing.T) {
 				s.Tick(now)
 				e := s.Effects()
 				for _, m := range kinds(e, Spill) {
-					s.NotSpilled(now, m.Segment, &DiskError{Full: true, Reason: "no space left"})
+					s.SpillFailed(now, m.Segment, &DiskError{Full: true, Reason: "no space left"})
 				}
 				refused = append(refused, kinds(e, Refused)...)
 			}
-			if len(refused) != 1 || refused[0].Err.Trouble == nil || !refused[0].Err.Trouble.Full || !strings.Contains(refused[0].Err.Error(), c.want) {
+			if len(refused) != 1 || refused[0].Err.DiskErr == nil || !refused[0].Err.DiskErr.Full || !strings.Contains(refused[0].Err.Error(), c.want) {
 				t.Errorf("refused %+v", refused)
 			}
 			if err := s.check(); err != nil {

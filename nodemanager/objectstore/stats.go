@@ -9,49 +9,51 @@ import (
 	"github.com/mobula-dev/mobula/internal/segment"
 )
 
-// totals are kept as events come.
+// totals are counters that each event keeps up to date.
 type totals struct {
 	granted, refused, sealed, freed uint64
 	objectBytes, pinnedBytes        uint64
 	diskBytes, spilled              uint64
-	// unpinned counts the times that a session unpinned an object that nobody else read, pinned those that one began to read an object.
+	// unpinned counts how often a session dropped the last pin of a held object. pinned counts how often a session took its first pin of an
+	// object.
 	unpinned, pinned uint64
 }
 
-// Stats is the store at one moment.
+// Stats is a snapshot of the store.
 type Stats struct {
-	// CapacityBytes is the limit, UsedBytes what is accounted of all segments, ObjectBytes what lies in them, PinnedBytes what of that is
-	// being read.
+	// CapacityBytes is the limit, and UsedBytes is the accounted size of all segments. ObjectBytes is the size of the objects in them,
+	// excluding cached copies. PinnedBytes is the size of the pinned objects in memory.
 	CapacityBytes, UsedBytes, ObjectBytes, PinnedBytes uint64
-	// Segments and Objects count what there is, Waiting the requests that wait.
+	// Segments, Objects and Waiting are the current numbers of segments, objects and waiting requests.
 	Segments, Objects, Waiting int
 	// Granted, Refused, Sealed and Freed count events since the start.
 	Granted, Refused, Sealed, Freed uint64
-	// DiskBytes is the size of the objects that lie on disk, DiskMaxBytes how much may; SpilledBytes is what was ever moved there.
+	// DiskBytes is the size of the objects on disk, and DiskMaxBytes is its limit. SpilledBytes is the total size of all objects ever
+	// spilled.
 	DiskBytes, DiskMaxBytes, SpilledBytes uint64
 }
 
-// Stats returns the sums.
+// Stats returns a snapshot of the store.
 func (s *Store) Stats() Stats {
 	return Stats{
-		CapacityBytes: s.cfg.CapacityBytes, UsedBytes: s.used, ObjectBytes: s.totals.objectBytes - s.spareBytes, PinnedBytes: s.totals.pinnedBytes,
-		Segments: len(s.segments), Objects: len(s.objects) - len(s.spares), Waiting: s.waiting,
+		CapacityBytes: s.cfg.CapacityBytes, UsedBytes: s.used, ObjectBytes: s.totals.objectBytes - s.cachedBytes, PinnedBytes: s.totals.pinnedBytes,
+		Segments: len(s.segments), Objects: len(s.objects) - len(s.cache), Waiting: s.waiting,
 		Granted: s.totals.granted, Refused: s.totals.refused, Sealed: s.totals.sealed, Freed: s.totals.freed,
 		DiskBytes: s.totals.diskBytes, DiskMaxBytes: s.cfg.DiskBytes, SpilledBytes: s.totals.spilled,
 	}
 }
 
-// State is what is the case with an object.
+// State is the state of an object.
 type State uint8
 
 const (
-	// Sealed: complete, and held.
+	// Sealed: the object is complete and held.
 	Sealed State = iota + 1
-	// Draining: nobody holds it, somebody still reads it.
+	// Draining: the object has no holds but is still pinned.
 	Draining
 )
 
-// String names the state.
+// String returns the name of the state.
 func (s State) String() string {
 	switch s {
 	case Sealed:
@@ -65,18 +67,18 @@ func (s State) String() string {
 
 // ObjectInfo describes an object.
 type ObjectInfo struct {
-	// ID and Job say which object it is and whose.
+	// ID is the object's id, and Job is the job of its segment.
 	ID  id.Object
 	Job id.Job
-	// Block is where it lies.
+	// Block is the object's location.
 	Block segment.Block
-	// State is what is the case with it.
+	// State is the object's state.
 	State State
 	// Pins counts the pins of all sessions.
 	Pins uint64
-	// Writer is the session in whose segment it lies; 0 when that is dead.
+	// Writer is the session that wrote the object's segment, or 0 if that session is closed.
 	Writer Session
-	// File says that it lies on disk.
+	// File means that the object is spilled to disk.
 	File bool
 	Meta
 }
@@ -101,11 +103,11 @@ func (s *Store) Lookup(oid id.Object) (ObjectInfo, bool) {
 	return o.info(), true
 }
 
-// Objects yields all objects but spares in order of id. The store must not change meanwhile.
+// Objects yields all objects except unpinned cached copies, in order of id. The store must not change during the iteration.
 func (s *Store) Objects() iter.Seq[ObjectInfo] {
 	return func(yield func(ObjectInfo) bool) {
 		for _, o := range sortedObjects(maps.Values(s.objects)) {
-			if o.spare && o.pins == 0 {
+			if o.cached && o.pins == 0 {
 				continue
 			}
 			if !yield(o.info()) {
@@ -115,7 +117,7 @@ func (s *Store) Objects() iter.Seq[ObjectInfo] {
 	}
 }
 
-// Sessions returns what each session is answerable for, in order of their numbers.
+// Sessions returns the memory use of each session, in order of session number.
 func (s *Store) Sessions() []SessionUse {
 	uses := make([]SessionUse, 0, len(s.sessions))
 	for _, id := range slices.Sorted(maps.Keys(s.sessions)) {

@@ -1,20 +1,21 @@
-// Package objectstore accounts for the shared memory of a node: which segments exist, which objects lie where in them, who reads
-// them, and who may have more.
+// Package objectstore accounts for the shared memory of a node. It tracks which segments exist, where each object is stored and which
+// sessions read it, and it decides which requests for memory are granted.
 //
-// It is a state machine: calls are events, Effects are what the caller must do. It does no I/O, starts no goroutine and reads no
-// clock; descriptors pass through it unopened. One owner calls it, under the node's lock. Nothing in it blocks.
+// Store is a state machine. Its methods are events, and Effects returns the actions that the caller must perform. There is one caller,
+// which holds the node's lock. Events never block, do no I/O, start no goroutine and read no clock. The store keeps descriptors but
+// never uses them. Only New reads from the system, to find the default capacity.
 //
-// What is accounted is segments, since memory goes back to the system segment by segment:
+// Memory is accounted by segment, because it returns to the system one segment at a time:
 //
 //	RequestGrant ─► (waits) ─► granted ─Register─► registered ─GiveBack, or its writer and its last object gone─► gone
 //
-// and inside them objects:
+// Objects are stored inside segments:
 //
-//	(created: known to the writer alone) ─Seal─► Sealed ─Free─► gone, or while somebody reads it: Draining ─last Unpin─► gone
+//	(created, known only to the writer) ─Seal─► Sealed ─Free─► gone or, if pinned, Draining ─last Unpin─► gone
 //
-// What nobody reads may move to disk meanwhile; see spill.go. Space of an object that is gone, or has moved, returns to its
-// writer, in batches, for reuse. When the writer is dead nobody can reuse it: the segment stays until its last object goes, and counts for
-// the memory that it has rather than for its length.
+// Unpinned objects may be spilled to disk; see spill.go. The space of a removed or spilled object is returned to its writer, in batches,
+// for reuse. If the writer is dead, the space cannot be reused. The segment then stays until its last object is removed, and is
+// accounted by its allocated memory instead of its length.
 package objectstore
 
 import (
@@ -27,67 +28,65 @@ import (
 	"time"
 
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/machine"
 	"github.com/mobula-dev/mobula/internal/segment"
 )
 
-// Session is the number of a client's session at this node. Numbers start at 1 and are never used again.
+// Session is the number of a client's session on this node. Numbers start at 1 and are never reused.
 type Session uint64
 
-// Descriptor is what the store keeps of a segment's file: it hands it out with Placement and asks for its end with an effect.
+// Descriptor is the open file of a segment. The store returns it in a Placement, and asks the caller to close it with an effect.
 type Descriptor interface{ io.Closer }
 
 // Defaults of Config.
 const (
-	// DefaultWaitersMax is enough for every slot of a large machine to wait, and some megabytes of requests.
+	// DefaultWaitersMax lets every task of a large machine wait, and bounds the requests to a few megabytes.
 	DefaultWaitersMax = 4096
-	// DefaultWaitMax is how long nothing may be freed before a put that waits is an error rather than a program that hangs.
+	// DefaultWaitMax is how long a put may wait without progress before it fails instead of hanging the program.
 	DefaultWaitMax = time.Minute
-	// DefaultStuckMax is time for the collectors of the clients to find garbage, twice, and for what they release to come.
+	// DefaultStuckMax gives clients time to collect garbage twice, and their releases time to arrive.
 	DefaultStuckMax = 5 * time.Second
-	// DefaultCollectInterval is long against a garbage collection and short against what a user calls a hang.
+	// DefaultCollectInterval is much longer than a garbage collection, and too short for a user to see as a hang.
 	DefaultCollectInterval = time.Second
 
-	// segmentShare: a shared segment is at most this part of the capacity, so that several clients have one in a small store.
+	// A shared segment is at most 1/segmentShare of the capacity, so that several clients can have one in a small store.
 	segmentShare = 16
-	// segmentMin is the shortest shared segment.
+	// segmentMin is the minimum length of a shared segment.
 	segmentMin = 64 << 10
-	// objectsPerSegmentMax bounds what entering and removing a place moves, 16 bytes for each behind it: as many as a segment of the
-	// default length has pages, and 25 times as many as it has objects that are too long to be inline.
+	// objectsPerSegmentMax bounds the cost of inserting or removing a place, which moves 16 bytes for each later place. It is the number of
+	// pages in a segment of the default length. That is 25 times as many objects as fit there if each is too large to be inline.
 	objectsPerSegmentMax = segment.DefaultBytes / segment.PageBytes
-	// freedMax is how many blocks one effect names: at most 27 bytes each in a frame, a tenth of what a frame may have.
+	// freedMax bounds the blocks in one effect. A block takes at most 27 bytes in a frame, so they fill a tenth of the largest frame.
 	freedMax = 4096
-	// blockAlign is what every offset is a multiple of.
+	// blockAlign is the required alignment of every offset.
 	blockAlign = 64
 )
 
 // Config has the settings of a Store. A zero field means its default.
 type Config struct {
-	// CapacityBytes is how long all segments together may be; by default 30 % of the memory that the process may use.
+	// CapacityBytes bounds the total length of all segments. The default is 30% of the memory that the process may use.
 	CapacityBytes uint64
-	// SegmentBytes is the length of a segment that small objects share; by default segment.DefaultBytes, or a sixteenth of the
-	// capacity if that is less.
+	// SegmentBytes is the length of a segment that small objects share. The default is segment.DefaultBytes, or a sixteenth of the capacity
+	// if that is less.
 	SegmentBytes uint64
-	// WaitersMax is how many requests of one job may wait; more are refused.
+	// WaitersMax is how many requests of one job may wait. Further requests are refused.
 	WaitersMax int
-	// WaitMax is how long a request may wait, whatever its own deadline; see Progress.
+	// WaitMax is how long a request may wait, even if its own deadline is later; see Progress.
 	WaitMax time.Duration
-	// StuckMax is how long requests wait while nothing runs that could make room.
+	// StuckMax is how long requests wait while no running work could free space.
 	StuckMax time.Duration
-	// CollectInterval is the least time between two requests to collect garbage while somebody waits for memory; it is ten times
-	// as long while memory is merely scarce.
+	// CollectInterval is the time between two requests to collect garbage while a request waits for memory. It is ten times as long while
+	// memory is merely scarce, and a tenth as long after activity in the store.
 	CollectInterval time.Duration
-	// DiskBytes is how much may lie on disk; 0 moves nothing there.
+	// DiskBytes bounds the size of spilled objects; 0 disables spilling.
 	DiskBytes uint64
-	// DiskRetry is how long nothing is moved to a disk that took nothing.
+	// DiskRetry is how long spilling pauses after a failed write.
 	DiskRetry time.Duration
 }
 
 func (c Config) withDefaults() (Config, error) {
 	if c.CapacityBytes == 0 {
-		total, err := memoryBytes()
-		if err != nil {
-			return c, fmt.Errorf("find out how much memory there is: %w", err)
-		}
+		total, _ := machine.This().MemoryLimit() // If the memory is unknown, the assumed size is good enough for a default.
 		c.CapacityBytes = total / 10 * 3
 	}
 	if c.CapacityBytes < segmentMin || c.CapacityBytes > segment.LengthMax {
@@ -109,12 +108,12 @@ func (c Config) withDefaults() (Config, error) {
 	return c, nil
 }
 
-// ProtocolError is a client that breaks the protocol: it lies about a place, or is broken. Nothing was changed; its session should
-// be ended.
+// ProtocolError means that a client has violated the protocol, for example by naming an invalid block. The store is unchanged, and the
+// caller should close the session.
 type ProtocolError struct {
 	// Session is the client.
 	Session Session
-	// Reason says what it did.
+	// Reason describes the violation.
 	Reason string
 }
 
@@ -125,35 +124,36 @@ func protocolError(s Session, format string, args ...any) error {
 	return &ProtocolError{Session: s, Reason: fmt.Sprintf(format, args...)}
 }
 
-// EffectKind says what an effect asks for.
+// EffectKind identifies the action that an Effect requests.
 type EffectKind uint8
 
 const (
-	// Granted: tell Session that its Request is granted: it may create Segment, Length bytes long.
+	// Granted: tell Session that its Request is granted. It may create Segment with Length bytes.
 	Granted EffectKind = iota + 1
 	// Refused: tell Session that its Request is refused because of Err.
 	Refused
-	// Freed: tell Session, the writer, that Blocks are free again; with GiveBack also, or only, that somebody waits for room, so that
-	// segments that are empty now shall be given back at once.
+	// Freed: tell Session, the writer, that Blocks are free again. If GiveBack is set, also tell it to give back its empty segments at once,
+	// because a request waits for space. Blocks may then be empty.
 	Freed
 	// SegmentGone: tell Session, a reader, that Segment is gone.
 	SegmentGone
-	// CloseDescriptor: close Descriptor. It may be the last hold on much memory: closing it takes up to 0.1 ms per megabyte, and
-	// should not be done under the node's lock.
+	// CloseDescriptor: close Descriptor. It may be the last reference to a lot of memory. Closing takes up to 0.1 ms per megabyte, so it
+	// should not happen under the node's lock.
 	CloseDescriptor
-	// Collect: ask Session to collect garbage, send releases and give empty segments back; it could give back up to Length bytes.
+	// Collect: ask Session to collect garbage, send its releases and give back its empty segments. It could give back up to Length bytes.
 	Collect
-	// Orphaned: the writer of Segment is dead, and objects lie in it. It will have no more memory than it has: call Shrink, when
-	// the other effects are dealt with, with what Descriptor says. Or a segment of 64 MiB would count for the one small object that somebody keeps of a program that has ended.
+	// Orphaned: the writer of Segment is dead, so the segment will not grow, but it still has objects. After applying the other effects,
+	// call Shrink with the memory that is allocated to Descriptor. Otherwise one small object from a finished program would be charged for a
+	// whole segment of 64 MiB.
 	Orphaned
-	// Spill: write the objects of Moves, which lie in the file of Descriptor, into a new file of Length bytes, and answer with Spilled or NotSpilled.
-	// Descriptor may be closed by a later effect, also while that lasts.
+	// Spill: copy the objects in Moves from the file of Descriptor to a new file of Length bytes, then call Spilled or SpillFailed. A later
+	// effect may close Descriptor while the copy is in progress.
 	Spill
-	// Punch: nothing lies any more at Blocks of the file of Descriptor: give their room back to the disk.
+	// Punch: Blocks in the file of Descriptor are unused. Release their disk space.
 	Punch
 )
 
-// Effect is something that the caller must do.
+// Effect is an action that the caller must perform.
 type Effect struct {
 	Kind       EffectKind
 	Session    Session
@@ -169,57 +169,57 @@ type Effect struct {
 
 // Store is the object store of one node. It is not safe for concurrent use: see the package comment.
 type Store struct {
-	cfg      Config
-	used     uint64 // of all segments that are granted or registered: their lengths, but of orphans what they have
-	sessions map[Session]*session
-	jobs     map[id.Job]*job
-	segments map[uint32]*seg
-	objects  map[id.Object]*object
-	last     uint32 // id of the youngest segment
+	cfg         Config
+	used        uint64 // accounted size of all granted and registered segments; see seg.memory
+	sessions    map[Session]*session
+	jobs        map[id.Job]*job
+	segments    map[uint32]*seg
+	objects     map[id.Object]*object
+	lastSegment uint32 // id of the newest segment
 
-	turns       []*job    // those with waiters; the first is served next
-	waiting     int       // requests
-	earliest    time.Time // no waiter's deadline is before; zero when nobody waits
-	lastCollect time.Time
-	newsBefore  uint64    // news when lastCollect was set
-	stuck       time.Time // since when requests wait, nothing runs and nothing is freed; zero while that is not so
+	turns          []*job    // jobs with waiters; the first is served next
+	waiting        int       // number of waiting requests
+	earliest       time.Time // lower bound of the waiters' deadlines; zero if no request waits
+	lastCollect    time.Time
+	activityBefore uint64    // the value of activity when lastCollect was set
+	stuckSince     time.Time // since when requests have waited with nothing running or freed; otherwise zero
 
-	oldest, newest *seg                 // in memory, in the order of their last use
-	moving         map[uint32]*spilling // by the number of the file
-	disk           uint64               // of objects in files, in whole pages, and of what is on its way
-	spillFrom      time.Time            // nothing moves before, so that clients can find garbage; zero when that is over
-	noGrace        time.Time            // until when there is no such time
-	pressed        bool                 // somebody waited a short while ago
-	diskTrouble    *DiskError           // why the last move failed; nil when it did not
-	diskRetry      time.Time            // until when nothing is moved after a failure; zero when things are
+	oldest, newest *seg                     // ends of the LRU list of segments in memory
+	spills         map[uint32]*pendingSpill // by the segment number of the new file
+	disk           uint64                   // disk space of spilled objects and pending spills, in whole pages
+	spillFrom      time.Time                // end of the grace period for garbage collection; zero outside one
+	noGrace        time.Time                // no grace period starts before this time
+	recentPressure bool                     // a request waited recently
+	diskErr        *DiskError               // why the last spill failed, or nil
+	diskRetry      time.Time                // when spilling resumes after a failure; zero if it is not paused
 
-	spares     []spare // longest so first
-	spareBytes uint64
+	cache       []cacheEntry // oldest first
+	cachedBytes uint64
 
 	effects []Effect
-	dirty   []*session // those that have to be told of freed blocks, or to give back
+	dirty   []*session // sessions with a pending Freed effect
 	totals  totals
 }
 
-// session is one client.
+// session is the store's state for one client.
 type session struct {
 	id         Session
 	job        *job
-	segments   map[uint32]*seg // that it writes
-	reads      map[uint32]*seg // whose descriptor it was given
+	segments   map[uint32]*seg // segments that it writes
+	reads      map[uint32]*seg // segments whose descriptor it was given
 	pins       map[*object]uint32
 	waiters    map[uint64]*waiter
-	memoryOnly bool            // it cannot read files
-	freed      []segment.Block // to be told
-	giveBack   bool            // to be told
+	memoryOnly bool            // it cannot read spill files
+	freed      []segment.Block // blocks for the next Freed effect
+	giveBack   bool            // GiveBack for the next Freed effect
 
-	segmentBytes uint64 // length of its segments
-	liveBytes    uint64 // of objects in its segments
-	heldBytes    uint64 // of objects that it is said to hold
-	pinnedBytes  uint64 // of objects that it pins
+	segmentBytes uint64 // total length of its segments
+	liveBytes    uint64 // size of the objects in its segments
+	heldBytes    uint64 // size of the objects whose Meta.Holder it is
+	pinnedBytes  uint64 // size of the objects that it pins
 }
 
-// job is what sessions of one job share. It lives as long as a session or a segment of it.
+// job is the state that the sessions of one job share. It exists while the job has a session or a segment.
 type job struct {
 	id           id.Job
 	sessions     int
@@ -227,7 +227,7 @@ type job struct {
 	segmentBytes uint64
 	objectBytes  uint64
 	waiters      []*waiter // oldest first
-	memoryOnly   int       // sessions that cannot read files: nothing of the job moves to disk
+	memoryOnly   int       // number of sessions that cannot read files; while positive, the job's objects are not spilled
 }
 
 // New returns an empty store.
@@ -242,11 +242,11 @@ func New(cfg Config) (*Store, error) {
 		jobs:     make(map[id.Job]*job),
 		segments: make(map[uint32]*seg),
 		objects:  make(map[id.Object]*object),
-		moving:   make(map[uint32]*spilling),
+		spills:   make(map[uint32]*pendingSpill),
 	}, nil
 }
 
-// Effects returns what has to be done since the last call, in this order; the slice is valid until the next event.
+// Effects returns the effects since the last call, in order. The slice is valid until the next event.
 func (s *Store) Effects() []Effect {
 	for _, c := range s.dirty {
 		for len(c.freed) > freedMax {
@@ -265,7 +265,7 @@ func (s *Store) Effects() []Effect {
 	return e
 }
 
-// Open enters a session of a job.
+// Open adds a session of a job.
 func (s *Store) Open(sid Session, jid id.Job) error {
 	if sid == 0 || s.sessions[sid] != nil {
 		return fmt.Errorf("open session %d: it exists", sid)
@@ -283,7 +283,7 @@ func (s *Store) Open(sid Session, jid id.Job) error {
 	return nil
 }
 
-// MemoryOnly notes that a session cannot read files: nothing that its job has moves to disk.
+// MemoryOnly records that a session cannot read spill files. While it is open, none of its job's objects are spilled.
 func (s *Store) MemoryOnly(sid Session) {
 	if c := s.sessions[sid]; c != nil && !c.memoryOnly {
 		c.memoryOnly = true
@@ -291,7 +291,7 @@ func (s *Store) MemoryOnly(sid Session) {
 	}
 }
 
-// SessionGone drops what only a dead client needs: its requests, pins and empty segments. Sealed objects in its segments live on.
+// SessionGone drops the requests, pins and empty segments of a closed session. Sealed objects in its segments are kept.
 func (s *Store) SessionGone(sid Session) {
 	c := s.sessions[sid]
 	if c == nil {
@@ -321,18 +321,18 @@ func (s *Store) SessionGone(sid Session) {
 	if c.memoryOnly {
 		c.job.memoryOnly--
 	}
-	s.forget(c.job)
+	s.removeJobIfEmpty(c.job)
 	s.admit()
 }
 
-// forget drops a job that has nothing any more.
-func (s *Store) forget(j *job) {
+// removeJobIfEmpty removes a job that has no sessions and no segments.
+func (s *Store) removeJobIfEmpty(j *job) {
 	if j.sessions == 0 && j.segments == 0 {
 		delete(s.jobs, j.id)
 	}
 }
 
-// client returns a session that must exist: the caller ends sessions before it forgets them.
+// client returns an open session. An unknown session is an error of the caller.
 func (s *Store) client(sid Session) (*session, error) {
 	c := s.sessions[sid]
 	if c == nil {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/machine"
 	"github.com/mobula-dev/mobula/internal/segment"
 )
 
@@ -151,7 +152,7 @@ func granted(s *Store) (requests []uint64) {
 	return requests
 }
 
-func TestThoseWhoHoldMostAreAskedToCollectNowAndThen(t *testing.T) {
+func TestTheLargestHoldersAreAskedToCollectPeriodically(t *testing.T) {
 	t.Parallel()
 	s := newTestStore(t, Config{CapacityBytes: 100 * mib, SegmentBytes: 10 * mib})
 	for sid := Session(1); sid <= 6; sid++ {
@@ -169,7 +170,7 @@ func TestThoseWhoHoldMostAreAskedToCollectNowAndThen(t *testing.T) {
 		s.Tick(now)
 		if e := collects(s); e != nil {
 			asked = append(asked, now.Sub(epoch))
-			if len(e) != collectFan || e[0].Session != 6 || e[0].Length != 30*mib || e[1].Session != 5 || e[1].Length != 20*mib {
+			if len(e) != collectSessionsMax || e[0].Session != 6 || e[0].Length != 30*mib || e[1].Session != 5 || e[1].Length != 20*mib {
 				t.Fatalf("asked %+v", e)
 			}
 		}
@@ -215,7 +216,7 @@ func TestObjectSealedAgainWhileItDrainsIsKept(t *testing.T) {
 	must(t, s.check())
 }
 
-func TestLiesAreProtocolErrors(t *testing.T) {
+func TestInvalidClaimsAreProtocolErrors(t *testing.T) {
 	t.Parallel()
 	s := newTestStore(t, Config{CapacityBytes: 100 * mib})
 	number, length := grant(t, s, 1, mib)
@@ -247,7 +248,7 @@ func TestLiesAreProtocolErrors(t *testing.T) {
 	must(t, s.check())
 }
 
-func TestSegmentTakesABoundedNumberOfObjectsAndTheirEndIsToldInBatches(t *testing.T) {
+func TestObjectsPerSegmentAreBoundedAndFreedInBatches(t *testing.T) {
 	t.Parallel()
 	s := newTestStore(t, Config{CapacityBytes: 100 * mib, SegmentBytes: 64 * mib})
 	number, _ := grant(t, s, 1, 1)
@@ -274,9 +275,9 @@ func TestSegmentTakesABoundedNumberOfObjectsAndTheirEndIsToldInBatches(t *testin
 	}
 }
 
-func TestCapacityIsAThirdOfMemoryUnlessSaid(t *testing.T) {
+func TestCapacityDefaultsToAThirdOfMemory(t *testing.T) {
 	t.Parallel()
-	total, err := memoryBytes()
+	total, err := machine.This().MemoryLimit()
 	must(t, err)
 	if got := newTestStore(t, Config{}).Stats().CapacityBytes; got != total/10*3 || got < 64*mib {
 		t.Errorf("capacity is %d bytes of %d", got, total)
@@ -344,7 +345,7 @@ func TestARequestThatNothingWillServeIsRefusedWithinSeconds(t *testing.T) {
 		s.Tick(epoch.Add(after))
 		for _, e := range s.Effects() {
 			if e.Kind == Refused {
-				if e.Err.Reason != Held || len(e.Err.Places) != 1 || e.Err.Places[0] != (PlaceUse{CallSite: "main.py:12", Objects: 1, Bytes: 9 * mib}) {
+				if e.Err.Reason != Stuck || len(e.Err.CallSites) != 1 || e.Err.CallSites[0] != (CallSiteUse{CallSite: "main.py:12", Objects: 1, Bytes: 9 * mib}) {
 					t.Errorf("refused with %+v", e.Err)
 				}
 				return e.Request
@@ -372,7 +373,7 @@ func TestARequestThatNothingWillServeIsRefusedWithinSeconds(t *testing.T) {
 }
 
 // A loop whose garbage fills the store again and again has it collected whenever it does, not once a second.
-func TestWhoWaitsIsServedSoonWhenCollectingHelps(t *testing.T) {
+func TestAWaiterIsServedSoonWhenCollectingHelps(t *testing.T) {
 	t.Parallel()
 	s := newTestStore(t, Config{CapacityBytes: 10 * mib, SegmentBytes: mib})
 	number, _ := grant(t, s, 1, 9*mib)
@@ -407,7 +408,7 @@ func TestWhoWaitsIsServedSoonWhenCollectingHelps(t *testing.T) {
 }
 
 // What a session has begun to read since it was asked is what fills the store now, and what it lets go when it is asked.
-func TestWhoWaitsIsServedSoonWhenMoreWasReadSince(t *testing.T) {
+func TestAWaiterIsServedSoonAfterNewPins(t *testing.T) {
 	t.Parallel()
 	s := newTestStore(t, Config{CapacityBytes: 10 * mib, SegmentBytes: mib})
 	number, _ := grant(t, s, 1, 9*mib)

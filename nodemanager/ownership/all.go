@@ -2,13 +2,13 @@ package ownership
 
 import "iter"
 
-// All yields every object, in no order. Unlike with Each, the directory may change between two objects: one that goes meanwhile is not
-// yielded, one that comes may be. So a long list can be made in pieces, between which the owner works on. A node has millions of objects: it is for lists that people ask
-// for, not for what happens all the time.
+// All yields every object, in unspecified order. The directory may change between two objects: a removed object is not yielded, and an
+// added object may or may not be. The caller can thus build a long list in pieces and do other work in between. A node has millions of
+// objects, so All is meant for listings that users request, not for frequent events.
 func (d *Directory) All() iter.Seq[*Object] {
 	return func(yield func(*Object) bool) {
 		for o := range d.objects.all() {
-			d.looked++
+			d.scanned++
 			if !yield(o) {
 				return
 			}
@@ -16,5 +16,5 @@ func (d *Directory) All() iter.Seq[*Object] {
 	}
 }
 
-// Looked returns how many objects All has ever yielded, so that tests can hold events to what they concern.
-func (d *Directory) Looked() int { return d.looked }
+// Scanned returns how many objects All has yielded in total. Tests use it to check that an event does not scan the directory.
+func (d *Directory) Scanned() int { return d.scanned }

@@ -10,30 +10,31 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 )
 
-// index finds objects by id. It is a set of hash tables of pointers, with linear probing: a map from ids would keep every id twice and a
-// third of its slots empty besides, which for a million objects is 80 MB in place of 17. There are many tables so that none is large: one
-// that grows moves all that it has under the node's lock.
+// index finds objects by id. It is a set of hash tables of pointers, with linear probing. A Go map would store every id twice and leave
+// a third of its slots empty, which takes 80 MB instead of 17 MB for a million objects. There are many tables so that each stays small,
+// because a growing table is rehashed under the node's lock.
 type index struct {
 	seed   Seed
 	tables [256]table
 	n      int
 }
 
-// table has a power of two of slots, at least a quarter of them empty, and none between an object and the slot that its hash names.
+// table is one hash table. Its number of slots is a power of two, and at least a quarter of them are empty. No slot between an object's
+// hash position and its actual position is empty.
 type table struct {
 	slots []*Object
 	n     int
 }
 
-// tableMin is how many slots a table has at first.
+// tableMin is the initial number of slots in a table.
 const tableMin = 8
 
-// Seed keeps clients from making ids that meet in one slot: luck that the caller must bring.
+// Seed keeps clients from choosing ids that collide in the index. The caller must supply random values.
 type Seed [2]uint64
 
-// place returns an id's table and the number of its slot, of which the lower bits count.
+// place returns an id's table and its hash. The lower bits of the hash select the slot.
 func (x *index) place(oid id.Object) (*table, int) {
-	const p, q = 0xa0761d6478bd642f, 0xe7037ed1a0b428db // wyhash's: any with about as many ones as zeros would do
+	const p, q = 0xa0761d6478bd642f, 0xe7037ed1a0b428db // from wyhash; any constants with about half of their bits set would do
 	low, high := binary.LittleEndian.Uint64(oid[:8]), binary.LittleEndian.Uint64(oid[8:16])
 	a, b := bits.Mul64(low^x.seed[0]^p, high^x.seed[1]^q)
 	a, b = bits.Mul64(a^b^uint64(oid.Index()), p)
@@ -41,7 +42,7 @@ func (x *index) place(oid id.Object) (*table, int) {
 	return &x.tables[h>>56], int(h & math.MaxInt32)
 }
 
-// find returns the slot in which the object with that id is, or would be. There must be slots.
+// find returns the slot that holds the object with that id, or the empty slot where it belongs. The table must have slots.
 func (t *table) find(oid id.Object, at int) int {
 	for mask := len(t.slots) - 1; ; at++ {
 		if at &= mask; t.slots[at] == nil || t.slots[at].ID == oid {
@@ -59,7 +60,7 @@ func (x *index) get(oid id.Object) *Object {
 	return t.slots[t.find(oid, at)]
 }
 
-// add enters an object under an id, unless there is one with it.
+// add inserts an object under an id. It returns false if the id is already in use.
 func (x *index) add(o *Object, oid id.Object) bool {
 	t, at := x.place(oid)
 	if 4*(t.n+1) > 3*len(t.slots) {
@@ -86,7 +87,7 @@ func (x *index) grow(t *table) {
 	}
 }
 
-// remove takes out an object, if it is there, and moves up those behind it that are not in their own slots because of it.
+// remove deletes an object if it is in the index, and moves back the objects that it had displaced.
 func (x *index) remove(o *Object) {
 	t, at := x.place(o.ID)
 	if t.n == 0 {
@@ -109,7 +110,8 @@ func (x *index) remove(o *Object) {
 	}
 }
 
-// all yields every object, in no order. What is taken out meanwhile is not yielded, what is added may be.
+// all yields every object, in unspecified order. An object removed during the iteration is not yielded, and an added object may or may
+// not be.
 func (x *index) all() iter.Seq[*Object] {
 	return func(yield func(*Object) bool) {
 		for i := range x.tables {

@@ -1,15 +1,17 @@
-// Package ownership keeps a node's directory of objects: what is known of each value, who holds it, and who waits for it.
+// Package ownership keeps a node's directory of objects. For each object it records the value, the holds and the waiters.
 //
-// It is a pure state machine: calls are events, Effects are what the caller must do. One owner calls it, under the node's lock.
+// Directory is a pure state machine. Its methods are events, and Effects returns the actions that the caller must perform. There is one
+// caller, which holds the node's lock.
 //
-// An object is PENDING until its value or error is known, then READY, and it is freed when nothing holds it any more:
+// An object is PENDING until its value or error is known, and then READY. It is freed when its last hold is dropped:
 //
 //	Create ──► PENDING ──Resolve──► READY ──last hold dropped──► freed (effect Freed)
 //	   └──────────────────────────────── last hold dropped ────► freed when Resolve comes
 //
-// Holds are of two sorts. Sessions (processes) hold by count, so that the holds of a dead process can be dropped. Everything inside
-// the node (a task that needs an argument or will make a result, a value that contains a ref, an actor's name) holds by a plain count.
-// A value that contains refs holds them: whoever holds the container needs no holds of its own on what is inside.
+// Holds are reference counts, and there are two kinds. The holds of sessions (processes) are counted per session, so that those of a
+// dead process can be dropped. Internal holds share a single count. They come from a task that needs the object as an argument or will
+// produce it, from a value that contains a ref to it, or from an actor's name. Because a value holds the objects that it refers to, the
+// holder of a container needs no holds on its contents.
 package ownership
 
 import (
@@ -20,55 +22,60 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 )
 
-// Session numbers a client's session at this node.
+// Session is the number of a client's session on this node.
 type Session uint32
 
-// ErrNotHeld means that a session released an object that it does not hold: a bug of the client.
+// ErrNotHeld means that a session released an object that it does not hold, which is a bug in the client.
 var ErrNotHeld = errors.New("session releases an object that it does not hold")
 
 // Value is the outcome of an object.
 type Value struct {
-	// Encoded is the encoded Value message, owned by the directory and never changed. It does not say where a stored value lies: that may change, and
-	// is the object store's to say.
+	// Encoded is the encoded Value message. The directory owns it, and it never changes. It does not contain the location of a stored value,
+	// which can change and is tracked by the object store.
 	Encoded []byte
-	// Refs are the objects whose refs the value contains; the directory holds them until the value is freed.
+	// Refs are the objects that the value refers to. The directory holds them until the value is freed.
 	Refs []*Object
 	// Size is the length of the value in bytes, stored or inline.
 	Size uint64
-	// Stored says that the bytes lie in the object store.
+	// Stored means that the bytes are in the object store.
 	Stored bool
-	// Failed says that the value is an error.
+	// Failed means that the value is an error.
 	Failed bool
+	// AtSender means that the peer that sent this stored value had the bytes itself.
+	AtSender bool
+	// Stamp identifies the bytes of a stored value among all values that have had the object's id. It is 0 until a peer learns of them.
+	Stamp uint32
 }
 
-// Object is one entry of the directory. The caller may embed it in its own record; it must not be copied after Create. A node has millions,
-// so what few objects need lies behind one pointer.
+// Object is one entry of the directory. The caller may embed it in its own record, and must not copy it after Create. A node has
+// millions of objects, so rarely used fields are behind one pointer.
 type Object struct {
 	// ID is the object's id.
 	ID id.Object
-	// CallSite is the caller's number of the place in the source that made it.
+	// CallSite is the caller's number for the source location that created the object.
 	CallSite uint32
-	// Maker is the caller's record of what makes the object; nil for a put.
-	Maker any
+	// Producer is the caller's record of the task that produces the object, or nil for a put.
+	Producer any
 
-	internal int32 // holds of the node itself
+	internal int32 // number of internal holds
 	holder   Session
-	holds    uint32 // of holder; 0 when there is none
-	at       uint32 // place among the members of holder
-	// The first subscriber; its session is 0 when there is none. A struct of its own would be longer.
-	subSession Session
-	subReady   bool
-	live       bool
-	ahead      bool // its value contains a ref to something that had no value yet: only so do circles begin
-	// Crossed says that another job than the object's has been given a ref to it. It stands here because there is room.
-	Crossed     bool
-	value       *Value
-	subSequence uint64
-	others      *others // nil while there are none
+	holds    uint32 // number of holds of holder; 0 if there is no holder
+	at       uint32 // index in the heldSet of holder
+	// The first subscriber; subSession is 0 if there is none. A separate struct would take more space.
+	subSession    Session
+	subReady      bool
+	live          bool
+	hasForwardRef bool // its value refers to itself or to an object that was pending; every cycle has such an object
+	// SharedAcrossJobs means that a job other than the object's own has received a ref to it. It is stored here because it fits into the
+	// struct's padding.
+	SharedAcrossJobs bool
+	value            *Value
+	subSequence      uint64
+	overflow         *overflow // nil until needed
 }
 
-// others are those beyond one holder and one subscriber.
-type others struct {
+// overflow holds an object's waiters, and its holders and subscribers beyond the first.
+type overflow struct {
 	holds   []holds
 	subs    []subscription
 	waiters []any
@@ -77,7 +84,7 @@ type others struct {
 type holds struct {
 	session Session
 	count   uint32
-	at      uint32 // place among the members of session
+	at      uint32 // index in the heldSet of session
 }
 
 type subscription struct {
@@ -86,20 +93,20 @@ type subscription struct {
 	sequence  uint64
 }
 
-// more returns the object's others, made when they are first needed.
-func (o *Object) more() *others {
-	if o.others == nil {
-		o.others = new(others)
+// ensureOverflow returns the object's overflow, and allocates it if necessary.
+func (o *Object) ensureOverflow() *overflow {
+	if o.overflow == nil {
+		o.overflow = new(overflow)
 	}
-	return o.others
+	return o.overflow
 }
 
-// moreHolds returns the further holders, the list of which may be changed in place.
+// moreHolds returns the holders beyond the first. The caller may change the elements in place.
 func (o *Object) moreHolds() []holds {
-	if o.others == nil {
+	if o.overflow == nil {
 		return nil
 	}
-	return o.others.holds
+	return o.overflow.holds
 }
 
 // Value returns the outcome, or nil while the object is pending.
@@ -108,69 +115,70 @@ func (o *Object) Value() *Value { return o.value }
 // Live reports whether the object is in the directory.
 func (o *Object) Live() bool { return o.live }
 
-// EffectKind says what an effect asks for.
+// EffectKind identifies the action that an Effect requests.
 type EffectKind uint8
 
 const (
-	// Freed: the object is gone; give back what its value occupies.
+	// Freed: Object is gone. Release the memory of its value.
 	Freed EffectKind = iota + 1
-	// Deliver: tell Session of the outcome of Object.
+	// Deliver: send the outcome of Object to Session.
 	Deliver
-	// ArgReady: Object, for which the Waiters wait, has its outcome.
+	// ArgReady: Object has its outcome. Notify the Waiters.
 	ArgReady
 )
 
-// Effect is something that the caller must do.
+// Effect is an action that the caller must perform.
 type Effect struct {
 	Kind    EffectKind
 	Object  *Object
 	Session Session
-	// Sequence names the submission for Deliver, of which Object is a result; 0 answers a Get.
+	// Sequence is set for Deliver. It identifies the submission whose result Object is, or is 0 for the answer to a Get.
 	Sequence uint64
-	// ReadyOnly says that Deliver tells readiness without the value.
+	// ReadyOnly means that Deliver reports only that the object is ready, without the value.
 	ReadyOnly bool
-	// Waiters are what was given to Wait, in that order, for ArgReady: one effect for all, because a million tasks may wait for one object.
+	// Waiters is set for ArgReady. It lists the values passed to Wait, in order. One effect covers them all, because a million tasks may
+	// wait for one object.
 	Waiters []any
 }
 
 // Directory is the set of objects that the node knows.
 type Directory struct {
-	objects       index
-	sessions      map[Session]*members
-	latest        Session // of which latestMembers are
-	latestMembers *members
-	ahead         map[*Object]struct{} // objects of which that is true
-	looked        int                  // see Looked
-	effects       []Effect
-	told          []Effect  // what Effects returned last
-	release       []*Object // work list of freeing, so that chains of containers need no recursion
+	objects     index
+	sessions    map[Session]*heldSet
+	latest      Session // the session that latestSet belongs to
+	latestSet   *heldSet
+	forwardRefs map[*Object]struct{} // objects with hasForwardRef set
+	scanned     int                  // see Scanned
+	effects     []Effect
+	returned    []Effect  // the buffer that Effects returned last
+	release     []*Object // work list of maybeFree, so that nested containers need no recursion
 }
 
 // New returns an empty directory.
 func New(seed Seed) *Directory {
-	return &Directory{objects: index{seed: seed}, sessions: make(map[Session]*members), ahead: make(map[*Object]struct{})}
+	return &Directory{objects: index{seed: seed}, sessions: make(map[Session]*heldSet), forwardRefs: make(map[*Object]struct{})}
 }
 
 // Len returns the number of objects.
 func (d *Directory) Len() int { return d.objects.n }
 
-// effectsKept is for how many effects room is kept for the next ones.
+// effectsKept is the largest capacity of an effect buffer that is reused.
 const effectsKept = 1 << 14
 
-// Effects returns what has to be done since the last call; the slice is valid until the next call.
+// Effects returns the effects since the last call. The slice is valid until the next call.
 func (d *Directory) Effects() []Effect {
-	clear(d.told) // or freed objects would stay
-	if cap(d.told) > effectsKept {
-		d.told = nil
+	clear(d.returned) // so that freed objects are not kept alive
+	if cap(d.returned) > effectsKept {
+		d.returned = nil
 	}
-	d.effects, d.told = d.told[:0], d.effects
-	return d.told
+	d.effects, d.returned = d.returned[:0], d.effects
+	return d.returned
 }
 
 // Lookup returns the object, or nil.
 func (d *Directory) Lookup(oid id.Object) *Object { return d.objects.get(oid) }
 
-// Create enters a pending object with one internal hold, that of its maker.
+// Create adds a pending object with one internal hold, which belongs to its producer.
 func (d *Directory) Create(o *Object, oid id.Object) error {
 	if !d.objects.add(o, oid) {
 		return fmt.Errorf("object %v exists", oid)
@@ -183,7 +191,7 @@ func (d *Directory) Create(o *Object, oid id.Object) error {
 func (d *Directory) Hold(o *Object, s Session) {
 	switch more := o.moreHolds(); {
 	case o.holds == 0 && len(more) == 0:
-		o.holder, o.holds, o.at = s, 1, d.join(o, s)
+		o.holder, o.holds, o.at = s, 1, d.addHeld(o, s)
 	case o.holds > 0 && o.holder == s:
 		o.holds++
 	default:
@@ -193,8 +201,8 @@ func (d *Directory) Hold(o *Object, s Session) {
 				return
 			}
 		}
-		m := o.more()
-		m.holds = append(m.holds, holds{session: s, count: 1, at: d.join(o, s)})
+		m := o.ensureOverflow()
+		m.holds = append(m.holds, holds{session: s, count: 1, at: d.addHeld(o, s)})
 	}
 }
 
@@ -202,16 +210,16 @@ func (d *Directory) Hold(o *Object, s Session) {
 func (d *Directory) Release(o *Object, s Session) error {
 	if o.holds > 0 && o.holder == s {
 		if o.holds--; o.holds == 0 {
-			d.leave(s, o.at)
+			d.removeHeld(s, o.at)
 			d.maybeFree(o)
 		}
 		return nil
 	}
 	for i, h := range o.moreHolds() {
 		if h.session == s {
-			if o.others.holds[i].count--; h.count == 1 {
-				o.others.holds = slices.Delete(o.others.holds, i, i+1)
-				d.leave(s, h.at)
+			if o.overflow.holds[i].count--; h.count == 1 {
+				o.overflow.holds = slices.Delete(o.overflow.holds, i, i+1)
+				d.removeHeld(s, h.at)
 				d.maybeFree(o)
 			}
 			return nil
@@ -233,7 +241,7 @@ func (o *Object) HeldBy(s Session) int {
 	return 0
 }
 
-// Holders returns the sessions that hold the object and the number of the node's own holds.
+// Holders returns the sessions that hold the object, and the number of internal holds.
 func (o *Object) Holders() (sessions []Session, internal int) {
 	if o.holds > 0 {
 		sessions = append(sessions, o.holder)
@@ -244,10 +252,10 @@ func (o *Object) Holders() (sessions []Session, internal int) {
 	return sessions, int(o.internal)
 }
 
-// Retain adds one hold of the node itself.
+// Retain adds one internal hold.
 func (d *Directory) Retain(o *Object) { o.internal++ }
 
-// Drop drops one hold of the node itself.
+// Drop drops one internal hold.
 func (d *Directory) Drop(o *Object) {
 	if o.internal <= 0 {
 		panic(fmt.Sprintf("invariant: object %v dropped more often than retained", o.ID))
@@ -256,8 +264,8 @@ func (d *Directory) Drop(o *Object) {
 	d.maybeFree(o)
 }
 
-// Resolve gives a pending object its outcome and drops the maker's hold. The refs inside the value are retained.
-// A second outcome is ignored: the first one is the value.
+// Resolve sets the outcome of a pending object, retains the objects that the value refers to, and drops the producer's hold. If the
+// object already has an outcome, Resolve keeps that outcome and returns false.
 func (d *Directory) Resolve(o *Object, v *Value) (first bool) {
 	if o.value != nil {
 		return false
@@ -265,16 +273,16 @@ func (d *Directory) Resolve(o *Object, v *Value) (first bool) {
 	o.value = v
 	for _, r := range v.Refs {
 		d.Retain(r)
-		if (r.value == nil || r == o) && !o.ahead {
-			o.ahead = true
-			d.ahead[o] = struct{}{}
+		if (r.value == nil || r == o) && !o.hasForwardRef {
+			o.hasForwardRef = true
+			d.forwardRefs[o] = struct{}{}
 		}
 	}
 	if o.subSession != 0 {
 		d.deliver(o, subscription{session: o.subSession, sequence: o.subSequence, readyOnly: o.subReady})
 	}
 	o.subSession = 0
-	if m := o.others; m != nil {
+	if m := o.overflow; m != nil {
 		for _, s := range m.subs {
 			d.deliver(o, s)
 		}
@@ -282,28 +290,28 @@ func (d *Directory) Resolve(o *Object, v *Value) (first bool) {
 			d.effects = append(d.effects, Effect{Kind: ArgReady, Object: o, Waiters: m.waiters})
 		}
 		if m.subs, m.waiters = nil, nil; len(m.holds) == 0 {
-			o.others = nil
+			o.overflow = nil
 		}
 	}
 	d.Drop(o)
 	return true
 }
 
-// Lose takes the outcome of an object back, whose bytes are gone: it is pending again, with the hold of whoever makes it again.
-func (d *Directory) Lose(o *Object) {
+// MarkLost makes an object whose bytes are lost pending again. It adds a hold for the producer that will reconstruct the object.
+func (d *Directory) MarkLost(o *Object) {
 	refs := o.refs()
 	o.value = nil
 	o.internal++
-	if o.ahead {
-		o.ahead = false
-		delete(d.ahead, o)
+	if o.hasForwardRef {
+		o.hasForwardRef = false
+		delete(d.forwardRefs, o)
 	}
 	for _, r := range refs {
 		d.Drop(r)
 	}
 }
 
-// Subscribe asks for one delivery of the outcome to the session; at once when it is known.
+// Subscribe requests one delivery of the outcome to the session. If the outcome is known, it is delivered at once.
 func (d *Directory) Subscribe(o *Object, s Session, sequence uint64, readyOnly bool) {
 	sub := subscription{session: s, sequence: sequence, readyOnly: readyOnly}
 	switch {
@@ -312,12 +320,12 @@ func (d *Directory) Subscribe(o *Object, s Session, sequence uint64, readyOnly b
 	case o.subSession == 0:
 		o.subSession, o.subSequence, o.subReady = s, sequence, readyOnly
 	default:
-		m := o.more()
+		m := o.ensureOverflow()
 		m.subs = append(m.subs, sub)
 	}
 }
 
-// Withdraw drops what a session has of an object, holds and subscriptions, while the node holds it.
+// Withdraw drops a session's holds on an object and its subscriptions to it. The object must have an internal hold.
 func (d *Directory) Withdraw(o *Object, s Session) {
 	for o.HeldBy(s) > 0 {
 		if err := d.Release(o, s); err != nil {
@@ -327,29 +335,30 @@ func (d *Directory) Withdraw(o *Object, s Session) {
 	o.forget(s)
 }
 
-// AwaitedBy reports whether the session is to be told of the outcome, which is not known yet.
+// AwaitedBy reports whether the session has subscribed to the pending object.
 func (o *Object) AwaitedBy(s Session) bool {
 	if o.subSession == s {
 		return true
 	}
-	return o.others != nil && slices.ContainsFunc(o.others.subs, func(sub subscription) bool { return sub.session == s })
+	return o.overflow != nil && slices.ContainsFunc(o.overflow.subs, func(sub subscription) bool { return sub.session == s })
 }
 
 func (d *Directory) deliver(o *Object, s subscription) {
 	d.effects = append(d.effects, Effect{Kind: Deliver, Object: o, Session: s.session, Sequence: s.sequence, ReadyOnly: s.readyOnly})
 }
 
-// Wait has ArgReady told to the waiter when the outcome is known; it reports false, and tells nothing, when it is known already.
+// Wait adds a waiter that is listed in ArgReady when the outcome is known. If the outcome is already known, it does nothing and returns
+// false.
 func (d *Directory) Wait(o *Object, waiter any) bool {
 	if o.value != nil {
 		return false
 	}
-	m := o.more()
+	m := o.ensureOverflow()
 	m.waiters = append(m.waiters, waiter)
 	return true
 }
 
-// refs are the objects whose refs the value contains.
+// refs returns the objects that the value refers to.
 func (o *Object) refs() []*Object {
 	if o.value == nil {
 		return nil
@@ -357,15 +366,15 @@ func (o *Object) refs() []*Object {
 	return o.value.Refs
 }
 
-// SessionGone drops the holds of a dead session, and looks at nothing else. What the session waited for without a hold may still be delivered to
-// it: the owner knows that it is gone.
+// SessionGone drops the holds of a closed session. It visits only the objects that the session holds. An object to which the session
+// subscribed without a hold may still be delivered to it, and the caller must ignore that effect.
 func (d *Directory) SessionGone(s Session) {
 	m := d.sessions[s]
 	if m == nil {
 		return
 	}
 	delete(d.sessions, s)
-	d.latest, d.latestMembers = 0, nil
+	d.latest, d.latestSet = 0, nil
 	sortByID(m.objects)
 	for _, o := range m.objects {
 		o.forget(s)
@@ -375,7 +384,7 @@ func (d *Directory) SessionGone(s Session) {
 	}
 }
 
-// forget drops the holds and subscriptions of a session that has ended.
+// forget clears a session's holds on the object and its subscriptions to it.
 func (o *Object) forget(s Session) {
 	if o.holder == s {
 		o.holds = 0
@@ -383,16 +392,16 @@ func (o *Object) forget(s Session) {
 	if o.subSession == s {
 		o.subSession = 0
 	}
-	if m := o.others; m != nil {
+	if m := o.overflow; m != nil {
 		m.holds = slices.DeleteFunc(m.holds, func(h holds) bool { return h.session == s })
 		m.subs = slices.DeleteFunc(m.subs, func(sub subscription) bool { return sub.session == s })
 	}
 }
 
-// MayCircle reports whether values may contain refs to each other in a circle: whether CollectCircles can find anything.
-func (d *Directory) MayCircle() bool { return len(d.ahead) > 0 }
+// MayHaveCycles reports whether a reference cycle may exist. If it returns false, CollectCycles would find nothing.
+func (d *Directory) MayHaveCycles() bool { return len(d.forwardRefs) > 0 }
 
-// maybeFree frees the object when nothing holds it, and then what only its value held.
+// maybeFree frees the object if it has no holds, and then the objects that only its value held.
 func (d *Directory) maybeFree(o *Object) {
 	if o.held() {
 		return
@@ -405,8 +414,8 @@ func (d *Directory) maybeFree(o *Object) {
 			continue
 		}
 		o.live = false
-		if o.ahead {
-			delete(d.ahead, o)
+		if o.hasForwardRef {
+			delete(d.forwardRefs, o)
 		}
 		d.Supersede(o)
 		d.effects = append(d.effects, Effect{Kind: Freed, Object: o})
@@ -430,20 +439,20 @@ func (d *Directory) Each(f func(*Object)) {
 	}
 }
 
-// Supersede takes an object out of the directory's index, so that another can be created under its id; those who hold it keep it.
+// Supersede removes an object from the index, so that another object can be created with its id. Existing holders keep the old object.
 func (d *Directory) Supersede(o *Object) { d.objects.remove(o) }
 
-// MoveHolds gives the sessions' holds on a superseded object to its successor: what a session holds is an id.
+// MoveHolds moves the sessions' holds from a superseded object to its successor, because sessions hold objects by id.
 func (d *Directory) MoveHolds(old, successor *Object) {
 	successor.holder, successor.holds, successor.at = old.holder, old.holds, old.at
 	if old.holds > 0 {
-		d.of(old.holder).objects[old.at] = successor
+		d.heldBy(old.holder).objects[old.at] = successor
 	}
 	old.holds = 0
 	if more := old.moreHolds(); len(more) > 0 {
-		successor.more().holds, old.others.holds = more, nil
+		successor.ensureOverflow().holds, old.overflow.holds = more, nil
 		for _, h := range more {
-			d.of(h.session).objects[h.at] = successor
+			d.heldBy(h.session).objects[h.at] = successor
 		}
 	}
 	d.maybeFree(old)

@@ -70,7 +70,7 @@ func TestReleaseOfWhatIsNotHeldIsAnError(t *testing.T) {
 	}
 }
 
-func TestPendingObjectWithoutHoldersIsFreedWhenItsOutcomeComes(t *testing.T) {
+func TestPendingObjectWithoutHoldersIsFreedWhenItResolves(t *testing.T) {
 	t.Parallel()
 	d := New(Seed{})
 	o := create(t, d, 1)
@@ -79,7 +79,7 @@ func TestPendingObjectWithoutHoldersIsFreedWhenItsOutcomeComes(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !o.Live() {
-		t.Fatal("freed while its maker works on it")
+		t.Fatal("freed while its producer works on it")
 	}
 	d.Resolve(o, &Value{})
 	if o.Live() {
@@ -129,7 +129,7 @@ func TestFirstOutcomeStays(t *testing.T) {
 	}
 }
 
-func TestSubscribersAndWaitersAreToldOnce(t *testing.T) {
+func TestSubscribersAndWaitersAreNotifiedOnce(t *testing.T) {
 	t.Parallel()
 	d := New(Seed{})
 	o := create(t, d, 1)
@@ -285,7 +285,7 @@ func agree(t *rapid.T) {
 		"drop": func(t *rapid.T) {
 			n := pick(t)
 			if least := map[bool]int{true: 0, false: 1}[o.ready[n]]; o.internal[n] <= least {
-				return // only its maker holds it
+				return // only its producer holds it
 			}
 			o.internal[n]--
 			d.Drop(objects[n])
@@ -351,7 +351,7 @@ func agree(t *rapid.T) {
 	})
 }
 
-func TestCirclesAreCollectedAndNothingElse(t *testing.T) {
+func TestOnlyUnreachableCyclesAreCollected(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		const n = 8
@@ -388,7 +388,7 @@ func TestCirclesAreCollectedAndNothingElse(t *testing.T) {
 		d.Hold(objects[others], 2)
 		alive[others] = true
 		d.SessionGone(1)
-		d.CollectCircles(func(o *Object) bool { return o != objects[others] })
+		d.CollectCycles(func(o *Object) bool { return o != objects[others] })
 		for range n {
 			for i, refs := range contains {
 				for _, r := range refs {

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// sortByID puts objects in an order that does not depend on a map's.
+// sortByID sorts objects, so that effects do not depend on map order.
 func sortByID(objects []*Object) {
 	slices.SortFunc(objects, func(a, b *Object) int { return bytes.Compare(a.ID[:], b.ID[:]) })
 }

@@ -20,13 +20,14 @@ func (d Devices) Append(to []uint32) []uint32 {
 	return to
 }
 
-// Ledger is what a node has, what of it is free and what is taken. For every column free + taken = total, always.
+// Ledger tracks the total, free and taken resources of a node. For every column, free + taken = total.
 //
-// Free CPU may be below zero: a task that waits lends its CPUs (Lend), others take them, and when it goes on it takes them again at
-// once (Reclaim), whether or not they are free. Nothing fits until the debt is paid by whoever gives back next.
+// Free CPU may be negative. A blocked task releases its CPUs (ReleaseCPU), and other tasks acquire them. When the task resumes, it takes
+// them back at once (ReacquireCPU), whether or not they are free. No shape that needs a CPU fits until enough CPUs have been released
+// again.
 type Ledger struct {
 	set                *Set
-	total, free, taken []int64 // by column; columns interned later than the ledger are absent: the node has none of those
+	total, free, taken []int64 // by column; columns interned after the ledger was created are absent and count as zero
 	devices            []int64 // free part of each GPU, in units
 }
 
@@ -54,7 +55,7 @@ func (s *Set) NewLedger(capacity Request) (*Ledger, error) {
 	return l, nil
 }
 
-// Columns returns the number of columns that the node may have something of.
+// Columns returns the number of columns that the ledger tracks.
 func (l *Ledger) Columns() int { return len(l.total) }
 
 // Name returns the name of a column.
@@ -63,7 +64,7 @@ func (l *Ledger) Name(c Column) string { return l.set.Name(c) }
 // Total returns how much of a column the node has.
 func (l *Ledger) Total(c Column) int64 { return at(l.total, c) }
 
-// Free returns how much of a column nobody has taken; below zero when CPUs were reclaimed that had been lent on.
+// Free returns how much of a column is not taken. It is negative for CPUs that were reacquired while other tasks held them.
 func (l *Ledger) Free(c Column) int64 { return at(l.free, c) }
 
 func at(vector []int64, c Column) int64 {
@@ -73,7 +74,7 @@ func at(vector []int64, c Column) int64 {
 	return 0
 }
 
-// Fits reports whether Take would succeed.
+// Fits reports whether Acquire would succeed.
 func (l *Ledger) Fits(s *Shape) bool {
 	for _, n := range s.needs {
 		if int(n.column) >= len(l.free) || l.free[n.column] < n.amount {
@@ -83,8 +84,8 @@ func (l *Ledger) Fits(s *Shape) bool {
 	return s.gpu == 0 || l.pick(s.gpu) != 0
 }
 
-// FitsWith reports whether s would fit if a holder of given gave it back. For GPUs it counts their sum only: a lease that ends may still
-// leave too little on each device.
+// FitsWith reports whether s would fit if the shape given were released. For GPUs it compares only the sum, so the result may be true
+// although no single device would have enough.
 func (l *Ledger) FitsWith(s, given *Shape) bool {
 	for _, n := range s.needs {
 		if at(l.free, n.column)+given.Need(n.column) < n.amount {
@@ -94,20 +95,20 @@ func (l *Ledger) FitsWith(s, given *Shape) bool {
 	return true
 }
 
-// Room returns how many of s fit side by side, at most limit.
-func (l *Ledger) Room(s *Shape, limit int) int {
+// CountFitting returns how many copies of s fit at the same time, at most limit.
+func (l *Ledger) CountFitting(s *Shape, limit int) int {
 	room := int64(limit)
 	for _, n := range s.needs {
 		room = min(room, max(0, at(l.free, n.column))/n.amount)
 	}
 	if s.gpu > 0 && room > 0 {
-		room = min(room, l.deviceRoom(s.gpu))
+		room = min(room, l.countFittingGPUs(s.gpu))
 	}
 	return int(room)
 }
 
-// deviceRoom returns how many times pick would find an amount of GPU.
-func (l *Ledger) deviceRoom(amount int64) int64 {
+// countFittingGPUs returns how many times pick would find an amount of GPU.
+func (l *Ledger) countFittingGPUs(amount int64) int64 {
 	times, whole := int64(0), int64(0)
 	for _, f := range l.devices {
 		times += f / amount
@@ -119,8 +120,8 @@ func (l *Ledger) deviceRoom(amount int64) int64 {
 	return whole * Unit / amount
 }
 
-// Overdrawn reports whether any column that s needs is below zero.
-func (l *Ledger) Overdrawn(s *Shape) bool {
+// Oversubscribed reports whether any column that s needs has a negative free amount.
+func (l *Ledger) Oversubscribed(s *Shape) bool {
 	for _, n := range s.needs {
 		if at(l.free, n.column) < 0 {
 			return true
@@ -129,8 +130,9 @@ func (l *Ledger) Overdrawn(s *Shape) bool {
 	return false
 }
 
-// Take takes a shape and says which GPUs it got; false when it does not fit, and then nothing changes.
-func (l *Ledger) Take(s *Shape) (Devices, bool) {
+// Acquire takes the resources of a shape and returns the GPUs that it chose. If the shape does not fit, it changes nothing and returns
+// false.
+func (l *Ledger) Acquire(s *Shape) (Devices, bool) {
 	if !l.Fits(s) {
 		return 0, false
 	}
@@ -145,8 +147,8 @@ func (l *Ledger) Take(s *Shape) (Devices, bool) {
 	return d, true
 }
 
-// Give returns what Take took, with the devices that Take said.
-func (l *Ledger) Give(s *Shape, d Devices) {
+// Release reverses Acquire. d must be the devices that Acquire returned.
+func (l *Ledger) Release(s *Shape, d Devices) {
 	for _, n := range s.needs {
 		l.move(n.column, -n.amount)
 	}
@@ -155,7 +157,7 @@ func (l *Ledger) Give(s *Shape, d Devices) {
 	}
 }
 
-// Shrink turns a holder of from into one of to, which must be Within it.
+// Shrink replaces the acquired shape from with the shape to, which must be Within it.
 func (l *Ledger) Shrink(from, to *Shape) {
 	for _, n := range from.needs {
 		l.move(n.column, -n.amount)
@@ -165,12 +167,12 @@ func (l *Ledger) Shrink(from, to *Shape) {
 	}
 }
 
-// Lend gives the CPUs of a holder of s back while it waits. Memory, GPUs and custom resources stay taken: the waiting task still has
-// its data there.
-func (l *Ledger) Lend(s *Shape) { l.move(CPU, -s.cpu) }
+// ReleaseCPU releases the CPUs of an acquired shape while its task is blocked. Memory, GPUs and custom resources stay taken, because the
+// task still has its data there.
+func (l *Ledger) ReleaseCPU(s *Shape) { l.move(CPU, -s.cpu) }
 
-// Reclaim takes the CPUs of Lend again, even if free falls below zero.
-func (l *Ledger) Reclaim(s *Shape) { l.move(CPU, s.cpu) }
+// ReacquireCPU reverses ReleaseCPU, even if the free amount becomes negative.
+func (l *Ledger) ReacquireCPU(s *Shape) { l.move(CPU, s.cpu) }
 
 func (l *Ledger) move(c Column, amount int64) {
 	l.free[c] -= amount
@@ -183,8 +185,8 @@ func (l *Ledger) moveDevices(d Devices, amount int64) {
 	}
 }
 
-// pick chooses devices for an amount of GPU, none if there are not enough. A fraction goes to the device in use that it fills best, then
-// to a free one, so that whole devices stay whole; whole ones are the free devices with the lowest indices.
+// pick chooses devices for an amount of GPU, or none if there are not enough. A fraction goes to the device with the least free capacity
+// that is enough, so that whole devices stay available. Whole GPUs are the free devices with the lowest indices.
 func (l *Ledger) pick(amount int64) Devices {
 	if amount < Unit {
 		best, free := -1, int64(math.MaxInt64)
@@ -210,22 +212,22 @@ func (l *Ledger) pick(amount int64) Devices {
 	return 0
 }
 
-// Shortage is one column of which there is too little for a shape.
+// Shortage describes a resource of which there is too little for a shape.
 type Shortage struct {
 	// Resource is the name of the column.
 	Resource string
-	// Column is its place.
+	// Column is the resource's column.
 	Column Column
-	// Need, Free and Total are what the shape needs, what is free now and what the node has.
+	// Need is the amount that the shape needs, Free is the amount that is free now, and Total is the amount that the node has.
 	Need, Free, Total int64
 }
 
-// String writes the shortage for people.
+// String formats the shortage for users.
 func (s Shortage) String() string {
 	return fmt.Sprintf("%s: needs %s, free %s of %s", s.Resource, Format(s.Column, s.Need), Format(s.Column, s.Free), Format(s.Column, s.Total))
 }
 
-// Infeasible says whether a shape can never fit on this node, and the first column that forbids it.
+// Infeasible reports whether a shape can never fit on this node, and returns the first resource that prevents it.
 func (l *Ledger) Infeasible(s *Shape) (Shortage, bool) {
 	for _, n := range s.needs {
 		if l.Total(n.column) < n.amount {
@@ -235,8 +237,8 @@ func (l *Ledger) Infeasible(s *Shape) (Shortage, bool) {
 	return Shortage{}, false
 }
 
-// Short lists the columns of which too little is free for a shape now. GPUs that are free in sum but not on the devices that it would
-// take are listed too.
+// Short lists the resources of which too little is free for a shape now. It also lists GPUs if their sum is enough but no suitable
+// devices are free.
 func (l *Ledger) Short(s *Shape) []Shortage {
 	var short []Shortage
 	for _, n := range s.needs {

@@ -1,16 +1,17 @@
 package resource
 
-// Pool is resources that were reserved together and are given out in parts, bundles: a placement group. Each bundle has accounts of its
-// own; what is taken from a bundle was taken from the node's Ledger before, when the whole was reserved. A Pool gives nothing until Open.
+// Pool holds the resources of a placement group, which are reserved together and divided into bundles. Each bundle has its own Ledger.
+// The bundles' resources were taken from the node's Ledger when the pool was reserved. A Pool supplies no resources until Open is
+// called.
 type Pool struct {
 	bundles []*Ledger
-	whole   Request
+	total   Request
 	open    bool
 }
 
-// NewPool returns a pool of bundles, closed. The error is an *Error for a bundle that cannot be.
+// NewPool returns a closed pool with the given bundles. If a bundle is invalid, the error is an *Error.
 func (s *Set) NewPool(bundles []Request) (*Pool, error) {
-	p := &Pool{whole: Request{Custom: make(map[string]int64)}}
+	p := &Pool{total: Request{Custom: make(map[string]int64)}}
 	for _, b := range bundles {
 		if _, err := s.needs(b); err != nil {
 			return nil, err
@@ -23,36 +24,37 @@ func (s *Set) NewPool(bundles []Request) (*Pool, error) {
 		}
 		l.total[GPU] = b.GPUs
 		p.bundles = append(p.bundles, l)
-		p.whole.CPUs += b.CPUs
-		p.whole.GPUs += b.GPUs
-		p.whole.Memory += b.Memory
+		p.total.CPUs += b.CPUs
+		p.total.GPUs += b.GPUs
+		p.total.Memory += b.Memory
 		for name, units := range b.Custom {
-			p.whole.Custom[name] += units
+			p.total.Custom[name] += units
 		}
 	}
-	if p.whole.GPUs > Unit { // bundles share no device unless one device is enough for all
-		p.whole.GPUs = 0
+	if p.total.GPUs > Unit { // bundles share no device unless one device is enough for all
+		p.total.GPUs = 0
 		for _, b := range bundles {
-			p.whole.GPUs += (b.GPUs + Unit - 1) / Unit * Unit
+			p.total.GPUs += (b.GPUs + Unit - 1) / Unit * Unit
 		}
 	}
-	if _, err := s.needs(p.whole); err != nil {
+	if _, err := s.needs(p.total); err != nil {
 		return nil, err
 	}
 	return p, nil
 }
 
-// Whole returns what must be taken from the node for all bundles together.
-func (p *Pool) Whole() Request { return p.whole }
+// Total returns the resources that must be taken from the node for all bundles together.
+func (p *Pool) Total() Request { return p.total }
 
-// Opened reports whether the pool gives out what it has.
+// Opened reports whether the pool supplies resources.
 func (p *Pool) Opened() bool { return p.open }
 
-// Open lets the pool give out what it has: Whole was taken from the node, with these GPUs, which the bundles get in order.
+// Open makes the pool's resources available. The caller must have taken Total from the node. devices are the GPUs that it got, which are
+// assigned to the bundles in order.
 func (p *Pool) Open(devices Devices) {
 	p.open = true
 	indices := devices.Append(nil)
-	shared := len(indices) == 1 && p.whole.GPUs <= Unit
+	shared := len(indices) == 1 && p.total.GPUs <= Unit
 	for _, l := range p.bundles {
 		amount := l.total[GPU]
 		l.free[GPU] = amount
@@ -68,11 +70,11 @@ func (p *Pool) Open(devices Devices) {
 	}
 }
 
-// Close ends the pool: it gives nothing any more.
+// Close stops the pool from supplying resources.
 func (p *Pool) Close() { p.open = false }
 
-// Bundle returns the accounts of a bundle, or of all for -1, and nil for an index that is not there. They are those of the pool: what is
-// taken from them must be given back to the same.
+// Bundle returns the ledger of one bundle, or all ledgers if index is -1. It returns nil for an invalid index. The ledgers are not
+// copies, and resources must be released to the ledger from which they were acquired.
 func (p *Pool) Bundle(index int) []*Ledger {
 	switch {
 	case index == -1:

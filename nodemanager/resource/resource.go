@@ -1,11 +1,11 @@
-// Package resource accounts for what a node has: CPUs, memory, GPUs and custom resources, in exact fixed-point numbers.
+// Package resource accounts for the CPUs, memory, GPUs and custom resources of a node, in exact fixed-point numbers.
 //
-// Names are interned to columns by a Set, and what a task needs is interned to a Shape, so that the questions of the hot path
-// ("does it fit?", "take it", "give it back") are a few additions over a dense vector, the Ledger, and allocate nothing.
+// A Set interns resource names to columns, and requests to Shapes. A Ledger is a dense vector of columns. The operations of the hot path
+// (Fits, Acquire and Release) are therefore a few additions and allocate nothing.
 //
-// The package is pure: no I/O, clock, goroutine, lock or dependence on the order of maps. A Set, its Shapes and its Ledgers belong to
-// one owner, who calls them under the node's lock. Numbers from outside are checked once, by Set.Shape, Set.NewLedger and Units;
-// everything else trusts them.
+// The package is pure. It uses no I/O, clock, goroutine or lock, and does not depend on map order. A Set, its Shapes and its Ledgers
+// have one caller, which holds the node's lock. Set.Shape, Set.NewLedger and Units validate external input, and all other functions
+// trust their arguments.
 package resource
 
 import (
@@ -20,24 +20,24 @@ import (
 // Unit is one CPU, one GPU or one of a custom resource in fixed-point numbers. Memory is counted in bytes.
 const Unit = 10_000
 
-// Limits on what comes from outside. With them no sum of a Ledger can overflow: 2^40 (a hundred million CPUs) lent 2^22 times over,
-// or 2^50 bytes (a pebibyte) once, stay far below 2^63.
+// Limits on external input. They keep the sums of a Ledger from overflowing. 2^40 units (a hundred million CPUs) oversubscribed 2^22
+// times, or 2^50 bytes (a pebibyte) taken once, stay below 2^63.
 const (
-	// MaxQuantity is the largest amount of anything but memory, in fixed-point numbers.
+	// MaxQuantity is the largest amount of any resource except memory, in fixed-point units.
 	MaxQuantity = 1 << 40
 	// MaxMemory is the largest amount of memory in bytes.
 	MaxMemory = 1 << 50
-	// MaxDevices is the number of GPUs that a node can have: the bits of Devices.
+	// MaxDevices is the most GPUs that a node can have. It is the number of bits in Devices.
 	MaxDevices = 64
 	// MaxNameBytes is the length of the longest name of a custom resource.
 	MaxNameBytes = 256
 	// MaxColumns bounds the names that a Set interns, because names come from users and are never forgotten.
 	MaxColumns = 1024
-	// MaxShapes bounds the shapes that a Set interns, likewise.
+	// MaxShapes bounds the shapes that a Set interns, for the same reason.
 	MaxShapes = 1 << 16
 )
 
-// Column is the place of a resource in the vectors of a Set.
+// Column is the index of a resource in the vectors of a Set.
 type Column uint16
 
 // The columns that every Set has; custom resources follow in the order in which they are first named.
@@ -48,7 +48,7 @@ const (
 	builtin
 )
 
-// What can be wrong with a quantity or a name; test with errors.Is.
+// The reasons why a quantity or a name is invalid. Test for them with errors.Is.
 var (
 	// ErrNegative: a quantity is below zero.
 	ErrNegative = errors.New("quantity is negative")
@@ -58,19 +58,19 @@ var (
 	ErrTooLarge = errors.New("quantity is too large")
 	// ErrTooFine: a quantity is above zero and below the smallest one, 0.0001.
 	ErrTooFine = errors.New("quantity is below 0.0001")
-	// ErrFraction: more than one GPU was asked for and not a whole number, or a node has a part of a GPU.
-	ErrFraction = errors.New("only fractions below one GPU are possible")
-	// ErrName: a name is empty, too long, or that of a resource with an option of its own.
-	ErrName = errors.New("not a name for a custom resource")
-	// ErrTooMany: the node has been told of more names or shapes than it keeps, or of more GPUs than it can count.
+	// ErrFraction: a request for more than one GPU is not a whole number, or a node has a fractional number of GPUs.
+	ErrFraction = errors.New("a fractional GPU quantity must be below 1")
+	// ErrName: a name is empty, is too long, or names a built-in resource.
+	ErrName = errors.New("invalid name for a custom resource")
+	// ErrTooMany: there are more names, shapes or GPUs than the limits allow.
 	ErrTooMany = errors.New("too many different resources")
 )
 
-// Error is what the edge answers to a request that cannot be: which resource, how much of it, and one of the errors above.
+// Error reports an invalid request. It names the resource and the quantity, and wraps one of the errors above.
 type Error struct {
 	// Resource is the name of the resource.
 	Resource string
-	// Quantity is what was asked for, in fixed-point numbers or bytes.
+	// Quantity is the requested amount, in fixed-point units or bytes.
 	Quantity int64
 	// Err is the reason.
 	Err error
@@ -84,7 +84,7 @@ func (e *Error) Error() string {
 // Unwrap returns the reason.
 func (e *Error) Unwrap() error { return e.Err }
 
-// Units turns a number that a person wrote (0.5 CPUs) into fixed-point units, rounded to the nearest one.
+// Units converts a number such as 0.5 CPUs to fixed-point units, rounding to the nearest unit.
 func Units(x float64) (int64, error) {
 	switch {
 	case math.IsNaN(x) || math.IsInf(x, 0):
@@ -101,7 +101,7 @@ func Units(x float64) (int64, error) {
 	return u, nil
 }
 
-// Request is what a task needs or a node has, as it comes from outside: fixed-point units, memory in bytes.
+// Request is the unvalidated resource need of a task or capacity of a node. Memory is in bytes, and all else is in fixed-point units.
 type Request struct {
 	// CPUs, GPUs are in units of 1/Unit.
 	CPUs, GPUs int64
@@ -117,7 +117,7 @@ type need struct {
 	amount int64
 }
 
-// Shape is what a task needs, interned: two equal requests to one Set are the same pointer. A Shape is never changed.
+// Shape is an interned, immutable resource request. Equal requests to one Set yield the same pointer.
 type Shape struct {
 	needs []need // by column, without zeros
 	gpu   int64  // amount in the GPU column
@@ -141,10 +141,10 @@ func (s *Shape) Empty() bool { return len(s.needs) == 0 }
 // Len returns the number of columns that the shape needs.
 func (s *Shape) Len() int { return len(s.needs) }
 
-// At returns the column number i, in the order of the columns, and how much of it is needed.
+// At returns the ith column that the shape needs, in column order, and the needed amount.
 func (s *Shape) At(i int) (Column, int64) { return s.needs[i].column, s.needs[i].amount }
 
-// Within reports whether the shape needs nothing that o does not need at least as much of, with exactly the same GPUs.
+// Within reports whether the shape needs at most as much of each resource as o, and exactly the same amount of GPU.
 func (s *Shape) Within(o *Shape) bool {
 	if s.gpu != o.gpu {
 		return false
@@ -157,7 +157,7 @@ func (s *Shape) Within(o *Shape) bool {
 	return true
 }
 
-// String writes the shape for people: "CPU 1, memory 1048576 bytes".
+// String formats the shape for users, as in "CPU 1, memory 1048576 bytes".
 func (s *Shape) String() string {
 	if s.Empty() {
 		return "nothing"
@@ -172,7 +172,7 @@ func (s *Shape) String() string {
 	return b.String()
 }
 
-// Format writes an amount of a column for people.
+// Format formats an amount of a column for users.
 func Format(c Column, amount int64) string {
 	if c == Memory {
 		return fmt.Sprintf("%d bytes", amount)
@@ -232,7 +232,7 @@ func (s *Set) Shape(r Request) (*Shape, error) {
 	return shape, nil
 }
 
-// needs checks a request and returns its columns in order, without zeros. Nothing is interned unless all of it is right.
+// needs validates a request and returns its non-zero columns in order. It interns names only if the whole request is valid.
 func (s *Set) needs(r Request) ([]need, error) {
 	for _, q := range []struct {
 		column   Column
@@ -292,7 +292,7 @@ func (s *Set) collect(r Request, names []string) []need {
 	return needs
 }
 
-// checkName refuses what cannot name a custom resource.
+// checkName rejects a name that is invalid for a custom resource.
 func (s *Set) checkName(name string) error {
 	if c, known := s.columns[name]; known && c < builtin || name == "" || len(name) > MaxNameBytes {
 		return ErrName
@@ -314,7 +314,7 @@ func checkQuantity(name string, quantity int64, memory bool) error {
 	return nil
 }
 
-// shapeKey writes needs in a form in which equal ones are equal strings.
+// shapeKey encodes needs as a map key.
 func shapeKey(needs []need) string {
 	key := make([]byte, 0, len(needs)*10)
 	for _, n := range needs {

@@ -10,7 +10,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-func TestUnitsRefusesWhatIsNoQuantity(t *testing.T) {
+func TestUnitsRefusesInvalidQuantities(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		in   float64
@@ -43,7 +43,7 @@ func FuzzUnits(f *testing.F) {
 	})
 }
 
-func TestShapeRefusesWhatCannotBe(t *testing.T) {
+func TestShapeRefusesInvalidRequests(t *testing.T) {
 	t.Parallel()
 	set := NewSet()
 	columns := set.Len()
@@ -77,7 +77,7 @@ func TestShapeRefusesWhatCannotBe(t *testing.T) {
 	}
 }
 
-func TestLedgerRefusesACapacityThatCannotBe(t *testing.T) {
+func TestLedgerRefusesAnInvalidCapacity(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		capacity Request
@@ -151,7 +151,7 @@ func TestFractionsShareOneDeviceAndWholeOnesStayWhole(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, fits := l.Take(s); got != want || fits != ok {
+		if got, fits := l.Acquire(s); got != want || fits != ok {
 			t.Errorf("take of %s: %b, %t; want %b, %t", s, got, fits, want, ok)
 		}
 		return s
@@ -168,7 +168,7 @@ func TestFractionsShareOneDeviceAndWholeOnesStayWhole(t *testing.T) {
 	if short := l.Short(half); len(short) != 1 || short[0].String() != "GPU: needs 0.5, free 0 of 4" {
 		t.Errorf("short of %v", short)
 	}
-	l.Give(half, 1)
+	l.Release(half, 1)
 	take(Unit/2, 1, true)
 	if err := l.Check(); err != nil {
 		t.Error(err)
@@ -178,7 +178,7 @@ func TestFractionsShareOneDeviceAndWholeOnesStayWhole(t *testing.T) {
 	}
 }
 
-func TestRoomCountsWholeDevicesWhereTheyAre(t *testing.T) {
+func TestCountFittingRespectsDeviceBoundaries(t *testing.T) {
 	t.Parallel()
 	set := NewSet()
 	l, err := set.NewLedger(Request{GPUs: 3 * Unit})
@@ -195,13 +195,13 @@ func TestRoomCountsWholeDevicesWhereTheyAre(t *testing.T) {
 	half := shape(Unit / 2)
 	var taken []Devices
 	for range 4 { // two devices
-		d, _ := l.Take(half)
+		d, _ := l.Acquire(half)
 		taken = append(taken, d)
 	}
-	l.Give(half, taken[0])
-	l.Give(half, taken[2])
+	l.Release(half, taken[0])
+	l.Release(half, taken[2])
 	for gpus, want := range map[int64]int{Unit: 1, 2 * Unit: 0, Unit / 2: 4, Unit * 3 / 4: 1} { // half, half and one are free
-		if got := l.Room(shape(gpus), 100); got != want {
+		if got := l.CountFitting(shape(gpus), 100); got != want {
 			t.Errorf("room for %d of %v GPUs, want %d", got, float64(gpus)/Unit, want)
 		}
 	}
@@ -240,9 +240,9 @@ func TestInfeasibleNamesTheColumn(t *testing.T) {
 
 // hold is what the machine of TestLedgerBalances took.
 type hold struct {
-	shape   *Shape
-	devices Devices
-	lent    bool
+	shape       *Shape
+	devices     Devices
+	cpuReleased bool
 }
 
 func ledgerMachine(t *rapid.T) {
@@ -268,19 +268,19 @@ func ledgerMachine(t *rapid.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			fits, room := l.Fits(s), l.Room(s, 100)
+			fits, room := l.Fits(s), l.CountFitting(s, 100)
 			var taken []Devices
 			for len(taken) < 100 && l.Fits(s) {
-				d, _ := l.Take(s)
+				d, _ := l.Acquire(s)
 				taken = append(taken, d)
 			}
 			for _, d := range taken {
-				l.Give(s, d)
+				l.Release(s, d)
 			}
 			if len(l.Short(s)) == 0 != fits || len(taken) != room || fits && !l.FitsWith(s, s) {
 				t.Fatalf("fits is %t, short %v, room %d", fits, l.Short(s), room)
 			}
-			devices, ok := l.Take(s)
+			devices, ok := l.Acquire(s)
 			if ok != fits || ok && int64(devices.Len()) != (s.Need(GPU)+Unit-1)/Unit {
 				t.Fatalf("fits is %t, take %t with devices %b", fits, ok, devices)
 			}
@@ -290,19 +290,19 @@ func ledgerMachine(t *rapid.T) {
 		},
 		"give": func(t *rapid.T) {
 			some(t, func(i int) {
-				if holds[i].lent {
-					l.Reclaim(holds[i].shape)
+				if holds[i].cpuReleased {
+					l.ReacquireCPU(holds[i].shape)
 				}
-				l.Give(holds[i].shape, holds[i].devices)
+				l.Release(holds[i].shape, holds[i].devices)
 				holds = slices.Delete(holds, i, i+1)
 			})
 		},
-		"lend": func(t *rapid.T) {
+		"release CPU": func(t *rapid.T) {
 			some(t, func(i int) {
-				if holds[i].lent = !holds[i].lent; holds[i].lent {
-					l.Lend(holds[i].shape)
+				if holds[i].cpuReleased = !holds[i].cpuReleased; holds[i].cpuReleased {
+					l.ReleaseCPU(holds[i].shape)
 				} else {
-					l.Reclaim(holds[i].shape)
+					l.ReacquireCPU(holds[i].shape)
 				}
 			})
 		},
@@ -312,7 +312,7 @@ func ledgerMachine(t *rapid.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				if !holds[i].lent {
+				if !holds[i].cpuReleased {
 					l.Shrink(holds[i].shape, s)
 					holds[i].shape = s
 				}
@@ -333,7 +333,7 @@ func checkAgainstHolds(t *rapid.T, l *Ledger, holds []hold) {
 	for c := range Column(l.Columns()) {
 		free := l.Total(c)
 		for _, h := range holds {
-			if !h.lent || c != CPU {
+			if !h.cpuReleased || c != CPU {
 				free -= h.shape.Need(c)
 			}
 		}
@@ -363,7 +363,7 @@ func FuzzLedgerBalances(f *testing.F) {
 	f.Fuzz(rapid.MakeFuzz(ledgerMachine))
 }
 
-func BenchmarkTakeGive(b *testing.B) {
+func BenchmarkAcquireRelease(b *testing.B) {
 	set := NewSet()
 	l, err := set.NewLedger(Request{CPUs: 4 * Unit, Memory: 1 << 30})
 	if err != nil {
@@ -375,7 +375,7 @@ func BenchmarkTakeGive(b *testing.B) {
 	}
 	b.ReportAllocs()
 	for b.Loop() {
-		d, _ := l.Take(s)
-		l.Give(s, d)
+		d, _ := l.Acquire(s)
+		l.Release(s, d)
 	}
 }

@@ -37,11 +37,11 @@ func newLoad(tb testing.TB, jobs int) *load {
 		l.classes = append(l.classes, s.Class(j, Spec{Function: 1, Shape: shape, Kind: Shared}))
 		s.Prestart(j, Shared, "", 1, l.now)
 	}
-	l.settle()
+	l.applyEffects()
 	return l
 }
 
-func (l *load) settle() {
+func (l *load) applyEffects() {
 	for effects := l.s.Effects(); len(effects) > 0; effects = l.s.Effects() {
 		for i := range effects {
 			switch e := &effects[i]; e.Kind {
@@ -49,7 +49,7 @@ func (l *load) settle() {
 				l.ready = append(l.ready, e.Task)
 			case StartWorker:
 				l.s.WorkerStarted(e.Worker, l.now)
-			case WakeAt, Surplus:
+			case WakeAt, Spillback:
 			default:
 				panic("unexpected effect")
 			}
@@ -62,12 +62,12 @@ func (l *load) turn(tasks []Task) {
 	for i := range tasks {
 		l.s.Submit(&tasks[i], 0, l.now)
 	}
-	l.settle()
+	l.applyEffects()
 	for done := 0; len(l.ready) > done; { // settle adds to it
 		l.now += 100
 		l.s.Done(l.ready[done], 1000, l.now)
 		if done++; len(l.ready)-done < 100 {
-			l.settle()
+			l.applyEffects()
 		}
 	}
 	l.ready = l.ready[:0]
@@ -98,23 +98,23 @@ func BenchmarkThousandTasksOf4Jobs(b *testing.B)  { benchmarkTurns(b, 4, 1000) }
 func BenchmarkThousandTasksOf64Jobs(b *testing.B) { benchmarkTurns(b, 64, 1000) }
 func BenchmarkMillionTasks(b *testing.B)          { benchmarkTurns(b, 1, 1_000_000) }
 
-// BenchmarkSurplusOfAMillion is what a look at a class costs, and taking ten tasks out and back, however many are queued.
-func BenchmarkSurplusOfAMillion(b *testing.B) {
+// BenchmarkBacklogOfAMillion is what a look at a class costs, and taking ten tasks out and back, however many are queued.
+func BenchmarkBacklogOfAMillion(b *testing.B) {
 	l := newLoad(b, 1)
-	l.s.Share(true)
+	l.s.SetSpillback(true)
 	tasks := make([]Task, 1_000_000)
 	for i := range tasks {
 		tasks[i].Class = l.classes[0]
 		l.s.Submit(&tasks[i], 0, l.now)
 	}
-	l.settle()
+	l.applyEffects()
 	l.now += second
 	b.ReportAllocs()
 	for b.Loop() {
-		for _, t := range slices.Backward(l.s.Yield(l.classes[0], 10, l.now)) {
+		for _, t := range slices.Backward(l.s.TakeBacklog(l.classes[0], 10, l.now)) {
 			l.s.Requeue(t, true, false, l.now)
 		}
-		l.settle()
+		l.applyEffects()
 	}
 }
 
@@ -152,7 +152,7 @@ func TestQueuedTaskCostsItsOwnSizeOnly(t *testing.T) {
 		l.s.Submit(&tasks[next], 0, l.now)
 		next++
 	}
-	l.settle()
+	l.applyEffects()
 	allocs := testing.AllocsPerRun(10_000, func() {
 		tasks[next].Class = l.classes[0]
 		l.s.Submit(&tasks[next], 0, l.now)

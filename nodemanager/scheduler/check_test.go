@@ -12,7 +12,7 @@ func (s *Scheduler) check() error {
 	if err := s.ledger.Check(); err != nil {
 		return fmt.Errorf("ledger: %w", err)
 	}
-	sum := census{taken: make([]int64, s.ledger.Columns())}
+	sum := counts{taken: make([]int64, s.ledger.Columns())}
 	for _, j := range s.jobs {
 		if err := s.checkJob(j, &sum); err != nil {
 			return err
@@ -29,8 +29,8 @@ func (s *Scheduler) check() error {
 		got, want int
 	}{
 		{"active classes", s.active, sum.active}, {"jobs in the ring", s.ring.n, sum.rings}, {"workers", s.workers, sum.workers},
-		{"exempt workers", s.exempt, sum.exempt}, {"starting workers", s.starting, sum.starting},
-		{"stopping workers", s.stopping, sum.stopping}, {"idle workers", s.idle.n, sum.idle}, {"piped lanes", len(s.piped.lanes), sum.piped},
+		{"exempt workers", s.blockedWorkers, sum.exempt}, {"starting workers", s.starting, sum.starting},
+		{"stopping workers", s.stopping, sum.stopping}, {"idle workers", s.idle.n, sum.idle}, {"pipelined lanes", len(s.pipelined.lanes), sum.pipelined},
 	} {
 		if n.got != n.want {
 			return fmt.Errorf("%s: %d are counted, %d exist", n.what, n.got, n.want)
@@ -39,13 +39,13 @@ func (s *Scheduler) check() error {
 	return nil
 }
 
-// census is what check counts.
-type census struct {
-	taken                                                           []int64
-	active, rings, workers, exempt, starting, stopping, idle, piped int
+// counts is what check counts.
+type counts struct {
+	taken                                                               []int64
+	active, rings, workers, exempt, starting, stopping, idle, pipelined int
 }
 
-func (s *Scheduler) checkJob(j *Job, sum *census) error {
+func (s *Scheduler) checkJob(j *Job, sum *counts) error {
 	held := make([]int64, len(j.held))
 	workers, standing := 0, 0
 	for _, g := range j.groups {
@@ -76,8 +76,8 @@ func (s *Scheduler) checkJob(j *Job, sum *census) error {
 			return fmt.Errorf("shared worker of a group is %v", g.shared.state)
 		}
 	}
-	if workers != j.workers || standing != j.standing {
-		return fmt.Errorf("job counts %d workers, %d standing; has %d, %d", j.workers, j.standing, workers, standing)
+	if workers != j.workers || standing != j.usable {
+		return fmt.Errorf("job counts %d workers, %d standing; has %d, %d", j.workers, j.usable, workers, standing)
 	}
 	if !slices.Equal(held, j.held) {
 		return fmt.Errorf("job counts %v held, its lanes hold %v", j.held, held)
@@ -96,7 +96,7 @@ func (s *Scheduler) checkJob(j *Job, sum *census) error {
 	return checkList(&j.waiting, func(t *Task) bool { return t.state == Waiting && t.missing > 0 && t.lane == nil })
 }
 
-func (s *Scheduler) checkWorker(w *Worker, held []int64, sum *census) error {
+func (s *Scheduler) checkWorker(w *Worker, held []int64, sum *counts) error {
 	sum.workers++
 	switch w.state {
 	case workerStarting:
@@ -119,7 +119,7 @@ func (s *Scheduler) checkWorker(w *Worker, held []int64, sum *census) error {
 	if w.group.kind == Isolated && len(w.lanes.lanes) > 1 {
 		return fmt.Errorf("isolated worker has %d lanes", len(w.lanes.lanes))
 	}
-	lent := 0
+	blocked := 0
 	for _, l := range w.lanes.lanes {
 		if err := s.checkLane(l); err != nil {
 			return fmt.Errorf("lane %d: %w", l.number, err)
@@ -127,17 +127,17 @@ func (s *Scheduler) checkWorker(w *Worker, held []int64, sum *census) error {
 		for c := range held {
 			held[c] += l.holds(resource.Column(c))
 		}
-		if l.lent {
-			lent++
+		if l.cpuReleased {
+			blocked++
 		}
 		if l.tasks.n > 1 {
-			sum.piped++
+			sum.pipelined++
 		}
 	}
-	if lent != w.lent {
-		return fmt.Errorf("worker counts %d lent lanes, has %d", w.lent, lent)
+	if blocked != w.blockedLanes {
+		return fmt.Errorf("worker counts %d blocked lanes, has %d", w.blockedLanes, blocked)
 	}
-	if lent > 0 {
+	if blocked > 0 {
 		sum.exempt++
 	}
 	return nil
@@ -153,12 +153,12 @@ func (s *Scheduler) checkLane(l *Lane) error {
 		if l.tasks.n != 0 {
 			return fmt.Errorf("an actor's lane has tasks")
 		}
-	case laneSpare, laneZombie:
+	case laneSpare, laneAwaitingRevoke:
 		return fmt.Errorf("listed without a lease")
 	default:
 		return fmt.Errorf("unknown state %d", l.state)
 	}
-	if l.tasks.n > s.cfg.MaxDepth || l.class.alone && l.tasks.n > 1 {
+	if l.tasks.n > s.cfg.MaxDepth || l.class.noPipeline && l.tasks.n > 1 {
 		return fmt.Errorf("has %d tasks", l.tasks.n)
 	}
 	waits := 0
@@ -168,13 +168,13 @@ func (s *Scheduler) checkLane(l *Lane) error {
 		}
 		return (t.state == Dispatched || t.state == Blocked) && t.lane == l && t.Class == l.class
 	})
-	if l.state == laneTasks && !l.class.job.gone && l.lent != (waits == 1) {
-		return fmt.Errorf("lent is %t and %d tasks wait", l.lent, waits)
+	if l.state == laneTasks && !l.class.job.gone && l.cpuReleased != (waits == 1) {
+		return fmt.Errorf("cpuReleased is %t and %d tasks wait", l.cpuReleased, waits)
 	}
 	return err
 }
 
-func (c *Class) check(sum *census) error {
+func (c *Class) check(sum *counts) error {
 	served := c.queue.n > 0 && !c.infeasible
 	if served {
 		sum.active++
@@ -187,15 +187,15 @@ func (c *Class) check(sum *census) error {
 		if l.class != c || l.state != laneTasks {
 			return fmt.Errorf("class lists a lane that is not its own")
 		}
-		if !l.lent {
+		if !l.cpuReleased {
 			running++
 		}
 	}
 	if running != c.running {
 		return fmt.Errorf("class counts %d running lanes, has %d", c.running, running)
 	}
-	for _, l := range c.roomy.lanes {
-		if l.class != c || l.state != laneTasks || l.lent || l.revoking || l.worker.state == workerRetiring {
+	for _, l := range c.notFull.lanes {
+		if l.class != c || l.state != laneTasks || l.cpuReleased || l.revoking || l.worker.state == workerRetiring {
 			return fmt.Errorf("a lane that takes nothing is offered")
 		}
 	}

@@ -6,17 +6,17 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/resource"
 )
 
-// Kind says with whom a worker process is shared.
+// Kind is the isolation of a worker process.
 type Kind uint8
 
 const (
-	// Shared: the process runs any number of lanes of its group.
+	// Shared workers run any number of lanes of their group.
 	Shared Kind = iota + 1
-	// Isolated: the process runs one lane at a time.
+	// Isolated workers run one lane at a time.
 	Isolated
 )
 
-// String names the kind for people.
+// String returns the name of the kind.
 func (k Kind) String() string {
 	switch k {
 	case Shared:
@@ -28,97 +28,99 @@ func (k Kind) String() string {
 	}
 }
 
-// Spec is what makes tasks of a job alike. Equal Specs are one Class.
+// Spec holds the properties that determine how a job's tasks are scheduled. Tasks with equal Specs form one Class.
 type Spec struct {
-	// Function is the caller's number of the function (its template).
+	// Function is the caller's number for the function (its template).
 	Function uint64
-	// Shape is what a task needs to be placed. It comes from the Set of the scheduler's Ledger.
+	// Shape is the resources that a task needs to be placed. It must come from the Set of the scheduler's Ledger.
 	Shape *resource.Shape
-	// Running is what an actor holds once it is made; it must be within Shape. Nil, it holds all of Shape. Used for actors only.
+	// Running is the resources that an actor holds once it is created. It must be within Shape; nil means all of Shape. It applies only to
+	// actors.
 	Running *resource.Shape
-	// Kind is with whom the process is shared.
+	// Kind is the isolation of the worker process.
 	Kind Kind
-	// Env names the process's environment: language, executable, variables. The scheduler only compares it.
+	// Env identifies the worker's environment: language, executable and variables. The scheduler only compares it.
 	Env string
-	// Actor says that the task creates an actor.
+	// Actor means that the task creates an actor.
 	Actor bool
-	// Alone says that no task waits in a lane behind another one.
-	Alone bool
-	// Pool is where the resources come from; nil is the node's Ledger. What a pool has was taken from the node when the pool was opened, and
-	// is not counted again, neither for fairness nor against reservations.
+	// NoPipeline means that no task is pipelined behind another one in a lane.
+	NoPipeline bool
+	// Pool supplies the resources; nil means the node's Ledger. A pool's resources were taken from the node when the pool was opened. They
+	// are not counted again, either for fairness or against reservations.
 	Pool *resource.Pool
-	// Bundle is the part of the pool, or -1 for any.
+	// Bundle is the index of the pool's bundle, or -1 for any bundle.
 	Bundle int
-	// Home says that the tasks never go to other nodes, for instance because they came from one.
-	Home bool
-	// Guest says that the tasks came from another node, to which they can go back.
-	Guest bool
-	// Unmet is a condition on nodes that this one does not meet, for people; empty when it meets all.
-	Unmet string
+	// LocalOnly means that the tasks are never forwarded to other nodes, for example because they came from one.
+	LocalOnly bool
+	// Forwarded means that the tasks came from another node and can be returned to it.
+	Forwarded bool
+	// UnmetConstraint describes a node constraint that this node does not meet. It is empty if the node meets all constraints.
+	UnmetConstraint string
 }
 
-// Class is an interned Spec of a job: a queue, the lanes that serve it, and how long its tasks run.
+// Class is an interned Spec of a job. It has a queue, the lanes that serve the queue, and the measured run time of its tasks.
 type Class struct {
 	spec  Spec
 	job   *Job
 	group *group
-	// ledgers are where its resources may come from, in the order in which they are tried: one, unless any bundle of a pool will do.
-	ledgers []*resource.Ledger
-	size    float64 // the largest fraction of a column that one task needs
-	solo    *Class  // the same with a process of its own and no pipeline, for tasks under suspicion; made when needed
+	// ledgers are the sources of the class's resources, in the order in which they are tried. There is only one unless any bundle of a pool
+	// may be used.
+	ledgers  []*resource.Ledger
+	size     float64 // the largest fraction of a column that one task needs
+	isolated *Class  // the isolated variant, without pipelining, for tasks suspected of a crash; created on demand
 
 	queue   taskList
-	lanes   laneSet // that run its tasks, blocked ones included, actors not
-	roomy   laneSet
-	cursor  int // the next of roomy to get a task
-	running int // lanes that are not blocked
+	lanes   laneSet // lanes that run its tasks, including blocked lanes and excluding actors
+	notFull laneSet
+	cursor  int // index of the lane in notFull that gets the next task
+	running int // number of lanes that are not blocked
 
-	since int64 // when a task of it last went to a worker, or its queue was empty
-	told  bool  // that it is held up
+	since           int64 // when the class last dispatched a task, or started to wait
+	blockedReported bool  // BlockedByReservations was emitted
 
 	mean  int64 // moving average of run times in nanoseconds, times 8
 	runs  int64
-	depth int // how many tasks a lane may have
+	depth int // the most tasks that a lane may have
 
-	alone      bool // never more than one task in a lane
-	atLimit    bool // the last try to get a worker failed for MaxWorkers
-	infeasible bool // nothing that the node has can run it: its queue is in no ring, and stands in nobody's way
-	forgotten  bool // no task of it will come any more
+	noPipeline bool // never more than one task in a lane
+	atLimit    bool // the last attempt to get a worker found MaxWorkers reached
+	infeasible bool // this node can never run the class, so it is in no ring and delays no other class
+	forgotten  bool // no more tasks will be submitted
 
-	watched bool  // it is listed among those that may have a surplus
-	lookAt  int64 // when to look next whether it has one
+	watched bool  // the class is in Scheduler.watched
+	checkAt int64 // when to check its backlog next
 
-	ringLinks links[Class] // in the ring of its job while the queue is not empty
+	ringLinks links[Class] // in the job's ring while the queue is not empty
 }
 
 func (c *Class) links() *links[Class] { return &c.ringLinks }
 
-// Job returns the job.
+// Job returns the job that the class belongs to.
 func (c *Class) Job() *Job { return c.job }
 
-// Spec returns what the class was made of.
+// Spec returns the Spec of the class.
 func (c *Class) Spec() Spec { return c.spec }
 
 // Queued returns the number of queued tasks.
 func (c *Class) Queued() int { return c.queue.n }
 
-// Infeasible reports whether nothing that the node has can run the class.
+// Infeasible reports whether this node can never run the class.
 func (c *Class) Infeasible() bool { return c.infeasible }
 
-// MeanRunNs returns the moving average of run times in nanoseconds; 0 when nothing has run.
+// MeanRunNs returns the moving average of run times in nanoseconds, or 0 if no task has run.
 func (c *Class) MeanRunNs() int64 { return c.mean / 8 }
 
-// Depth returns how many tasks a lane of the class may have at present, the running one included.
+// Depth returns how many tasks a lane of the class may currently have, including the running one.
 func (c *Class) Depth() int { return c.depth }
 
-// maxRun bounds what a worker may claim that a task ran, in nanoseconds: a wrong clock must not overflow the average.
+// maxRun bounds the run time that a worker may report, in nanoseconds, so that a wrong clock cannot overflow the average.
 const maxRun = int64(24 * 3600 * 1e9)
 
-// plausible returns a run time as far as a worker is believed.
-func plausible(runNs int64) int64 { return max(0, min(runNs, maxRun)) }
+// clampRunTime limits a reported run time to the range from 0 to maxRun.
+func clampRunTime(runNs int64) int64 { return max(0, min(runNs, maxRun)) }
 
-// observe counts one run and sets the depth: what fits in the pipeline target, and at most twice as much with every run that was
-// measured, because the first runs say little.
+// observe records one run time and updates the pipeline depth. The depth is the number of tasks that fit into PipelineTargetNs. Its
+// upper limit doubles with each measured run, because the first measurements are unreliable.
 func (c *Class) observe(run int64, cfg *Config) {
 	if c.runs == 0 {
 		c.mean = run * 8
@@ -126,7 +128,7 @@ func (c *Class) observe(run int64, cfg *Config) {
 		c.mean += run - c.mean/8
 	}
 	c.runs++
-	if c.alone {
+	if c.noPipeline {
 		return
 	}
 	limit := cfg.MaxDepth
@@ -136,26 +138,26 @@ func (c *Class) observe(run int64, cfg *Config) {
 	c.depth = max(1, int(min(int64(limit), cfg.PipelineTargetNs*8/max(1, c.mean))))
 }
 
-// Job is what classes, workers and fairness belong to: one session of a driver. A detached actor that outlives its driver needs a Job of
-// its own.
+// Job is the unit of fairness, and owns classes and workers. It corresponds to one session of a driver. A detached actor that outlives
+// its driver needs its Job to outlive the driver too.
 type Job struct {
-	// Record is the caller's, never touched here.
+	// Record is for the caller's use. The scheduler never reads it.
 	Record any
 
-	classes  map[Spec]*Class
-	ordered  []*Class // classes in the order in which they were made
-	groups   []*group
-	ring     list[Class, *Class] // classes with queued tasks; the front is the next
-	unused   list[group, *group] // groups of which all workers are idle, the longest unused first
-	waiting  taskList            // tasks whose arguments are missing
-	workers  int                 // started and not gone
-	standing int                 // of these, starting or ready
-	held     []int64             // by column, what its lanes hold, without what is lent
-	share    float64             // the largest fraction of a column in held
-	used     float64             // what its tasks have used: run time in nanoseconds times the dominant share of one; never falls
-	gone     bool
+	classes map[Spec]*Class
+	ordered []*Class // classes in order of creation
+	groups  []*group
+	ring    list[Class, *Class] // classes with queued tasks; the first is served next
+	unused  list[group, *group] // groups whose workers are all idle, least recently used first
+	waiting taskList            // tasks whose arguments are missing
+	workers int                 // number of workers that were started and are not gone
+	usable  int                 // number of workers that are starting or ready
+	held    []int64             // resources that its lanes hold, by column, excluding released CPUs
+	share   float64             // the largest fraction of a column in held
+	used    float64             // sum over its tasks of run time in nanoseconds times the task's dominant share; never decreases
+	gone    bool
 
-	ringLinks links[Job] // in the scheduler's ring while its own is not empty
+	ringLinks links[Job] // in the scheduler's ring while the job's own ring is not empty
 }
 
 func (j *Job) links() *links[Job] { return &j.ringLinks }
@@ -163,20 +165,21 @@ func (j *Job) links() *links[Job] { return &j.ringLinks }
 // Share returns the job's dominant share: the largest fraction of any one of the node's columns that its lanes hold.
 func (j *Job) Share() float64 { return j.share }
 
-// Tasks returns those tasks of a job that are not Idle and whose class is one of those meant: queued and dispatched ones by class in their order, then those that
-// wait for arguments. It looks at no others, but for what waits if any class is meant.
-func (j *Job) Tasks(meant func(*Class) bool) []*Task {
+// Tasks returns the job's tasks that are not Idle and whose class satisfies match. Dispatched and queued tasks come first, class by
+// class and in order, followed by tasks that wait for arguments. Tasks of other classes are not visited, except that all waiting tasks
+// are visited if any class matches.
+func (j *Job) Tasks(match func(*Class) bool) []*Task {
 	var tasks []*Task
 	list := func(l *taskList, all bool) {
 		for t := l.first; t != nil; t = t.next {
-			if all || meant(t.Class) {
+			if all || match(t.Class) {
 				tasks = append(tasks, t)
 			}
 		}
 	}
 	found := false
 	for _, c := range j.ordered {
-		if !meant(c) {
+		if !match(c) {
 			continue
 		}
 		found = true
@@ -198,8 +201,8 @@ func (s *Scheduler) NewJob(record any) *Job {
 	return j
 }
 
-// Class interns a Spec in a job. It panics when the Spec breaks its own rules, which the caller's validation of options excludes. The
-// caller keeps the result with its template: this is a map access, not for every task.
+// Class interns a Spec in a job. It panics if the Spec is invalid, so the caller must validate options first. Class costs a map lookup,
+// so the caller should store the result with its template instead of calling it for every task.
 func (s *Scheduler) Class(j *Job, spec Spec) *Class {
 	if c, ok := j.classes[spec]; ok {
 		return c
@@ -216,15 +219,15 @@ func (s *Scheduler) Class(j *Job, spec Spec) *Class {
 }
 
 func (s *Scheduler) newClass(j *Job, spec Spec) *Class {
-	c := &Class{spec: spec, job: j, depth: 1, alone: spec.Actor || spec.Alone}
-	c.lanes.place, c.roomy.place = ofClass, roomy
+	c := &Class{spec: spec, job: j, depth: 1, noPipeline: spec.Actor || spec.NoPipeline}
+	c.lanes.place, c.notFull.place = ofClass, notFull
 	c.group = j.group(spec.Kind, spec.Env, spec.Actor)
 	c.group.classes = append(c.group.classes, c)
 	c.ledgers = []*resource.Ledger{s.ledger}
 	if spec.Pool != nil {
 		c.ledgers = spec.Pool.Bundle(spec.Bundle)
 	}
-	c.infeasible = spec.Unmet != "" || !slices.ContainsFunc(c.ledgers, func(l *resource.Ledger) bool { _, never := l.Infeasible(spec.Shape); return !never })
+	c.infeasible = spec.UnmetConstraint != "" || !slices.ContainsFunc(c.ledgers, func(l *resource.Ledger) bool { _, never := l.Infeasible(spec.Shape); return !never })
 	for i := range spec.Shape.Len() {
 		c.size = max(c.size, s.fraction(spec.Shape.At(i)))
 	}
@@ -232,19 +235,19 @@ func (s *Scheduler) newClass(j *Job, spec Spec) *Class {
 	return c
 }
 
-// isolated returns the twin of a class whose tasks run alone in a process.
+// isolated returns the variant of a class whose tasks each run alone in a process.
 func (s *Scheduler) isolated(c *Class) *Class {
-	if c.solo == nil {
+	if c.isolated == nil {
 		spec := c.spec
 		spec.Kind = Isolated
-		c.solo = s.newClass(c.job, spec)
-		c.solo.alone = true
-		c.solo.solo = c.solo
+		c.isolated = s.newClass(c.job, spec)
+		c.isolated.noPipeline = true
+		c.isolated.isolated = c.isolated
 	}
-	return c.solo
+	return c.isolated
 }
 
-// account moves what a shape of a class needs into its job's held amounts (sign 1) or out of them (-1), and computes its share anew.
+// account adds a shape to the resources that the class's job holds (sign 1) or subtracts it (sign -1), and updates the job's share.
 func (s *Scheduler) account(c *Class, shape *resource.Shape, sign int64) {
 	if c.spec.Pool != nil {
 		return
@@ -254,20 +257,20 @@ func (s *Scheduler) account(c *Class, shape *resource.Shape, sign int64) {
 		column, amount := shape.At(i)
 		j.held[column] += sign * amount
 	}
-	s.reckon(j)
+	s.updateShare(j)
 }
 
-// accountCPU is account for the CPUs of a shape only, which are lent and reclaimed.
+// accountCPU is like account but covers only the shape's CPUs, which blocked tasks release and reacquire.
 func (s *Scheduler) accountCPU(c *Class, shape *resource.Shape, sign int64) {
 	if c.spec.Pool != nil {
 		return
 	}
 	j := c.job
 	j.held[resource.CPU] += sign * shape.Need(resource.CPU)
-	s.reckon(j)
+	s.updateShare(j)
 }
 
-func (s *Scheduler) reckon(j *Job) {
+func (s *Scheduler) updateShare(j *Job) {
 	j.share = 0
 	for c, held := range j.held {
 		if held > 0 {
@@ -276,7 +279,7 @@ func (s *Scheduler) reckon(j *Job) {
 	}
 }
 
-// shareWith returns the share that a job would have if it held a shape more.
+// shareWith returns the share that a job would have if it also held the given shape.
 func (s *Scheduler) shareWith(j *Job, shape *resource.Shape) float64 {
 	share := j.share
 	for i := range shape.Len() {
@@ -286,7 +289,8 @@ func (s *Scheduler) shareWith(j *Job, shape *resource.Shape) float64 {
 	return share
 }
 
-// fraction returns what part of a column an amount is. Equal arguments give equal results on every machine: one rounded division.
+// fraction returns an amount as a fraction of the column's total. It is a single rounded division, so its result is the same on every
+// machine.
 func (s *Scheduler) fraction(c resource.Column, amount int64) float64 {
 	total := s.ledger.Total(c)
 	if total == 0 {

@@ -6,49 +6,49 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/resource"
 )
 
-// dispatch opens lanes for queued tasks, the fairest first, until nothing more fits, and then asks for the workers that are missing.
+// dispatch opens lanes for queued tasks in order of fairness until nothing more fits. It then starts the workers that are missing.
 func (s *Scheduler) dispatch(now int64) {
-	s.reserve.lifted = false
+	s.reserve.released = false
 	if s.active == 0 {
 		return
 	}
-	s.review(now)
+	s.updateReservation(now)
 	for c := s.pick(now); c != nil; c = s.pick(now) {
 		if c.group.pick() == nil {
 			s.stop(s.evictable())
 			continue
 		}
-		s.open(c, now)
+		s.openLane(c, now)
 	}
-	s.prime(now)
-	for more := true; more; { // one worker for each in turn
+	s.fillNewLanes(now)
+	for more := true; more; { // one worker per class in each round
 		more = false
 		for j := s.ring.first; j != nil; j = j.ringLinks.next {
 			for c := j.ring.first; c != nil; c = c.ringLinks.next {
-				more = s.staff(c, now) || more
+				more = s.ensureWorker(c, now) || more
 			}
 		}
 	}
 }
 
-// try does what a task that was just queued makes possible. Tasks of other classes that could be dispatched have been, so only its own
-// class is looked at.
-func (s *Scheduler) try(c *Class, now int64) {
+// dispatchClass dispatches what it can after a task of class c was queued. Other classes are not examined, because their dispatchable
+// tasks have already been dispatched.
+func (s *Scheduler) dispatchClass(c *Class, now int64) {
 	if c.infeasible {
-		if s.sharing && !c.watched {
+		if s.spillback && !c.watched {
 			s.watch(c, now)
 		}
 		return
 	}
-	if len(c.group.all) == 0 && s.claim(c.group) {
-		s.dispatch(now) // other classes of the group have waited for it too
+	if len(c.group.all) == 0 && s.takePrestarted(c.group) {
+		s.dispatch(now) // other classes of the group may also be waiting for this worker
 	}
 	for c.queue.n > 0 && s.runnable(c) {
-		s.open(c, now)
+		s.openLane(c, now)
 	}
-	s.prime(now)
+	s.fillNewLanes(now)
 	for more := true; more; {
-		more = s.staff(c, now)
+		more = s.ensureWorker(c, now)
 	}
 	if c.queue.n > 0 && s.displaces(c, now) {
 		s.stop(s.evictable())
@@ -56,41 +56,44 @@ func (s *Scheduler) try(c *Class, now int64) {
 	s.fill(c, now)
 	if c.queue.n > 0 {
 		c.since = min(c.since, now)
-		s.wakeAt(c.since + c.patience())
+		s.wakeAt(c.since + c.blockedAfter())
 	}
 }
 
-// heldUpAfter is how long a class may get nothing until the caller is told, if what it needs is held by what does not end by itself.
-const heldUpAfter = 10 * second
+// reportBlockedAfter is how long a class may go unserved before the caller is told that actors or pools hold the resources that it
+// needs.
+const reportBlockedAfter = 10 * second
 
-// guestHeldUpAfter is the same for guests. It outlasts most starts of actors, which hold a CPU only until they are placed.
-const guestHeldUpAfter = 500 * millisecond
+// reportForwardedBlockedAfter is the same delay for forwarded tasks. It is longer than most actor starts, during which an actor may hold
+// a CPU only for its placement.
+const reportForwardedBlockedAfter = 500 * millisecond
 
-func (c *Class) patience() int64 {
-	if c.spec.Guest {
-		return guestHeldUpAfter
+func (c *Class) blockedAfter() int64 {
+	if c.spec.Forwarded {
+		return reportForwardedBlockedAfter
 	}
-	return heldUpAfter
+	return reportBlockedAfter
 }
 
-// tellHeldUp tells of the classes for which too little would be free if all tasks had ended: actors and pools hold it.
-func (s *Scheduler) tellHeldUp(now int64) {
+// reportBlocked emits BlockedByReservations for classes that would not fit even if all running tasks finished, because actors and pools
+// hold the resources.
+func (s *Scheduler) reportBlocked(now int64) {
 	for j := s.ring.first; j != nil; j = j.ringLinks.next {
 		for c := j.ring.first; c != nil; c = c.ringLinks.next {
 			c.since = min(c.since, now)
-			if now-c.since < c.patience() {
-				s.wakeAt(c.since + c.patience())
+			if now-c.since < c.blockedAfter() {
+				s.wakeAt(c.since + c.blockedAfter())
 				continue
 			}
 			switch {
-			case c.told || c.spec.Pool != nil || s.reachable(c):
-			case c.spec.Guest:
-				s.emit(Effect{Kind: HeldUp, Task: c.queue.first, Class: c})
+			case c.blockedReported || c.spec.Pool != nil || s.fitsAfterTasks(c):
+			case c.spec.Forwarded:
+				s.emit(Effect{Kind: BlockedByReservations, Task: c.queue.first, Class: c})
 			default:
-				c.told = true
-				s.emit(Effect{Kind: HeldUp, Task: c.queue.first})
+				c.blockedReported = true
+				s.emit(Effect{Kind: BlockedByReservations, Task: c.queue.first})
 			}
-			s.wakeAt(now + c.patience())
+			s.wakeAt(now + c.blockedAfter())
 		}
 	}
 }
@@ -100,15 +103,15 @@ func (s *Scheduler) runnable(c *Class) bool {
 	return c.group.pick() != nil && s.fits(c) && !s.reserve.forbids(s.ledger, c)
 }
 
-// staff starts a worker for a class whose queued tasks have all but that, and reports whether it did.
-func (s *Scheduler) staff(c *Class, now int64) bool {
-	return c.queue.n > 0 && c.group.pick() == nil && s.fits(c) && !s.reserve.forbids(s.ledger, c) && s.want(c, now)
+// ensureWorker starts a worker for a class whose queued tasks lack only a worker, and reports whether it started one.
+func (s *Scheduler) ensureWorker(c *Class, now int64) bool {
+	return c.queue.n > 0 && c.group.pick() == nil && s.fits(c) && !s.reserve.forbids(s.ledger, c) && s.startIfNeeded(c, now)
 }
 
-// displaces reports whether a class lacks only a worker, and another group has an idle one that keeps it from being started.
+// displaces reports whether a class lacks only a worker, and an idle worker of another group must be stopped to stay within MaxWorkers.
 func (s *Scheduler) displaces(c *Class, now int64) bool {
 	g := c.group
-	return s.full() && s.stopping == 0 && g.starting == 0 && now >= g.retryAt && g.pick() == nil &&
+	return s.atWorkerLimit() && s.stopping == 0 && g.starting == 0 && now >= g.retryAt && g.pick() == nil &&
 		s.fits(c) && !s.reserve.forbids(s.ledger, c) && s.evictable() != nil
 }
 
@@ -118,12 +121,12 @@ func (s *Scheduler) fits(c *Class) bool {
 		return false
 	}
 	if c.spec.Shape.Empty() {
-		return c.running < s.cfg.FreeLanes
+		return c.running < s.cfg.MaxZeroResourceLanes
 	}
 	return c.fitting() != nil
 }
 
-// fitting returns the accounts that have room for one more lane of a class, or nil.
+// fitting returns the first of the class's ledgers in which one more lane fits, or nil.
 func (c *Class) fitting() *resource.Ledger {
 	for _, l := range c.ledgers {
 		if l.Fits(c.spec.Shape) {
@@ -133,13 +136,13 @@ func (c *Class) fitting() *resource.Ledger {
 	return nil
 }
 
-// overdrawn reports whether anything that a lane of the class holds is owed to others.
-func (c *Class) overdrawn() bool {
-	return slices.ContainsFunc(c.ledgers, func(l *resource.Ledger) bool { return l.Overdrawn(c.spec.Shape) })
+// oversubscribed reports whether any resource that the class needs has a negative free amount.
+func (c *Class) oversubscribed() bool {
+	return slices.ContainsFunc(c.ledgers, func(l *resource.Ledger) bool { return l.Oversubscribed(c.spec.Shape) })
 }
 
-// pick returns the class that is to have the next lane: of the job that comes first, the first in turn that can. It may be one that needs
-// an idle worker of others to be evicted.
+// pick returns the class that gets the next lane, or nil. It is the first runnable class in the ring of the job with the best claim. The
+// class may need an idle worker of another group to be evicted first.
 func (s *Scheduler) pick(now int64) *Class {
 	var best *Class
 	for j := s.ring.first; j != nil; j = j.ringLinks.next {
@@ -156,32 +159,33 @@ func (s *Scheduler) pick(now int64) *Class {
 	return best
 }
 
-// before reports whether a job is to be served before another: by share, then by what they have used. Equals are served by the ring.
+// before reports whether job j is served before job o. The lower share wins, and then the lower usage. The order of the ring breaks
+// ties.
 func (j *Job) before(o *Job) bool {
 	return j.share < o.share || j.share == o.share && j.used < o.used
 }
 
-// mayKeep reports whether a lane of a class may go on with more of its tasks, rather than end so that others get what it holds.
+// mayKeep reports whether a lane of a class may take more tasks. Otherwise the lane must close, so that other classes get its resources.
 func (s *Scheduler) mayKeep(c *Class) bool {
-	return !c.job.gone && !c.overdrawn() && !s.reserve.forbids(s.ledger, c) && !s.contested(c)
+	return !c.job.gone && !c.oversubscribed() && !s.reserve.forbids(s.ledger, c) && !s.contested(c)
 }
 
-// contested reports whether another class with queued tasks has a better claim on what a lane of c holds: it would fit, or get a worker,
-// if the lane ended; and then it would still hold no more than c holds now, by share between jobs and by lanes within one.
+// contested reports whether another class with queued tasks has a better claim on the resources of one of c's lanes. That requires two
+// things: the other class would fit or get a worker if the lane closed, and hasBetterClaim holds for it.
 func (s *Scheduler) contested(c *Class) bool {
 	if s.active == 0 || s.active == 1 && c.queue.n > 0 {
 		return false
 	}
 	for j := s.ring.first; j != nil; j = j.ringLinks.next {
 		for d := j.ring.first; d != nil; d = d.ringLinks.next {
-			if d == c || !s.claims(d, c) {
+			if d == c || !s.hasBetterClaim(d, c) {
 				continue
 			}
 			if s.fits(d) {
-				if d.atLimit && s.full() && c.spec.Kind == Isolated {
+				if d.atLimit && s.atWorkerLimit() && c.spec.Kind == Isolated {
 					return true
 				}
-				continue // it waits for a worker that is being started, not for this lane
+				continue // d waits for a starting worker, not for this lane
 			}
 			if d.spec.Pool == c.spec.Pool && slices.ContainsFunc(c.ledgers, func(l *resource.Ledger) bool { return l.FitsWith(d.spec.Shape, c.spec.Shape) }) {
 				return true
@@ -191,8 +195,9 @@ func (s *Scheduler) contested(c *Class) bool {
 	return false
 }
 
-// claims reports whether giving a lane of c to d would leave d with no more than c has now.
-func (s *Scheduler) claims(d, c *Class) bool {
+// hasBetterClaim reports whether d would hold no more than c holds now if d got one of c's lanes. Classes of one job are compared by
+// lanes, and classes of different jobs by share.
+func (s *Scheduler) hasBetterClaim(d, c *Class) bool {
 	if d.job == c.job {
 		return d.running < c.running
 	}

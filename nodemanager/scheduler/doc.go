@@ -1,68 +1,81 @@
-// Package scheduler decides which task of a node runs when and where. It is a pure state machine: method calls are events, effects are
-// what the caller must do; there is no I/O, clock, goroutine, lock, randomness or dependence on the order of maps. Time is int64
-// nanoseconds of a monotonic clock, given with the events. One owner calls it, under the node's lock.
+// Package scheduler decides when and on which worker each task of a node runs.
 //
-// # A task
+// Scheduler is a pure state machine. Its methods are events, and its effects are actions that the caller must perform. There is one
+// caller, which holds the node's lock. The package uses no I/O, clock, goroutine, lock or randomness, and does not depend on map order.
+// Events carry the time as int64 nanoseconds of a monotonic clock.
+//
+// # Tasks
 //
 //	        Submit, arguments missing            Submit, Requeue
 //	Idle ──────────────────────────► Waiting ─┐        │
 //	 ▲ ▲ ▲                              │     │ArgReady│(the last one)
 //	 │ │ │            Cancel, JobGone   │     ▼        ▼
 //	 │ │ └──────────────────────────────┴──── Queued ◄─────────┐
-//	 │ │   Cancel, JobGone, StartFailed, Yield   │             │ returned by
-//	 │ │                                         │ effect      │ Blocked, Revoked
+//	 │ │   Cancel, JobGone, StartFailed,         │             │ returned by
+//	 │ │   TakeBacklog                           │ effect      │ Blocked, Revoked
 //	 │ │                                         ▼ Dispatch    │
 //	 │ └──────── Done, WorkerGone, JobGone ── Dispatched ──────┘
 //	 │                                        │       ▲
 //	 │                                Blocked ▼       │ Unblocked
 //	 └────────── Done, WorkerGone, JobGone ── Blocked ┘
 //
-// An Infeasible task stays Idle. An Unplaceable one is Queued, or Waiting, like any other, but its class is never looked at: it costs nothing and
-// delays nobody. A task that is Idle again belongs to the caller, who may submit it again (a retry).
+// An Infeasible task stays Idle. An Unplaceable task is Queued or Waiting like any other, but dispatching never examines its class, so
+// it costs nothing and delays no other task. A task that is Idle again belongs to the caller, which may submit it again as a retry.
 //
 // # Lanes
 //
-// A lane is a lease on a worker: it holds the resources of one class of tasks while tasks of that class run in it one after another. A
-// class is what makes tasks alike: job, function, resources, process. Tasks are pipelined into a lane behind the running head, so that a
-// short task costs no round trip: as many as about a millisecond of work (PipelineTargetNs), by the measured mean of the class; one only
-// until runs have been measured, and never before every lane that free resources and ready workers allow is open. A head that runs for
-// longer than RevokeAfterNs gets no tasks behind it, and those that are there are asked back (effect Revoke), so that they run wherever
-// else something becomes free.
+// A class is a set of tasks with the same job, function, resources and kind of process. A lane is a lease on a worker. It holds the
+// resources for one task of a class while tasks of that class run in it one after another.
 //
-// # Who is next
+// Tasks are pipelined into a lane behind the running task, the head, so that a short task costs no round trip. A lane gets about a
+// millisecond of work (PipelineTargetNs), estimated from the mean run time of the class. Until runs have been measured, a lane gets only
+// one task. Pipelining starts only after every lane that free resources and ready workers allow is open. If a head runs for longer than
+// RevokeAfterNs, its lane gets no more tasks. The tasks behind the head are revoked (effect Revoke), so that they can run in another
+// lane.
 //
-// Between jobs: the job with the lowest dominant share (the largest fraction of any one column that its lanes hold) goes first; among
-// equals the one that has used least (run time times the share of a task; a job that was away gets no credit for it); then the one that
-// waited longest. Between classes of a job: in turn. Within a class: first in, first out. A turn is a lane with one pipeline of tasks. A
-// lane that runs empty, or has room, goes on with its own class only while no other class has a better claim on what it holds; so one
-// task of a job waits for at most one running task, or one pipeline of about a millisecond, whatever another job has queued.
+// # Fairness
 //
-// The scheduler is work-conserving: whenever a queued task fits and there is a worker for it, it is dispatched, except that a class which
-// was passed over because it needs much at once gets a reservation after ReserveAfterNs (see reservation), so that it is not starved.
+// The job with the lowest dominant share goes first. The dominant share is the largest fraction of any one resource that the job's lanes
+// hold. Among jobs with equal shares, the job with the least usage goes first. Usage is run time multiplied by the share of a task, and
+// a job earns no credit for time in which it had nothing queued. Remaining ties go to the job that has waited longest. The classes of a
+// job take turns, and each class is first in, first out.
+//
+// A turn is one lane with one pipeline of tasks. A lane takes more tasks of its class only while no other class has a better claim on
+// its resources. A job's task therefore waits for at most one running task or one pipeline, however many tasks another job has queued.
+//
+// The scheduler is work-conserving: a queued task is dispatched whenever it fits and has a worker. There is one exception, which
+// prevents starvation. A class with a large shape that smaller classes keep passing gets a reservation after ReserveAfterNs (see
+// reservation).
 //
 // # Nested tasks never deadlock
 //
-// A task that waits inside get lends its CPUs and gives back what is behind it in its lane (Blocked). Those tasks are queued again at
-// the front, and others use the CPUs. When it goes on it takes its CPUs again at once, even if nothing is free: then fewer CPUs than
-// none are free until somebody ends, and nothing new starts. Workers of tasks that wait do not count against MaxWorkers. So neither CPUs
-// nor workers can all be held by tasks that wait for tasks without a place, to any depth; the effect Warn tells of too many workers.
+// A task that blocks in a get releases its CPUs and gives back the tasks behind it in its lane (Blocked). Those tasks return to the
+// front of their queue, and other tasks use the CPUs. When the task resumes, it reacquires its CPUs at once, even if none are free. The
+// free count is then negative, and no task that needs a CPU starts until enough tasks have finished. Workers with blocked tasks do not
+// count against MaxWorkers. So at any depth of nesting, blocked tasks cannot hold all CPUs or all workers while the tasks that they wait
+// for are queued. The effect Warn reports when this leads to too many workers.
 //
 // # Actors
 //
-// The creation of an actor is a task of a class with Actor set. When it is Done its lane stays, holding what the actor needs to run
-// (Spec.Running), until ActorGone. Method calls do not pass through here; ActorBlocked and ActorUnblocked lend its CPUs.
+// The creation of an actor is a task of a class with Spec.Actor set. When that task is Done, its lane stays open and holds the actor's
+// resources (Spec.Running) until ActorGone. Method calls do not pass through the scheduler. ActorBlocked and ActorUnblocked release and
+// reacquire the actor's CPUs.
 //
-// # Other nodes
+// # Spillback
 //
-// What the node can run soon it runs without asking anyone. While the caller shares (Share), the effect Surplus tells of classes with tasks that the node cannot
-// run, or not within SurplusAfterNs, and Yield hands those out for other nodes. Their owner keeps them, so one that is lost there comes back with Requeue. Room says how
-// many tasks of other nodes the node can take; they are of classes with Spec.Home set, so that they are not passed on.
+// A node runs the tasks that it can start soon without consulting other nodes. While spillback is enabled (SetSpillback), the effect
+// Spillback reports classes with a backlog: tasks that the node cannot run, or cannot start within SpillbackAfterNs. TakeBacklog removes
+// such tasks so that the caller can forward them. This node remains their owner, and Requeue brings back a task that a remote node lost.
+// Capacity tells how many tasks this node can accept from other nodes. The classes of accepted tasks have Spec.LocalOnly set, so they
+// are not forwarded again.
 //
 // # Workers
 //
-// A group is a job, an environment and a Kind; shared tasks and shared actors are groups apart, so that no task can take the state of an actor
-// with it. A shared worker runs any number of lanes, and there is at most one in a group that is not retiring; an isolated worker runs one lane at a
-// time and is used again within its group. Workers are started when a task fits and has
-// none, up to MaxStarting at a time and MaxWorkers in all, and stopped when idle. Start failures back off, and after StartAttempts in a
-// row the group's queued tasks are handed back (effect StartFailed).
+// A group is the workers with the same job, environment and Kind. Shared tasks and shared actors are in separate groups, so that a task
+// that crashes its process cannot destroy an actor's state. A shared worker runs any number of lanes, and a group has at most one shared
+// worker that is not retiring. An isolated worker runs one lane at a time and is reused within its group.
+//
+// A worker is started when a task fits but has no worker, up to MaxStarting at a time and MaxWorkers in total. Idle workers are stopped.
+// Failed starts are retried with backoff. After StartAttempts consecutive failures, the group's queued tasks are returned to the caller
+// (effect StartFailed).
 package scheduler

@@ -6,7 +6,7 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/resource"
 )
 
-// enqueue puts a task whose arguments are there into its class's queue.
+// enqueue adds a task whose arguments are ready to its class's queue.
 func (s *Scheduler) enqueue(t *Task, front bool) {
 	c := t.Class
 	t.state = Queued
@@ -16,9 +16,9 @@ func (s *Scheduler) enqueue(t *Task, front bool) {
 		c.queue.pushBack(t)
 	}
 	if c.queue.n == 1 && !c.infeasible {
-		c.since = never // until try or dispatch has looked at it
+		c.since = never // until dispatchClass or a Tick examines the class
 		if c.job.ring.n == 0 {
-			c.job.used = max(c.job.used, s.floor)
+			c.job.used = max(c.job.used, s.minUsed)
 		}
 		c.job.ring.pushBack(c)
 		s.ring.pushBack(c.job)
@@ -40,9 +40,11 @@ func (s *Scheduler) dequeue(t *Task) {
 	}
 }
 
-// Submit gives the scheduler a task that is Idle and has a Class. It waits for missing arguments first, if there are any; then it is
-// queued. If the node cannot run it, it waits all the same, because another node may join: the effect Unplaceable tells of it. It stays Idle, with the
-// effect Infeasible, if nothing will ever run it: its pool is too small, or its job is gone.
+// Submit gives the scheduler a task, which must be Idle and have a Class. The task waits for its missing arguments, if any, and is then
+// queued.
+//
+// If this node cannot run the task, Submit emits Unplaceable, and the task still waits because another node may join. If the task can
+// never run, because its pool is too small or its job is gone, Submit emits Infeasible and the task stays Idle.
 func (s *Scheduler) Submit(t *Task, missing int, now int64) {
 	if t.state != Idle {
 		panic("scheduler: submitted task is not idle")
@@ -61,15 +63,15 @@ func (s *Scheduler) submit(t *Task, missing int, front bool, now int64) {
 		c.job.waiting.pushBack(t)
 	} else {
 		s.enqueue(t, front)
-		s.try(c, now)
+		s.dispatchClass(c, now)
 	}
 	if c.infeasible {
 		s.emit(Effect{Kind: Unplaceable, Task: t})
 	}
 }
 
-// Requeue gives the scheduler a task whose arguments are there, to run it again: at the front of its queue or at the back, and, if isolate
-// is set, alone in a process of its own, so that it can be blamed for what happens to the process. For that its Class is changed.
+// Requeue queues a task whose arguments are ready so that it runs again. front selects the front or the back of the queue. If isolate is
+// set, the task's Class is changed so that it runs alone in a process, and a crash of that process can be blamed on it.
 func (s *Scheduler) Requeue(t *Task, front, isolate bool, now int64) {
 	if t.state != Idle {
 		panic("scheduler: requeued task is not idle")
@@ -80,12 +82,12 @@ func (s *Scheduler) Requeue(t *Task, front, isolate bool, now int64) {
 	s.submit(t, 0, front, now)
 }
 
-// Reason says why a task is Infeasible or Unplaceable: the column that cannot be met; false when it is not for a column.
+// Reason returns the resource shortage that makes a task Infeasible or Unplaceable. It returns false if the reason is not a resource.
 func (s *Scheduler) Reason(t *Task) (resource.Shortage, bool) {
 	return t.Class.ledgers[0].Infeasible(t.Class.spec.Shape)
 }
 
-// ArgReady says that one missing argument of a task is there. For a task that is not Waiting it does nothing.
+// ArgReady records that one missing argument of a task is ready. It does nothing unless the task is Waiting.
 func (s *Scheduler) ArgReady(t *Task, now int64) {
 	if t.state != Waiting {
 		return
@@ -95,32 +97,32 @@ func (s *Scheduler) ArgReady(t *Task, now int64) {
 	}
 	t.Class.job.waiting.remove(t)
 	s.enqueue(t, false)
-	s.try(t.Class, now)
+	s.dispatchClass(t.Class, now)
 }
 
-// Done says that a worker has finished a task, in which it ran for runNs nanoseconds. The lane of an actor's creation is now the actor's;
-// if the creation failed, the caller calls ActorGone next. It returns false, and does nothing, for a task that no worker has.
+// Done records that a worker has finished a task after runNs nanoseconds. If the task created an actor, its lane now belongs to the
+// actor; if the creation failed, the caller must call ActorGone next. If no worker has the task, Done does nothing and returns false.
 func (s *Scheduler) Done(t *Task, runNs, now int64) bool {
 	if t.state != Dispatched && t.state != Blocked {
 		return false
 	}
 	l, c := t.lane, t.Class
 	if t.state == Blocked {
-		s.reclaim(l)
+		s.reacquireCPU(l)
 	}
-	s.left(t, now)
-	run := plausible(runNs)
+	s.removeFromLane(t, now)
+	run := clampRunTime(runNs)
 	c.job.used += float64(run) * c.size
 	c.observe(run, &s.cfg)
 	if c.spec.Actor {
 		s.becomeActor(l, now)
 		return true
 	}
-	s.settle(l, now)
+	s.refillOrClose(l, now)
 	return true
 }
 
-// becomeActor turns the lane of a finished creation into its actor's.
+// becomeActor hands the lane of a finished creation task to its actor.
 func (s *Scheduler) becomeActor(l *Lane, now int64) {
 	c := l.class
 	l.state = laneActor
@@ -135,32 +137,32 @@ func (s *Scheduler) becomeActor(l *Lane, now int64) {
 	s.dispatch(now)
 }
 
-// ActorGone says that an actor is over; its lane's lease ends, and so does an isolated worker, which nobody else may use after it.
+// ActorGone closes the lane of a dead actor. An isolated worker is stopped too, because no other work may reuse it.
 func (s *Scheduler) ActorGone(l *Lane, now int64) {
 	if l.state != laneActor {
 		return
 	}
-	s.end(l, now)
+	s.closeLane(l, now)
 	s.dispatch(now)
 }
 
-// ActorBlocked says that all that runs in an actor waits inside get: its CPUs are lent.
+// ActorBlocked records that all running calls of an actor are blocked in a get, and releases the actor's CPUs.
 func (s *Scheduler) ActorBlocked(l *Lane, now int64) {
-	if l.state == laneActor && !l.lent {
-		s.lend(l)
+	if l.state == laneActor && !l.cpuReleased {
+		s.releaseCPU(l)
 		s.dispatch(now)
 	}
 }
 
-// ActorUnblocked says that something in the actor goes on: its CPUs are taken again.
+// ActorUnblocked records that a call of the actor has resumed, and reacquires the actor's CPUs.
 func (s *Scheduler) ActorUnblocked(l *Lane) {
-	if l.state == laneActor && l.lent {
-		s.reclaim(l)
+	if l.state == laneActor && l.cpuReleased {
+		s.reacquireCPU(l)
 	}
 }
 
-// Cancel takes back a task that no worker has; it is Idle then. For a task that a worker has it returns false: the caller tells the worker,
-// and Done comes.
+// Cancel removes a Waiting or Queued task, which becomes Idle. It returns false for any other task. If a worker has the task, the caller
+// must interrupt the worker and report Done later.
 func (s *Scheduler) Cancel(t *Task, now int64) bool {
 	switch t.state {
 	case Waiting:
@@ -173,18 +175,18 @@ func (s *Scheduler) Cancel(t *Task, now int64) bool {
 		panic("scheduler: unknown task state")
 	}
 	t.state, t.missing = Idle, 0
-	s.afterLift(now)
+	s.dispatchIfReleased(now)
 	return true
 }
 
-// Blocked says that a running task waits inside get, and which tasks behind it in its lane the worker gives back. Tasks that crossed this
-// on their way to the worker are asked back with Revoke. It returns false for a task that no worker has. Saying it again, with more
-// tasks, is right.
+// Blocked records that a running task is blocked in a get. returned lists the tasks behind it that the worker gives back. Tasks that
+// were still in flight to the worker are revoked. Blocked may be called again with more tasks. It returns false if no worker has the
+// task.
 func (s *Scheduler) Blocked(t *Task, returned []*Task, now int64) bool {
 	l := t.lane
-	if t.state == Dispatched && !l.lent {
+	if t.state == Dispatched && !l.cpuReleased {
 		t.state = Blocked
-		s.lend(l)
+		s.releaseCPU(l)
 	}
 	if t.state != Blocked {
 		return false
@@ -199,7 +201,7 @@ func (s *Scheduler) Blocked(t *Task, returned []*Task, now int64) bool {
 	return true
 }
 
-// Returned says which tasks the worker gives back that stood behind one that goes on in its lane.
+// Returned records that the worker gives back tasks that were pipelined behind t, which keeps running.
 func (s *Scheduler) Returned(t *Task, returned []*Task, now int64) {
 	l := t.lane
 	if l == nil || l.state != laneTasks || len(returned) == 0 {
@@ -211,23 +213,24 @@ func (s *Scheduler) Returned(t *Task, returned []*Task, now int64) {
 	s.fill(l.class, now)
 }
 
-// Unblocked says that a task that waited goes on. It has its CPUs again at once. It returns false for a task that does not wait.
+// Unblocked records that a blocked task has resumed. The task reacquires its CPUs at once. Unblocked returns false if the task was not
+// blocked.
 func (s *Scheduler) Unblocked(t *Task, now int64) bool {
 	if t.state != Blocked {
 		return false
 	}
 	t.state = Dispatched
-	s.reclaim(t.lane)
+	s.reacquireCPU(t.lane)
 	t.lane.headSince = now
 	s.offer(t.lane)
 	return true
 }
 
-// Revoked answers the effect Revoke: these tasks of the lane have not begun and never will there.
+// Revoked answers the effect Revoke. The returned tasks have not started in the lane and never will.
 func (s *Scheduler) Revoked(l *Lane, returned []*Task, now int64) {
 	l.revoking = false
 	switch l.state {
-	case laneZombie:
+	case laneAwaitingRevoke:
 		l.state = laneSpare
 		l.worker.spare = append(l.worker.spare, l)
 		return
@@ -239,21 +242,21 @@ func (s *Scheduler) Revoked(l *Lane, returned []*Task, now int64) {
 	}
 	c := l.class
 	if c.job.gone {
-		return // its tasks were handed back; the lane ends with its worker
+		return // its tasks were already returned, and the lane closes when its worker exits
 	}
 	s.takeBack(l, returned, now)
 	if l.tasks.n > 1 {
-		s.wakeAt(now + s.cfg.RevokeAfterNs) // the worker kept some: ask again
+		s.wakeAt(now + s.cfg.RevokeAfterNs) // the worker kept some tasks, so revoke again later
 	}
 	if l.tasks.n == 0 {
-		s.end(l, now) // not even the head had begun
+		s.closeLane(l, now) // not even the head had started
 	}
 	s.dispatch(now)
 	s.fill(c, now)
 }
 
-// JobGone says that a job is over. It hands back all its tasks, in an order of no meaning, and asks for the end of its workers; what they
-// hold is free when they are gone.
+// JobGone records that a job has finished. It returns all of the job's tasks, in unspecified order, and stops the job's workers. Their
+// resources become free when they exit.
 func (s *Scheduler) JobGone(j *Job, now int64) []*Task {
 	if j.gone {
 		return nil
@@ -264,7 +267,7 @@ func (s *Scheduler) JobGone(j *Job, now int64) []*Task {
 		for _, w := range slices.Clone(g.all) {
 			for _, l := range w.lanes.lanes {
 				tasks = l.tasks.drain(tasks)
-				s.piped.remove(l)
+				s.pipelined.remove(l)
 			}
 			s.stop(w)
 		}
@@ -278,13 +281,13 @@ func (s *Scheduler) JobGone(j *Job, now int64) []*Task {
 		}
 	}
 	tasks = j.waiting.drain(tasks)
-	s.forget(j)
+	s.removeJobIfDone(j)
 	s.dispatch(now)
 	return tasks
 }
 
-// forget drops a job that is gone when its last worker is.
-func (s *Scheduler) forget(j *Job) {
+// removeJobIfDone removes a finished job once its last worker is gone.
+func (s *Scheduler) removeJobIfDone(j *Job) {
 	if j.gone && j.workers == 0 {
 		s.jobs = slices.DeleteFunc(s.jobs, func(o *Job) bool { return o == j })
 	}

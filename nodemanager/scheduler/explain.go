@@ -11,36 +11,36 @@ import (
 // aheadMax bounds how many tasks Explain counts, because it runs under the node's lock.
 const aheadMax = 10_000
 
-// Explanation says where a task stands and why it does not run.
+// Explanation describes the state of a task and why it is not running.
 type Explanation struct {
-	// State is where the task stands.
+	// State is the task's state.
 	State State
-	// MissingArgs is the number of arguments that it waits for.
+	// MissingArgs is the number of arguments that the task waits for.
 	MissingArgs int
-	// Ahead is the number of tasks of its class before it: in the queue, or in its lane when it is dispatched. MoreAhead says that the count
-	// stopped there.
+	// Ahead is the number of tasks before this one in its class's queue or, if it is dispatched, in its lane. MoreAhead means that counting
+	// stopped at that number.
 	Ahead     int
 	MoreAhead bool
-	// Short lists what its class is short of, with who holds it. Empty, resources are not what it waits for.
+	// Short lists the resources that the class lacks, with their holders. It is empty if the task does not wait for resources.
 	Short []Short
-	// NoWorker says why there is no worker for it; empty when there is one.
+	// NoWorker is the reason why the task has no worker. It is empty if there is a worker.
 	NoWorker string
-	// ReservedFor is the class for which what it needs is being kept; nil when there is none.
+	// ReservedFor is the class for which the needed resources are reserved, or nil.
 	ReservedFor *Class
-	// Unplaceable says that the node cannot run it, whatever becomes free; Unmet is a condition on nodes that it does not meet, if that is why.
-	Unplaceable bool
-	Unmet       string
-	// Closed says that the pool from which it is served does not have its resources yet.
+	// Unplaceable means that this node can never run the task. If a node constraint is the reason, UnmetConstraint describes it.
+	Unplaceable     bool
+	UnmetConstraint string
+	// Closed means that the task's pool has not acquired its resources yet.
 	Closed bool
-	// Contested says that lanes of its class are being left to other classes, whose turn it is.
+	// Contested means that lanes of the task's class are being closed because it is another class's turn.
 	Contested bool
-	// Worker is where it was dispatched to.
+	// Worker is the worker to which the task was dispatched.
 	Worker *Worker
-	// HeadNs is for how many nanoseconds the head of its lane has run, when it is dispatched: the task itself or what it stands behind.
+	// HeadNs is set for a dispatched task. It is how long the head of its lane has run, in nanoseconds. The head may be the task itself.
 	HeadNs int64
 }
 
-// Short is a resource of which too little is free, and the classes that hold it.
+// Short is a resource of which too little is free, together with the classes that hold it.
 type Short struct {
 	resource.Shortage
 	Holders []Holder
@@ -49,13 +49,13 @@ type Short struct {
 // Holder is a class that holds a resource.
 type Holder struct {
 	Class *Class
-	// Lanes is the number of lanes that hold it, Actors how many of these belong to actors.
+	// Lanes is the number of lanes that hold the resource. Actors is how many of these lanes belong to actors.
 	Lanes, Actors int
-	// Amount is how much they hold, without what is lent.
+	// Amount is how much the lanes hold, excluding released CPUs.
 	Amount int64
 }
 
-// Explain says why a task does not run yet.
+// Explain returns the reasons why a task is not running yet.
 func (s *Scheduler) Explain(t *Task, now int64) Explanation {
 	e := Explanation{State: t.state}
 	switch t.state {
@@ -75,7 +75,7 @@ func (s *Scheduler) Explain(t *Task, now int64) Explanation {
 	return e
 }
 
-// ahead counts the tasks before one in its list, and reports whether there are more than it counted.
+// ahead counts the tasks before t in its list, up to aheadMax, and reports whether there are more.
 func ahead(t *Task) (n int, more bool) {
 	for p := t.prev; p != nil; p = p.prev {
 		if n == aheadMax {
@@ -91,7 +91,7 @@ func (s *Scheduler) explainQueued(e *Explanation, c *Class, now int64) {
 		e.Closed = true
 		return
 	}
-	e.Unplaceable, e.Unmet = c.infeasible, c.spec.Unmet
+	e.Unplaceable, e.UnmetConstraint = c.infeasible, c.spec.UnmetConstraint
 	for _, short := range c.ledgers[0].Short(c.spec.Shape) {
 		e.Short = append(e.Short, Short{Shortage: short, Holders: s.holders(c.ledgers, short.Column)})
 	}
@@ -108,17 +108,17 @@ func (s *Scheduler) explainQueued(e *Explanation, c *Class, now int64) {
 			e.NoWorker = fmt.Sprintf("%d workers are starting", g.starting)
 		case now < g.retryAt:
 			e.NoWorker = fmt.Sprintf("%d starts failed, the next is in %s", g.failures, seconds(g.retryAt-now))
-		case s.full():
+		case s.atWorkerLimit():
 			e.NoWorker = fmt.Sprintf("the limit of %d workers is reached", s.cfg.MaxWorkers)
 		case s.starting >= s.cfg.MaxStarting:
-			e.NoWorker = fmt.Sprintf("%d workers of others are starting", s.starting)
+			e.NoWorker = fmt.Sprintf("%d workers of other groups are starting", s.starting)
 		default:
 			e.NoWorker = "all workers are in use"
 		}
 	}
 }
 
-// holders lists the classes that hold some of a column, job by job in the order in which they came.
+// holders lists the classes that hold some of a column, grouped by job, oldest job first.
 func (s *Scheduler) holders(of []*resource.Ledger, c resource.Column) []Holder {
 	var holders []Holder
 	index := make(map[*Class]int)
@@ -149,15 +149,15 @@ func (s *Scheduler) holders(of []*resource.Ledger, c resource.Column) []Holder {
 	return holders
 }
 
-// holds returns how much of a column a lane holds, without what it has lent.
+// holds returns how much of a column a lane holds, excluding released CPUs.
 func (l *Lane) holds(c resource.Column) int64 {
-	if l.lent && c == resource.CPU {
+	if l.cpuReleased && c == resource.CPU {
 		return 0
 	}
 	return l.shape.Need(c)
 }
 
-// String writes the explanation in one line for people; the caller adds names of functions and jobs.
+// String formats the explanation as one line for users. The caller adds the names of functions and jobs.
 func (e Explanation) String() string {
 	var b strings.Builder
 	b.WriteString(e.State.String())
@@ -165,10 +165,10 @@ func (e Explanation) String() string {
 		fmt.Fprintf(&b, "; %d arguments are missing", e.MissingArgs)
 	}
 	if e.Unplaceable {
-		b.WriteString("; no node can run it: it waits for one that can")
+		b.WriteString("; no node can run it, so it waits for a node that can")
 	}
-	if e.Unmet != "" {
-		fmt.Fprintf(&b, "; %s", e.Unmet)
+	if e.UnmetConstraint != "" {
+		fmt.Fprintf(&b, "; %s", e.UnmetConstraint)
 	}
 	for _, short := range e.Short {
 		fmt.Fprintf(&b, "; short of %s", short.Shortage)
@@ -180,7 +180,7 @@ func (e Explanation) String() string {
 		fmt.Fprintf(&b, "; no worker: %s", e.NoWorker)
 	}
 	if e.ReservedFor != nil {
-		b.WriteString("; what it needs is kept for a class that was passed over")
+		b.WriteString("; its resources are reserved for a class that was passed over")
 	}
 	if e.Contested {
 		b.WriteString("; it is the turn of other classes")
@@ -198,36 +198,36 @@ func (e Explanation) String() string {
 	return b.String()
 }
 
-// seconds writes nanoseconds for people.
+// seconds formats nanoseconds as seconds.
 func seconds(ns int64) string { return fmt.Sprintf("%.3f s", float64(ns)/float64(second)) }
 
-// Stats is a picture of the scheduler at a moment.
+// Stats is a snapshot of the scheduler.
 type Stats struct {
-	// Workers is the number of workers that were started and are not gone; of these Starting are not ready, Idle have no lane, and Waiting
-	// contain a task that waits, so that they do not count against MaxWorkers.
+	// Workers is the number of workers that were started and are not gone. Of these, Starting are not ready yet, Idle have no lane, and
+	// Waiting have a blocked task and do not count against MaxWorkers.
 	Workers, Starting, Idle, Waiting int
 	// Classes has a row for each class that has queued tasks or lanes.
 	Classes []ClassStats
-	// Resources has a row for each column that the node has something of.
+	// Resources has a row for each resource that the node has.
 	Resources []ResourceStats
 }
 
-// ClassStats is a class in Stats.
+// ClassStats describes one class in Stats.
 type ClassStats struct {
 	Class *Class
-	// Queued is the number of queued tasks; Lanes that of lanes that run tasks, of which Running are not blocked.
+	// Queued is the number of queued tasks. Lanes is the number of lanes that run tasks, and Running is how many of those are not blocked.
 	Queued, Lanes, Running int
 }
 
-// ResourceStats is a column in Stats; amounts as in package resource.
+// ResourceStats describes one resource in Stats. Amounts are in the units of package resource.
 type ResourceStats struct {
 	Name        string
 	Total, Free int64
 }
 
-// Stats returns a picture of the scheduler; its cost is linear in classes, not in tasks.
+// Stats returns a snapshot of the scheduler. Its cost is linear in the number of classes, not tasks.
 func (s *Scheduler) Stats() Stats {
-	st := Stats{Workers: s.workers, Starting: s.starting, Idle: s.idle.n, Waiting: s.exempt}
+	st := Stats{Workers: s.workers, Starting: s.starting, Idle: s.idle.n, Waiting: s.blockedWorkers}
 	for _, j := range s.jobs {
 		for _, c := range j.ordered {
 			if c.queue.n > 0 || len(c.lanes.lanes) > 0 {

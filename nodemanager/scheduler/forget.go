@@ -2,17 +2,17 @@ package scheduler
 
 import "slices"
 
-// Forget says that no task of a class will come any more. The class goes when no lane runs one.
+// Forget records that no more tasks of a class will be submitted. The class is removed once it has no queued tasks and no lanes.
 func (s *Scheduler) Forget(c *Class) {
 	c.forgotten = true
-	s.dismiss(c)
-	if c.solo != nil && c.solo != c {
-		s.Forget(c.solo)
+	s.removeIfUnused(c)
+	if c.isolated != nil && c.isolated != c {
+		s.Forget(c.isolated)
 	}
 }
 
-// dismiss takes out a class that is forgotten and has nothing to do.
-func (s *Scheduler) dismiss(c *Class) {
+// removeIfUnused removes a forgotten class that has no queued tasks and no lanes.
+func (s *Scheduler) removeIfUnused(c *Class) {
 	if !c.forgotten || c.queue.n > 0 || len(c.lanes.lanes) > 0 {
 		return
 	}

@@ -6,7 +6,7 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/resource"
 )
 
-func TestAForgottenClassGoesWhenItsLastTaskHasEnded(t *testing.T) {
+func TestAForgottenClassIsRemovedAfterItsLastTask(t *testing.T) {
 	t.Parallel()
 	set := resource.NewSet()
 	ledger, err := set.NewLedger(resource.Request{CPUs: resource.Unit})

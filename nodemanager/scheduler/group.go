@@ -2,27 +2,28 @@ package scheduler
 
 import "slices"
 
-// group is the workers of a job that are alike.
+// group is a set of interchangeable workers of one job.
 type group struct {
 	job      *Job
 	kind     Kind
 	env      string
-	actors   bool // of a shared group: its worker is that of actors, not of tasks
+	actors   bool // shared groups only: the worker hosts actors, not tasks
 	classes  []*Class
-	shared   *Worker   // of a shared group: the ready one
-	idle     []*Worker // of an isolated group: ready, without a lane; the last was used last
-	all      []*Worker // not gone
+	shared   *Worker   // shared groups only: the ready worker, or nil
+	idle     []*Worker // isolated groups only: ready workers without a lane, most recently used last
+	all      []*Worker // all workers that are not gone
 	starting int
-	failures int   // starts that failed in a row
-	retryAt  int64 // before this time nothing is started
+	failures int   // number of consecutive failed starts
+	retryAt  int64 // no worker is started before this time
 
-	lanes  int          // that are leased on its workers
-	unused links[group] // in the list of its job while it has workers and no lanes
+	lanes  int          // number of lanes open on its workers
+	unused links[group] // in Job.unused while the group has workers but no lanes
 }
 
 func (g *group) links() *links[group] { return &g.unused }
 
-// group finds or makes a group of a job; jobs have few. What is isolated needs no worker for actors only: theirs end with them.
+// group finds or creates a group. The search is linear because a job has few groups. Isolated actors need no separate group, because
+// their workers are stopped when they die.
 func (j *Job) group(kind Kind, env string, actors bool) *group {
 	actors = actors && kind == Shared
 	for _, g := range j.groups {
@@ -35,14 +36,15 @@ func (j *Job) group(kind Kind, env string, actors bool) *group {
 	return g
 }
 
-// claim gives a shared group that has no worker the one that was started ahead of need for the job's other shared group, tasks or actors, if that has
-// never run anything and nothing waits for it: whatever comes first has it, and a job with one of both has one process. It reports whether there was one.
-func (s *Scheduler) claim(g *group) bool {
+// takePrestarted moves a prestarted worker to a shared group that has no worker, and reports whether it did. The worker comes from the
+// job's other shared group (tasks or actors) for the same environment. It must never have run a task, and no task may be waiting for it.
+// A job that uses only tasks or only actors thus needs only one process.
+func (s *Scheduler) takePrestarted(g *group) bool {
 	if g.kind != Shared {
 		return false
 	}
 	for _, o := range g.job.groups {
-		if o.kind != Shared || o.env != g.env || len(o.all) != 1 || o.hungry() {
+		if o.kind != Shared || o.env != g.env || len(o.all) != 1 || o.hasRunnable() {
 			continue
 		}
 		w := o.all[0]
@@ -57,7 +59,7 @@ func (s *Scheduler) claim(g *group) bool {
 			g.shared, o.shared = w, nil
 			g.all, o.all, w.group = append(g.all, w), o.all[:0], g
 			g.job.unused.remove(o)
-			s.thin(g)
+			s.trimIdle(g)
 		default:
 			continue
 		}
@@ -66,7 +68,7 @@ func (s *Scheduler) claim(g *group) bool {
 	return false
 }
 
-// pick returns a worker that can carry one more lane, or nil.
+// pick returns a worker that can take one more lane, or nil.
 func (g *group) pick() *Worker {
 	if g.kind == Shared {
 		return g.shared
@@ -77,37 +79,38 @@ func (g *group) pick() *Worker {
 	return nil
 }
 
-// want starts a worker for the queued tasks of a class that fits and has none, if not enough are being started: one for a shared group,
-// as many as tasks fit for an isolated one.
-func (s *Scheduler) want(c *Class, now int64) bool {
+// startIfNeeded starts a worker for a class that fits but has no worker, unless enough workers are already starting. A shared group
+// needs one worker. An isolated group needs one for each queued task that fits.
+func (s *Scheduler) startIfNeeded(c *Class, now int64) bool {
 	g := c.group
 	n := 1
 	if g.kind == Isolated {
-		n = c.room(min(c.queue.n, max(1, s.cfg.FreeLanes-c.running)))
+		n = c.countFitting(min(c.queue.n, max(1, s.cfg.MaxZeroResourceLanes-c.running)))
 	}
-	c.atLimit = s.full()
+	c.atLimit = s.atWorkerLimit()
 	return g.starting < n && s.start(g, now)
 }
 
-// room returns how many lanes of a class fit side by side, at most limit.
-func (c *Class) room(limit int) int {
+// countFitting returns how many lanes of a class fit at the same time, at most limit.
+func (c *Class) countFitting(limit int) int {
 	n := 0
 	for _, l := range c.ledgers {
-		n += l.Room(c.spec.Shape, limit-n)
+		n += l.CountFitting(c.spec.Shape, limit-n)
 	}
 	return n
 }
 
-// full reports whether MaxWorkers forbids another worker.
-func (s *Scheduler) full() bool { return s.workers-s.exempt >= s.cfg.MaxWorkers }
+// atWorkerLimit reports whether MaxWorkers forbids another worker.
+func (s *Scheduler) atWorkerLimit() bool { return s.workers-s.blockedWorkers >= s.cfg.MaxWorkers }
 
-// start starts a worker of a group unless something forbids it at present. Whatever forbids it ends with an event that tries again.
+// start starts a worker of a group unless a limit or the backoff forbids it. When such an obstacle goes away, an event causes another
+// attempt.
 func (s *Scheduler) start(g *group, now int64) bool {
 	if now < g.retryAt {
 		s.wakeAt(g.retryAt)
 		return false
 	}
-	if s.full() || s.starting >= s.cfg.MaxStarting {
+	if s.atWorkerLimit() || s.starting >= s.cfg.MaxStarting {
 		return false
 	}
 	w := &Worker{group: g}
@@ -117,29 +120,29 @@ func (s *Scheduler) start(g *group, now int64) bool {
 	s.starting++
 	s.workers++
 	g.job.workers++
-	g.job.standing++
+	g.job.usable++
 	s.emit(Effect{Kind: StartWorker, Worker: w})
 	s.warn()
 	return true
 }
 
-// evictable returns the worker that has been idle longest among those that may make room for another group, or nil. One that was started
-// for queued tasks serves first: each start leads to a turn, however the groups compete.
+// evictable returns the longest-idle worker that may be stopped to make room for another group, or nil. A worker that was started for
+// queued tasks is not evicted before it has served one. Every start thus leads to progress, however the groups compete.
 func (s *Scheduler) evictable() *Worker {
 	for w := s.idle.first; w != nil; w = w.idleLinks.next {
-		if w.served || !w.group.hungry() {
+		if w.served || !w.group.hasRunnable() {
 			return w
 		}
 	}
 	return nil
 }
 
-// hungry reports whether a group has queued tasks that it could run.
-func (g *group) hungry() bool {
+// hasRunnable reports whether a group has queued tasks that this node can run.
+func (g *group) hasRunnable() bool {
 	return slices.ContainsFunc(g.classes, func(c *Class) bool { return c.queue.n > 0 && !c.infeasible })
 }
 
-// warn tells once of each doubling of the workers beyond MaxWorkers.
+// warn emits Warn when the number of workers exceeds MaxWorkers, and again each time that number doubles.
 func (s *Scheduler) warn() {
 	if s.workers >= s.warnAt {
 		s.emit(Effect{Kind: Warn, Count: s.workers})
@@ -147,7 +150,8 @@ func (s *Scheduler) warn() {
 	}
 }
 
-// Prestart starts up to n workers (one, if shared) of a job ahead of need, as far as the limits allow now.
+// Prestart starts up to n workers of a job before they are needed, as far as the limits currently allow. For a shared group it starts at
+// most one.
 func (s *Scheduler) Prestart(j *Job, kind Kind, env string, n int, now int64) {
 	if j.gone {
 		return
@@ -164,7 +168,8 @@ func (s *Scheduler) Prestart(j *Job, kind Kind, env string, n int, now int64) {
 	}
 }
 
-// startFailed counts a failed start: the group pauses, or gives its queued tasks up. Starts that were under way together count once.
+// startFailed counts a failed start. The group backs off and, after too many failures, returns its queued tasks to the caller.
+// Concurrent starts count as one failure.
 func (s *Scheduler) startFailed(g *group, now int64) {
 	if now < g.retryAt {
 		return
@@ -177,7 +182,7 @@ func (s *Scheduler) startFailed(g *group, now int64) {
 	g.failures++
 	if g.failures < s.cfg.StartAttempts || g.shared != nil || len(g.all) > g.starting {
 		g.failures = min(g.failures, s.cfg.StartAttempts)
-		return // later attempts, or workers that do run, will serve the tasks
+		return // a later attempt or a running worker will serve the tasks
 	}
 	g.failures = 0
 	for _, c := range g.classes {
@@ -190,9 +195,10 @@ func (s *Scheduler) startFailed(g *group, now int64) {
 	}
 }
 
-// thin notes that a group may have idle workers only. A job keeps the last few such groups, so that work which alternates between environments finds
-// its workers, and work which has an environment for each task does not leave a process of each behind.
-func (s *Scheduler) thin(g *group) {
+// trimIdle marks a group as unused if all of its workers are idle, and stops the workers of the job's oldest unused groups beyond
+// IdleGroups. Work that alternates between a few environments thus keeps its workers. Work with a new environment for each task does not
+// leave a process behind for each.
+func (s *Scheduler) trimIdle(g *group) {
 	if g.lanes > 0 || g.pick() == nil {
 		return
 	}
@@ -200,14 +206,14 @@ func (s *Scheduler) thin(g *group) {
 	j.unused.pushBack(g)
 	for o := j.unused.first; o != nil && j.unused.n > s.cfg.IdleGroups; {
 		next := o.unused.next
-		for !o.hungry() && o.pick() != nil { // those of a hungry one were started for tasks that will have them in their turn
+		for !o.hasRunnable() && o.pick() != nil { // a group with runnable tasks keeps the workers that were started for them
 			s.stop(o.pick())
 		}
 		o = next
 	}
 }
 
-// stopIdle stops the workers that have been idle for too long, except the last few of each job.
+// stopIdle stops the workers that have been idle for too long, but keeps WarmWorkers workers for each job.
 func (s *Scheduler) stopIdle(now int64) {
 	for w := s.idle.first; w != nil; {
 		next := w.idleLinks.next
@@ -215,7 +221,7 @@ func (s *Scheduler) stopIdle(now int64) {
 		case due > now:
 			s.wakeAt(due)
 			return
-		case w.group.job.standing > s.cfg.WarmWorkers:
+		case w.group.job.usable > s.cfg.WarmWorkers:
 			s.stop(w)
 		}
 		w = next

@@ -6,84 +6,84 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/resource"
 )
 
-// laneState says what a lane is leased for.
+// laneState is the current use of a lane.
 type laneState uint8
 
 const (
-	laneSpare  laneState = iota // no lease; kept by its worker to be used again
-	laneTasks                   // runs tasks of its class
-	laneActor                   // belongs to an actor that was made
-	laneZombie                  // its lease ended while a Revoke was out; spare when that is answered
+	laneSpare          laneState = iota // closed; its worker keeps it for reuse
+	laneTasks                           // runs tasks of its class
+	laneActor                           // belongs to an actor that has been created
+	laneAwaitingRevoke                  // closed while a Revoke was outstanding; becomes spare when the worker answers
 )
 
-// Lane is a lease: resources on a worker for tasks that run one after another, or for an actor. Lanes are used again: a pointer is good
-// while a task in it is Dispatched or Blocked, or until ActorGone.
+// Lane is a lease of resources on a worker, either for tasks that run one after another or for an actor. Lanes are reused, so a pointer
+// is valid only while a task in the lane is Dispatched or Blocked or, for an actor, until ActorGone.
 type Lane struct {
-	// Record is the caller's: what it keeps for an actor. It is nil again when the lease ends.
+	// Record is the caller's record of the actor. It is reset to nil when the lane closes.
 	Record any
 
-	worker    *Worker
-	class     *Class
-	shape     *resource.Shape  // what it holds, or has lent
-	ledger    *resource.Ledger // from where
-	devices   resource.Devices
-	number    uint32
-	state     laneState
-	lent      bool // its CPUs are lent: what runs in it waits
-	revoking  bool // a Revoke is out
-	tasks     taskList
-	headSince int64         // when the head became the head, in nanoseconds
-	at        [places]int32 // position in the set of each place, from 1; 0 is none
+	worker      *Worker
+	class       *Class
+	shape       *resource.Shape  // the resources that it holds, including released CPUs
+	ledger      *resource.Ledger // the source of these resources
+	devices     resource.Devices
+	number      uint32
+	state       laneState
+	cpuReleased bool // its CPUs are released because its work is blocked
+	revoking    bool // a Revoke is outstanding
+	tasks       taskList
+	headSince   int64         // when the current head became the head, in nanoseconds
+	at          [places]int32 // position in each laneSet, counted from 1; 0 means not in the set
 }
 
-// Worker returns the worker on which the lane is.
+// Worker returns the lane's worker.
 func (l *Lane) Worker() *Worker { return l.worker }
 
 // Class returns the class of the lane's tasks, or of its actor.
 func (l *Lane) Class() *Class { return l.class }
 
-// Number returns the lane's number on its worker: small, from 0, used again.
+// Number returns the lane's number on its worker. Numbers start at 0 and are reused, so they stay small.
 func (l *Lane) Number() uint32 { return l.number }
 
 // Devices returns the GPUs that the lane holds.
 func (l *Lane) Devices() resource.Devices { return l.devices }
 
-// Shape returns what the lane holds, including CPUs that it has lent.
+// Shape returns the resources that the lane holds, including CPUs that it has released while blocked.
 func (l *Lane) Shape() *resource.Shape { return l.shape }
 
 // Len returns the number of tasks in the lane.
 func (l *Lane) Len() int { return l.tasks.n }
 
-// overdue reports whether the head has run for so long that nothing may wait behind it.
+// overdue reports whether the head has run for so long that no task may wait behind it.
 func (s *Scheduler) overdue(l *Lane, now int64) bool {
 	return now-l.headSince >= s.cfg.RevokeAfterNs
 }
 
-// takes reports whether the lane is one to which more tasks may be given at all.
-func (l *Lane) takes() bool {
-	return l.state == laneTasks && !l.lent && !l.revoking && l.worker.state == workerReady
+// acceptsTasks reports whether the state of the lane and its worker allows more tasks.
+func (l *Lane) acceptsTasks() bool {
+	return l.state == laneTasks && !l.cpuReleased && !l.revoking && l.worker.state == workerReady
 }
 
-// open makes a lane for the first queued task of a class, which runnable has approved.
-func (s *Scheduler) open(c *Class, now int64) {
+// openLane opens a lane for the first queued task of a class. The class must be runnable.
+func (s *Scheduler) openLane(c *Class, now int64) {
 	w := c.group.pick()
 	l := w.lane()
 	l.class, l.shape, l.ledger, l.state = c, c.spec.Shape, c.fitting(), laneTasks
-	l.devices, _ = l.ledger.Take(l.shape)
+	l.devices, _ = l.ledger.Acquire(l.shape)
 	s.account(c, l.shape, 1)
-	s.busy(w)
+	s.markBusy(w)
 	w.lanes.add(l)
 	c.group.lanes++
 	c.job.unused.remove(c.group)
 	c.lanes.add(l)
 	c.running++
 	c.atLimit = false
-	s.floor = max(s.floor, c.job.used)
+	s.minUsed = max(s.minUsed, c.job.used)
 	s.assign(l, now)
-	s.fresh = append(s.fresh, l)
-	s.yield(c)
+	s.newLanes = append(s.newLanes, l)
+	s.endTurn(c)
 	s.reserve.satisfied(c)
-	s.pass(c, now)
+	s.notePassedOver(c, now)
 }
 
 // assign gives the first queued task of a lane's class to the lane.
@@ -98,65 +98,66 @@ func (s *Scheduler) assign(l *Lane, now int64) {
 	case 1:
 		l.headSince = now
 	case 2:
-		s.piped.add(l)
+		s.pipelined.add(l)
 		s.wakeAt(l.headSince + s.cfg.RevokeAfterNs)
 	}
 	s.emit(Effect{Kind: Dispatch, Task: t, Lane: l, Worker: l.worker})
 }
 
-// yield puts a class that was served, and its job, behind all others.
-func (s *Scheduler) yield(c *Class) {
+// endTurn moves a class that was served, and its job, to the back of their rings.
+func (s *Scheduler) endTurn(c *Class) {
 	c.job.ring.moveToBack(c)
 	s.ring.moveToBack(c.job)
 }
 
-// prime gives the lanes that were just opened their first pipelines, in turn. A turn is a pipeline, not a task, whoever else waits, or
-// jobs with short tasks would get less than those with long ones.
-func (s *Scheduler) prime(now int64) {
+// fillNewLanes fills the pipelines of newly opened lanes, round-robin. A turn is always a full pipeline, even if other classes wait.
+// Otherwise jobs with short tasks would get less than jobs with long tasks.
+func (s *Scheduler) fillNewLanes(now int64) {
 	for more := true; more; {
 		more = false
-		for _, l := range s.fresh {
-			if c := l.class; c.queue.n > 0 && l.tasks.n < c.depth && !s.reserve.forbids(s.ledger, c) && !l.ledger.Overdrawn(l.shape) {
+		for _, l := range s.newLanes {
+			if c := l.class; c.queue.n > 0 && l.tasks.n < c.depth && !s.reserve.forbids(s.ledger, c) && !l.ledger.Oversubscribed(l.shape) {
 				s.assign(l, now)
 				more = true
 			}
 		}
 	}
-	for _, l := range s.fresh {
+	for _, l := range s.newLanes {
 		s.offer(l)
 	}
-	s.fresh = s.fresh[:0]
+	s.newLanes = s.newLanes[:0]
 }
 
-// offer lists a lane among those that may take more tasks, if it is half empty: filling by halves makes few and full frames.
+// offer adds a lane to its class's notFull set if the lane is at least half empty. Refilling half a pipeline at a time results in fewer
+// and fuller frames.
 func (s *Scheduler) offer(l *Lane) {
 	c := l.class
-	if c.depth > 1 && l.tasks.n <= c.depth/2 && l.takes() {
-		c.roomy.add(l)
+	if c.depth > 1 && l.tasks.n <= c.depth/2 && l.acceptsTasks() {
+		c.notFull.add(l)
 	}
 }
 
-// fill pipelines queued tasks of a class into its lanes with room. It ends the events that serve a class.
+// fill pipelines queued tasks of a class into its lanes that have space. It is the last step of each event that serves a class.
 func (s *Scheduler) fill(c *Class, now int64) {
 	s.pipeline(c, now)
-	s.afterLift(now)
-	if s.sharing && c.queue.n > 0 && !c.watched {
+	s.dispatchIfReleased(now)
+	if s.spillback && c.queue.n > 0 && !c.watched {
 		s.watch(c, now)
 	}
 }
 
-// pipeline gives tasks to the lanes with room in turn.
+// pipeline assigns queued tasks round-robin to the lanes that have space.
 func (s *Scheduler) pipeline(c *Class, now int64) {
-	if c.queue.n == 0 || len(c.roomy.lanes) == 0 || !s.mayKeep(c) {
+	if c.queue.n == 0 || len(c.notFull.lanes) == 0 || !s.mayKeep(c) {
 		return
 	}
-	for c.queue.n > 0 && len(c.roomy.lanes) > 0 {
-		if c.cursor >= len(c.roomy.lanes) {
+	for c.queue.n > 0 && len(c.notFull.lanes) > 0 {
+		if c.cursor >= len(c.notFull.lanes) {
 			c.cursor = 0
 		}
-		l := c.roomy.lanes[c.cursor]
-		if l.tasks.n >= c.depth || !l.takes() || s.overdue(l, now) {
-			c.roomy.remove(l)
+		l := c.notFull.lanes[c.cursor]
+		if l.tasks.n >= c.depth || !l.acceptsTasks() || s.overdue(l, now) {
+			c.notFull.remove(l)
 			continue
 		}
 		s.assign(l, now)
@@ -164,8 +165,8 @@ func (s *Scheduler) pipeline(c *Class, now int64) {
 	}
 }
 
-// left takes a task out of its lane and makes it Idle.
-func (s *Scheduler) left(t *Task, now int64) {
+// removeFromLane takes a task out of its lane and makes it Idle.
+func (s *Scheduler) removeFromLane(t *Task, now int64) {
 	l := t.lane
 	if l.tasks.first == t {
 		l.headSince = now
@@ -173,99 +174,100 @@ func (s *Scheduler) left(t *Task, now int64) {
 	l.tasks.remove(t)
 	t.lane, t.state = nil, Idle
 	if l.tasks.n <= 1 {
-		s.piped.remove(l)
+		s.pipelined.remove(l)
 	}
 }
 
-// settle decides what becomes of a lane that tasks have left: it gets more, or its lease ends and whoever is next gets what it held.
-func (s *Scheduler) settle(l *Lane, now int64) {
+// refillOrClose handles a lane that a task has left. The lane either gets more tasks or closes, so that the next class gets its
+// resources.
+func (s *Scheduler) refillOrClose(l *Lane, now int64) {
 	c := l.class
 	if l.tasks.n == 0 {
-		if c.queue.n == 0 || c.alone || !l.takes() || !s.mayKeep(c) {
-			s.end(l, now)
+		if c.queue.n == 0 || c.noPipeline || !l.acceptsTasks() || !s.mayKeep(c) {
+			s.closeLane(l, now)
 			s.dispatch(now)
 			return
 		}
 		s.assign(l, now)
-		s.pass(c, now)
+		s.notePassedOver(c, now)
 	}
 	s.offer(l)
 	s.fill(c, now)
 }
 
-// end ends a lane's lease.
-func (s *Scheduler) end(l *Lane, now int64) {
+// closeLane ends a lane's lease and releases its resources.
+func (s *Scheduler) closeLane(l *Lane, now int64) {
 	c, w := l.class, l.worker
-	if l.lent {
-		s.reclaim(l)
+	if l.cpuReleased {
+		s.reacquireCPU(l)
 	}
 	if l.state == laneTasks {
 		c.running--
 	}
-	l.ledger.Give(l.shape, l.devices)
+	l.ledger.Release(l.shape, l.devices)
 	s.account(c, l.shape, -1)
-	s.yield(c)
-	s.piped.remove(l)
-	c.roomy.remove(l)
+	s.endTurn(c)
+	s.pipelined.remove(l)
+	c.notFull.remove(l)
 	c.lanes.remove(l)
-	s.dismiss(c)
+	s.removeIfUnused(c)
 	w.lanes.remove(l)
 	w.group.lanes--
-	spent := l.state == laneActor && w.group.kind == Isolated
+	hadActor := l.state == laneActor && w.group.kind == Isolated
 	l.class, l.shape, l.ledger, l.devices, l.Record = nil, nil, nil, 0, nil
 	if l.revoking {
-		l.state = laneZombie
+		l.state = laneAwaitingRevoke
 	} else {
 		l.state = laneSpare
 		w.spare = append(w.spare, l)
 	}
 	if len(w.lanes.lanes) == 0 {
-		s.rest(w, spent, now)
+		s.onIdle(w, hadActor, now)
 	}
-	s.thin(w.group)
+	s.trimIdle(w.group)
 }
 
-// lend gives the CPUs of a lane to others while what runs in it waits.
-func (s *Scheduler) lend(l *Lane) {
-	l.lent = true
-	l.ledger.Lend(l.shape)
+// releaseCPU makes a lane's CPUs available to other tasks while its work is blocked.
+func (s *Scheduler) releaseCPU(l *Lane) {
+	l.cpuReleased = true
+	l.ledger.ReleaseCPU(l.shape)
 	s.accountCPU(l.class, l.shape, -1)
 	if l.state == laneTasks {
 		l.class.running--
 	}
-	l.class.roomy.remove(l)
-	if l.worker.lent++; l.worker.lent == 1 {
-		s.exempt++
+	l.class.notFull.remove(l)
+	if l.worker.blockedLanes++; l.worker.blockedLanes == 1 {
+		s.blockedWorkers++
 	}
 }
 
-// reclaim takes the CPUs of a lane again.
-func (s *Scheduler) reclaim(l *Lane) {
-	l.lent = false
-	l.ledger.Reclaim(l.shape)
+// reacquireCPU reverses releaseCPU.
+func (s *Scheduler) reacquireCPU(l *Lane) {
+	l.cpuReleased = false
+	l.ledger.ReacquireCPU(l.shape)
 	s.accountCPU(l.class, l.shape, 1)
 	if l.state == laneTasks {
 		l.class.running++
 	}
-	if l.worker.lent--; l.worker.lent == 0 {
-		s.exempt--
+	if l.worker.blockedLanes--; l.worker.blockedLanes == 0 {
+		s.blockedWorkers--
 	}
 }
 
-// takeBack queues tasks again, in their order before all others of their class, that a worker has returned from a lane. What is not in
-// the lane or is waiting in it cannot have been returned and is passed over: a worker may be wrong.
+// takeBack requeues tasks that a worker has returned from a lane. They keep their order and go to the front of their class's queue. A
+// worker's report may be wrong, so tasks that are blocked or are not in the lane are ignored.
 func (s *Scheduler) takeBack(l *Lane, returned []*Task, now int64) {
 	for _, t := range slices.Backward(returned) {
 		if t.lane == l && t.state == Dispatched {
-			s.left(t, now)
+			s.removeFromLane(t, now)
 			s.enqueue(t, true)
 		}
 	}
 }
 
-// revokeOverdue asks back what stands behind heads that have run too long, and asks to be woken for the next such time.
+// revokeOverdue revokes the tasks behind heads that have run for too long, and requests a Tick for when the next head becomes overdue.
 func (s *Scheduler) revokeOverdue(now int64) {
-	for _, l := range s.piped.lanes {
+	for _, l := range s.pipelined.lanes {
 		switch {
 		case l.revoking:
 		case s.overdue(l, now):
@@ -278,6 +280,6 @@ func (s *Scheduler) revokeOverdue(now int64) {
 
 func (s *Scheduler) revoke(l *Lane) {
 	l.revoking = true
-	l.class.roomy.remove(l)
+	l.class.notFull.remove(l)
 	s.emit(Effect{Kind: Revoke, Lane: l, Worker: l.worker})
 }

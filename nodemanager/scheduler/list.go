@@ -1,6 +1,6 @@
 package scheduler
 
-// links are the places of a value in one list.
+// links are a value's pointers within one list.
 type links[T any] struct {
 	next, prev *T
 	in         bool
@@ -12,7 +12,7 @@ type linked[T any] interface {
 	links() *links[T]
 }
 
-// list is a doubly linked list through its values. Adding what is in and removing what is not do nothing.
+// list is an intrusive doubly linked list. Adding a value that is already in the list, or removing one that is not, does nothing.
 type list[T any, P linked[T]] struct {
 	first, last *T
 	n           int
@@ -52,7 +52,7 @@ func (l *list[T, P]) remove(v *T) {
 	l.n--
 }
 
-// moveToBack makes a value that is in the list its last.
+// moveToBack moves a value to the end of the list, if it is in the list.
 func (l *list[T, P]) moveToBack(v *T) {
 	if P(v).links().in && l.last != v {
 		l.remove(v)
@@ -60,18 +60,18 @@ func (l *list[T, P]) moveToBack(v *T) {
 	}
 }
 
-// place names a set of lanes; a lane is in at most one set of each place.
+// place identifies a kind of laneSet. A lane is in at most one set of each kind.
 type place uint8
 
 const (
-	ofWorker place = iota // all lanes of a worker
-	ofClass               // the lanes of a class that run tasks
-	roomy                 // the lanes of a class that may take more tasks
-	piped                 // the scheduler's lanes with tasks behind the head
+	ofWorker  place = iota // all lanes of a worker
+	ofClass                // the lanes of a class that run tasks
+	notFull                // the lanes of a class that may take more tasks
+	pipelined              // the scheduler's lanes with tasks behind the head
 	places
 )
 
-// laneSet is an unordered set of lanes: a slice, and each lane knows its position in it.
+// laneSet is an unordered set of lanes. Each lane stores its position in the slice.
 type laneSet struct {
 	lanes []*Lane
 	place place

@@ -32,7 +32,7 @@ func newMachine(t *rapid.T) *machine {
 	}
 	s, err := New(Config{
 		MaxWorkers: rapid.IntRange(2, 8).Draw(t, "maxWorkers"), MaxStarting: rapid.IntRange(1, 3).Draw(t, "maxStarting"),
-		IdleTimeoutNs: int64(50 * time.Millisecond), StartBackoffNs: int64(time.Millisecond), FreeLanes: 3, ReserveAfterNs: int64(20 * time.Millisecond),
+		IdleTimeoutNs: int64(50 * time.Millisecond), StartBackoffNs: int64(time.Millisecond), MaxZeroResourceLanes: 3, ReserveAfterNs: int64(20 * time.Millisecond),
 	}, ledger)
 	if err != nil {
 		t.Fatal(err)
@@ -106,7 +106,7 @@ func (m *machine) submit(c *Class, missing int) *Task {
 		m.queued(t, false)
 	}
 	m.s.Submit(t, missing, m.now)
-	m.settle()
+	m.applyEffects()
 	return t
 }
 
@@ -116,7 +116,7 @@ func (m *machine) argReady(t *Task) {
 		m.queued(t, false)
 	}
 	m.s.ArgReady(t, m.now)
-	m.settle()
+	m.applyEffects()
 }
 
 // finish ends the head of a lane, whether it waits or not.
@@ -128,17 +128,17 @@ func (m *machine) finish(l *laneModel, run int64) {
 			l.shape = r
 		}
 	}
-	l.lent = false
+	l.blocked = false
 	m.leave(l, t)
 	m.doneN++
 	if !m.s.Done(t, run, m.now) {
 		m.t.Fatalf("done of task %d is refused", t.Record)
 	}
-	m.settle()
+	m.applyEffects()
 }
 
 func (m *machine) block(l *laneModel, keep int) {
-	l.lent = true
+	l.blocked = true
 	behind := slices.Clone(l.tasks[1:])
 	returned := behind[:len(behind)-min(keep, len(behind))]
 	head := l.tasks[0]
@@ -146,7 +146,7 @@ func (m *machine) block(l *laneModel, keep int) {
 	if !m.s.Blocked(head, returned, m.now) {
 		m.t.Fatalf("blocked of task %d is refused", head.Record)
 	}
-	m.settle()
+	m.applyEffects()
 }
 
 // giveBack returns what stands behind a head that goes on, but for some that the worker keeps.
@@ -155,16 +155,16 @@ func (m *machine) giveBack(l *laneModel, keep int) {
 	returned := behind[:len(behind)-min(keep, len(behind))]
 	m.takeBack(l, returned)
 	m.s.Returned(l.tasks[0], returned, m.now)
-	m.settle()
+	m.applyEffects()
 }
 
 func (m *machine) unblock(l *laneModel) {
-	l.lent = false
+	l.blocked = false
 	l.since = m.now
 	if !m.s.Unblocked(l.tasks[0], m.now) {
 		m.t.Fatalf("unblocked of task %d is refused", l.tasks[0].Record)
 	}
-	m.settle()
+	m.applyEffects()
 }
 
 // answer gives back what has not begun in a revoked lane: everything but the head.
@@ -173,14 +173,14 @@ func (m *machine) answer(lane *Lane, withHead bool) {
 	var returned []*Task
 	if l := m.lanes[lane]; l != nil && len(l.tasks) > 0 {
 		from := 1
-		if withHead && !l.lent {
+		if withHead && !l.blocked {
 			from = 0
 		}
 		returned = slices.Clone(l.tasks[from:])
 		m.takeBack(l, returned)
 	}
 	m.s.Revoked(lane, returned, m.now)
-	m.settle()
+	m.applyEffects()
 }
 
 // lose ends a worker's process and puts what it had among the idle tasks.
@@ -198,12 +198,12 @@ func (m *machine) lose(w *workerModel) {
 	m.revokes = slices.DeleteFunc(m.revokes, func(l *Lane) bool { return l.Worker() == w.w })
 	m.workers = slices.DeleteFunc(m.workers, func(o *workerModel) bool { return o == w })
 	gone := m.s.WorkerGone(w.w, m.now)
-	if !sameTasks(gone.Started, heads) || !sameTasks(gone.Behind, behind) || len(gone.Actors) != actors {
-		m.t.Fatalf("worker left %d started, %d behind, %d actors; want %d, %d, %d", len(gone.Started), len(gone.Behind), len(gone.Actors),
+	if !sameTasks(gone.Started, heads) || !sameTasks(gone.Pipelined, behind) || len(gone.Actors) != actors {
+		m.t.Fatalf("worker left %d started, %d behind, %d actors; want %d, %d, %d", len(gone.Started), len(gone.Pipelined), len(gone.Actors),
 			len(heads), len(behind), actors)
 	}
-	m.idle = append(append(m.idle, gone.Started...), gone.Behind...)
-	m.settle()
+	m.idle = append(append(m.idle, gone.Started...), gone.Pipelined...)
+	m.applyEffects()
 }
 
 func (m *machine) endJob(j *Job) {
@@ -249,7 +249,7 @@ func (m *machine) endJob(j *Job) {
 			m.t.Fatalf("task %d comes back %v", t.Record, t.state)
 		}
 	}
-	m.settle()
+	m.applyEffects()
 }
 
 func sameTasks(a, b []*Task) bool {
@@ -282,7 +282,7 @@ func (m *machine) actions() map[string]func(*rapid.T) {
 	actions := m.processActions()
 	maps.Copy(actions, m.taskActions())
 	maps.Copy(actions, m.actorActions())
-	maps.Copy(actions, m.sharingActions())
+	maps.Copy(actions, m.spillbackActions())
 	return actions
 }
 
@@ -313,7 +313,7 @@ func (m *machine) taskActions() map[string]func(*rapid.T) {
 			}
 		},
 		"block": func(t *rapid.T) {
-			some(t, "lane", m.lanesThat(func(l *laneModel) bool { return running(l) && !l.lent }), func(l *laneModel) {
+			some(t, "lane", m.lanesThat(func(l *laneModel) bool { return running(l) && !l.blocked }), func(l *laneModel) {
 				m.block(l, rapid.IntRange(0, 2).Draw(t, "keep"))
 			})
 		},
@@ -321,7 +321,7 @@ func (m *machine) taskActions() map[string]func(*rapid.T) {
 			some(t, "lane", m.lanesThat(running), func(l *laneModel) { m.giveBack(l, rapid.IntRange(0, 2).Draw(t, "keep")) })
 		},
 		"unblock": func(t *rapid.T) {
-			some(t, "lane", m.lanesThat(func(l *laneModel) bool { return running(l) && l.lent }), m.unblock)
+			some(t, "lane", m.lanesThat(func(l *laneModel) bool { return running(l) && l.blocked }), m.unblock)
 		},
 		"requeue": func(t *rapid.T) {
 			some(t, "task", m.idle, func(task *Task) {
@@ -353,13 +353,13 @@ func (m *machine) processActions() map[string]func(*rapid.T) {
 			some(t, "worker", only(m.workers, func(w *workerModel) bool { return !w.starting && !w.stopping }), func(w *workerModel) {
 				w.retiring = true
 				m.s.Retire(w.w, m.now)
-				m.settle()
+				m.applyEffects()
 			})
 		},
 		"prestart": func(t *rapid.T) {
 			some(t, "class", m.classes, func(c *Class) {
 				m.s.Prestart(c.job, c.spec.Kind, "", rapid.IntRange(0, 3).Draw(t, "n"), m.now)
-				m.settle()
+				m.applyEffects()
 			})
 		},
 		"jobGone": func(t *rapid.T) {
@@ -376,17 +376,17 @@ func (m *machine) processActions() map[string]func(*rapid.T) {
 func (m *machine) actorActions() map[string]func(*rapid.T) {
 	return map[string]func(*rapid.T){
 		"actorBlocked": func(t *rapid.T) {
-			some(t, "lane", m.lanesThat(func(l *laneModel) bool { return l.actor && !l.lent }), func(l *laneModel) {
-				l.lent = true
+			some(t, "lane", m.lanesThat(func(l *laneModel) bool { return l.actor && !l.blocked }), func(l *laneModel) {
+				l.blocked = true
 				m.s.ActorBlocked(l.lane, m.now)
-				m.settle()
+				m.applyEffects()
 			})
 		},
 		"actorUnblocked": func(t *rapid.T) {
-			some(t, "lane", m.lanesThat(func(l *laneModel) bool { return l.actor && l.lent }), func(l *laneModel) {
-				l.lent = false
+			some(t, "lane", m.lanesThat(func(l *laneModel) bool { return l.actor && l.blocked }), func(l *laneModel) {
+				l.blocked = false
 				m.s.ActorUnblocked(l.lane)
-				m.settle()
+				m.applyEffects()
 			})
 		},
 		"actorGone": func(t *rapid.T) {
@@ -398,13 +398,13 @@ func (m *machine) actorActions() map[string]func(*rapid.T) {
 func (m *machine) started(w *workerModel) {
 	w.starting = false
 	m.s.WorkerStarted(w.w, m.now)
-	m.settle()
+	m.applyEffects()
 }
 
 func (m *machine) actorGone(l *laneModel) {
 	delete(m.lanes, l.lane)
 	m.s.ActorGone(l.lane, m.now)
-	m.settle()
+	m.applyEffects()
 }
 
 func (m *machine) requeue(task *Task, front, isolate bool) {
@@ -414,7 +414,7 @@ func (m *machine) requeue(task *Task, front, isolate bool) {
 	}
 	m.queued(task, front)
 	m.s.Requeue(task, front, isolate, m.now)
-	m.settle()
+	m.applyEffects()
 }
 
 func (m *machine) cancel(task *Task) {
@@ -426,7 +426,7 @@ func (m *machine) cancel(task *Task) {
 	if got, want := m.s.Cancel(task, m.now), state == Queued || state == Waiting; got != want {
 		m.t.Fatalf("cancel of a task that is %v: %t", state, got)
 	}
-	m.settle()
+	m.applyEffects()
 }
 
 // stale tells of a task that no worker has, as a confused worker could.
@@ -437,7 +437,7 @@ func (m *machine) stale(task *Task) {
 	if m.s.Done(task, 1, m.now) || m.s.Blocked(task, []*Task{task}, m.now) || m.s.Unblocked(task, m.now) {
 		m.t.Fatalf("a worker's word on a task that it does not have is taken")
 	}
-	m.settle()
+	m.applyEffects()
 }
 
 func (m *machine) tick(ns int64) {
@@ -445,7 +445,7 @@ func (m *machine) tick(ns int64) {
 	if m.wake != 0 && m.wake <= m.now {
 		m.wake = 0
 		m.s.Tick(m.now)
-		m.settle()
+		m.applyEffects()
 	}
 }
 
@@ -485,9 +485,9 @@ func (m *machine) drain() {
 		}
 		m.tick(5_000_000)
 		for _, c := range m.classes {
-			if m.placeless(c) {
-				m.yield(c, len(m.queues[c]))
-				m.yield(m.s.isolated(c), len(m.queues[m.s.isolated(c)]))
+			if m.unplaceable(c) {
+				m.takeBacklog(c, len(m.queues[c]))
+				m.takeBacklog(m.s.isolated(c), len(m.queues[m.s.isolated(c)]))
 			}
 		}
 		queued := 0

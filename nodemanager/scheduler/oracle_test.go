@@ -29,18 +29,18 @@ type oracle struct {
 	doneN   int
 	ranN    map[*Task]int // dispatches that were not taken back
 
-	sharing bool
-	toldAt  map[*Class]int64 // of a surplus, since sharing began
-	served  map[*Class]int64 // when a task of it was last dispatched, or came to an empty queue
+	spillback bool
+	toldAt    map[*Class]int64 // of a backlog, since spillback was enabled
+	served    map[*Class]int64 // when a task of it was last dispatched, or came to an empty queue
 }
 
 type laneModel struct {
-	lane  *Lane
-	tasks []*Task
-	lent  bool
-	actor bool
-	shape *resource.Shape
-	since int64
+	lane    *Lane
+	tasks   []*Task
+	blocked bool
+	actor   bool
+	shape   *resource.Shape
+	since   int64
 }
 
 type workerModel struct {
@@ -81,7 +81,7 @@ func (o *oracle) free() map[resource.Column]int64 {
 	free := maps.Clone(o.total)
 	for _, l := range o.lanes {
 		for i := range l.shape.Len() {
-			if c, amount := l.shape.At(i); !l.lent || c != resource.CPU {
+			if c, amount := l.shape.At(i); !l.blocked || c != resource.CPU {
 				free[c] -= amount
 			}
 		}
@@ -127,8 +127,8 @@ func (o *oracle) fits(shape *resource.Shape) bool {
 	return gpu >= resource.Unit && whole >= gpu
 }
 
-// carrier says whether a ready worker could carry one more lane of a class.
-func (o *oracle) carrier(c *Class) bool {
+// hasWorkerFor says whether a ready worker could carry one more lane of a class.
+func (o *oracle) hasWorkerFor(c *Class) bool {
 	return slices.ContainsFunc(o.workers, func(w *workerModel) bool {
 		return !w.starting && !w.stopping && !w.retiring && w.w.group == c.group &&
 			(w.w.Kind() == Shared || len(o.lanesOf(w.w)) == 0)
@@ -140,19 +140,19 @@ func (o *oracle) openable(c *Class) bool {
 	if c.spec.Shape.Empty() {
 		running := 0
 		for _, l := range o.lanes {
-			if l.lane.Class() == c && !l.lent && !l.actor {
+			if l.lane.Class() == c && !l.blocked && !l.actor {
 				running++
 			}
 		}
-		if running >= o.s.cfg.FreeLanes {
+		if running >= o.s.cfg.MaxZeroResourceLanes {
 			return false
 		}
 	}
-	return len(o.queues[c]) > 0 && o.fits(c.spec.Shape) && o.carrier(c) && !o.s.reserve.forbids(o.s.ledger, c)
+	return len(o.queues[c]) > 0 && o.fits(c.spec.Shape) && o.hasWorkerFor(c) && !o.s.reserve.forbids(o.s.ledger, c)
 }
 
-// settle takes the effects of an event into the books, checking each, and then all invariants.
-func (o *oracle) settle() {
+// applyEffects takes the effects of an event into the books, checking each, and then all invariants.
+func (o *oracle) applyEffects() {
 	o.t.Helper()
 	for _, e := range o.s.Effects() {
 		o.apply(e)
@@ -194,11 +194,11 @@ func (o *oracle) apply(e Effect) {
 		}
 		o.wake = max(1, e.Time)
 	case Warn:
-	case HeldUp:
-	case Surplus:
-		o.surplusTold(e.Class)
+	case BlockedByReservations:
+	case Spillback:
+		o.spillbackReported(e.Class)
 	case Unplaceable:
-		if !o.placeless(e.Task.Class) {
+		if !o.unplaceable(e.Task.Class) {
 			o.t.Fatalf("the node can run task %d", e.Task.Record)
 		}
 	case Infeasible:
@@ -254,7 +254,7 @@ func (o *oracle) pipelined(l *laneModel, c *Class) {
 	o.t.Helper()
 	depth := max(1, int(time.Millisecond)/max(1, int(c.MeanRunNs())))
 	switch {
-	case l.actor || l.lent || c.alone || l.lane.Class() != c:
+	case l.actor || l.blocked || c.noPipeline || l.lane.Class() != c:
 		o.t.Fatalf("lane takes no tasks")
 	case c.runs == 0:
 		o.t.Fatalf("unmeasured tasks are pipelined")

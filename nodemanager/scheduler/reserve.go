@@ -2,45 +2,47 @@ package scheduler
 
 import "github.com/mobula-dev/mobula/nodemanager/resource"
 
-// reservationMax bounds how long one reservation may keep resources free in a row.
+// reservationMax bounds how long a reservation may stay active at a time.
 const reservationMax = minute
 
-// reservation keeps a class that needs much at once from being starved by classes that need little. When a class does not fit and another
-// that competes with it is served, without a better claim, it has been passed over. If it still waits after ReserveAfterNs, the columns
-// that it is short of are kept for it: nothing else that needs them starts, until it fits or the time is over. Then the others have as
-// long a turn, and the next reservation is twice as long, so that it succeeds however long the others' tasks run (up to reservationMax),
-// and half the time nothing is kept from them.
+// reservation keeps a class with a large shape from being starved by classes with small shapes. There is at most one reservation at a
+// time.
 //
-// It is active only while tasks that run and do not wait hold what is missing: they end, or wait and lend. So it cannot deadlock with
-// tasks that wait for tasks. There is at most one at a time.
+// A class is passed over when it does not fit and a competing class without a better claim is served. If it still waits after
+// ReserveAfterNs, the resources that it lacks are reserved for it. No other task that needs them starts until the class fits or the time
+// is over. The other classes then get a turn, and the next reservation lasts twice as long, up to reservationMax. The class therefore
+// runs eventually even if the other tasks are long, and the other classes are unrestricted at least half of the time.
+//
+// A reservation is active only while running, unblocked tasks hold the missing resources. Such tasks either finish or block, and if they
+// block the reservation is reconsidered. A reservation therefore cannot deadlock with nested tasks.
 type reservation struct {
-	class  *Class
-	active bool
-	span   int64 // how long it is active, in nanoseconds
-	due    int64 // when it becomes active, or stops being so
-	lifted bool  // an active one has ended, so others may fit: dispatch is due
+	class    *Class
+	active   bool
+	duration int64 // how long it stays active, in nanoseconds
+	due      int64 // when it next becomes active or inactive
+	released bool  // an active reservation has ended, so dispatch must run for the other classes
 }
 
 // satisfied ends the reservation of a class that was served or has nothing queued.
 func (r *reservation) satisfied(c *Class) {
 	if r.class == c {
-		*r = reservation{lifted: r.lifted || r.active}
+		*r = reservation{released: r.released || r.active}
 	}
 }
 
-// afterLift gives what was kept to others when a reservation has ended.
-func (s *Scheduler) afterLift(now int64) {
-	if s.reserve.lifted {
+// dispatchIfReleased offers the reserved resources to other classes after a reservation has ended.
+func (s *Scheduler) dispatchIfReleased(now int64) {
+	if s.reserve.released {
 		s.dispatch(now)
 	}
 }
 
-// forbids reports whether a class must not start anything because it would take what is kept for another.
+// forbids reports whether a class must not start a task because it needs resources that are reserved for another class.
 func (r *reservation) forbids(ledger *resource.Ledger, c *Class) bool {
 	return r.active && r.class != c && c.spec.Pool == nil && competes(ledger, r.class, c)
 }
 
-// competes reports whether c needs some of what d is short of.
+// competes reports whether c needs a resource that d lacks.
 func competes(ledger *resource.Ledger, d, c *Class) bool {
 	shape := d.spec.Shape
 	for i := range shape.Len() {
@@ -52,8 +54,8 @@ func competes(ledger *resource.Ledger, d, c *Class) bool {
 	return false
 }
 
-// pass notes which class was passed over, if any, now that c is served.
-func (s *Scheduler) pass(c *Class, now int64) {
+// notePassedOver is called when c is served. If that passes over another class, it prepares a reservation for that class.
+func (s *Scheduler) notePassedOver(c *Class, now int64) {
 	if s.active == 0 || s.active == 1 && c.queue.n > 0 || s.reserve.class != nil || s.cfg.ReserveAfterNs < 0 || c.spec.Pool != nil {
 		return
 	}
@@ -63,36 +65,36 @@ func (s *Scheduler) pass(c *Class, now int64) {
 		}
 		for d := j.ring.first; d != nil; d = d.ringLinks.next {
 			if d != c && d.spec.Pool == nil && !s.fits(d) && competes(s.ledger, d, c) && d.spec.Shape != c.spec.Shape {
-				span := s.cfg.ReserveAfterNs
-				s.reserve.class, s.reserve.span, s.reserve.due = d, span, now+span
-				s.wakeAt(now + span)
+				duration := s.cfg.ReserveAfterNs
+				s.reserve.class, s.reserve.duration, s.reserve.due = d, duration, now+duration
+				s.wakeAt(now + duration)
 				return
 			}
 		}
 	}
 }
 
-// review turns the reservation on and off as time and what is held demand.
-func (s *Scheduler) review(now int64) {
+// updateReservation activates or deactivates the reservation, according to the time and to who holds the resources.
+func (s *Scheduler) updateReservation(now int64) {
 	r := &s.reserve
 	if r.class == nil {
 		return
 	}
 	switch {
-	case r.active && !s.reachable(r.class):
-		r.active, r.due = false, now+r.span
+	case r.active && !s.fitsAfterTasks(r.class):
+		r.active, r.due = false, now+r.duration
 	case r.active && now >= r.due:
 		r.active = false
-		r.span = min(2*r.span, reservationMax)
-		r.due = now + r.span
+		r.duration = min(2*r.duration, reservationMax)
+		r.due = now + r.duration
 	case !r.active && now >= r.due:
-		r.active, r.due = s.reachable(r.class), now+r.span
+		r.active, r.due = s.fitsAfterTasks(r.class), now+r.duration
 	}
 	s.wakeAt(r.due)
 }
 
-// reachable reports whether a class would fit once all tasks that run and do not wait have ended.
-func (s *Scheduler) reachable(c *Class) bool {
+// fitsAfterTasks reports whether a class would fit once all running, unblocked tasks have finished.
+func (s *Scheduler) fitsAfterTasks(c *Class) bool {
 	shape := c.spec.Shape
 	for i := range shape.Len() {
 		column, amount := shape.At(i)

@@ -7,45 +7,46 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/resource"
 )
 
-// Units of time in nanoseconds; package time is not for pure packages, because Now is in it.
+// Units of time in nanoseconds. Pure packages may not import package time, because it has a clock.
 const (
 	millisecond = int64(1_000_000)
 	second      = 1000 * millisecond
 	minute      = 60 * second
 )
 
-// Config holds the scheduler's limits, and its times in nanoseconds. A zero field has the default that is stated.
+// Config holds the scheduler's limits. Times are in nanoseconds. A zero field means the stated default.
 type Config struct {
-	// MaxWorkers bounds the workers that do not contain a waiting task; default 1024.
+	// MaxWorkers bounds the number of workers that have no blocked task; default 1024.
 	MaxWorkers int
 	// MaxStarting bounds the workers that are being started at a time; default 4.
 	MaxStarting int
-	// StartAttempts is how many starts of a group may fail in a row before its queued tasks are handed back; default 3.
+	// StartAttempts is how many consecutive starts of a group may fail before its queued tasks are returned; default 3.
 	StartAttempts int
-	// StartBackoffNs is the pause after the first failed start of a group, doubled with every further one; default 100 ms.
+	// StartBackoffNs is the pause after a group's first failed start. It doubles with each further failure; default 100 ms.
 	StartBackoffNs int64
 	// StartBackoffMaxNs bounds that pause; default 10 s.
 	StartBackoffMaxNs int64
 	// IdleTimeoutNs is how long a worker may have no lane before it is stopped; default 60 s.
 	IdleTimeoutNs int64
-	// IdleGroups is of how many groups of a job the workers may all be idle: those of the group that was used last longest ago are stopped; default 4.
+	// IdleGroups is how many groups with only idle workers a job may keep. Beyond that, the workers of the least recently used group are
+	// stopped; default 4.
 	IdleGroups int
 	// WarmWorkers is how many workers of a job are never stopped for being idle; default 1, negative for none.
 	WarmWorkers int
-	// PipelineTargetNs is how much work, by the mean run time of its class, a lane may have; default 1 ms.
+	// PipelineTargetNs is how much work a lane may have, estimated from the mean run time of its class; default 1 ms.
 	PipelineTargetNs int64
 	// MaxDepth bounds the tasks of a lane; default 256.
 	MaxDepth int
-	// RevokeAfterNs is how long a head may run before what is behind it is asked back; default 10 ms.
+	// RevokeAfterNs is how long a head may run before the tasks behind it are revoked; default 10 ms.
 	RevokeAfterNs int64
-	// FreeLanes bounds the lanes of a class that needs no resources; default 1000.
-	FreeLanes int
+	// MaxZeroResourceLanes bounds the lanes of a class that needs no resources; default 1000.
+	MaxZeroResourceLanes int
 	// ReserveAfterNs is how long a class may be passed over by smaller ones before it gets a reservation; default 1 s, negative for never.
 	ReserveAfterNs int64
-	// SurplusAfterNs is how long a task may have to wait before other nodes may have it; default 10 ms.
-	SurplusAfterNs int64
-	// SurplusEveryNs is how often at most the caller is told of the surplus of a class; default 50 ms.
-	SurplusEveryNs int64
+	// SpillbackAfterNs is the expected wait beyond which a task may be forwarded to another node; default 10 ms.
+	SpillbackAfterNs int64
+	// SpillbackEveryNs is the minimum interval between two Spillback effects for one class; default 50 ms.
+	SpillbackEveryNs int64
 }
 
 // defaults fills the zero fields.
@@ -61,10 +62,10 @@ func (c *Config) defaults() {
 	set(&c.PipelineTargetNs, millisecond)
 	set(&c.MaxDepth, 256)
 	set(&c.RevokeAfterNs, 10*millisecond)
-	set(&c.FreeLanes, 1000)
+	set(&c.MaxZeroResourceLanes, 1000)
 	set(&c.ReserveAfterNs, second)
-	set(&c.SurplusAfterNs, 10*millisecond)
-	set(&c.SurplusEveryNs, 50*millisecond)
+	set(&c.SpillbackAfterNs, 10*millisecond)
+	set(&c.SpillbackEveryNs, 50*millisecond)
 }
 
 func set[T int | int64](field *T, value T) {
@@ -73,7 +74,7 @@ func set[T int | int64](field *T, value T) {
 	}
 }
 
-// validate refuses what cannot work. Negative values mean something only for WarmWorkers and ReserveAfterNs.
+// validate rejects an invalid configuration. Only WarmWorkers and ReserveAfterNs may be negative.
 func (c *Config) validate() error {
 	for _, f := range []struct {
 		name  string
@@ -82,8 +83,8 @@ func (c *Config) validate() error {
 		{"MaxWorkers", int64(c.MaxWorkers)}, {"MaxStarting", int64(c.MaxStarting)}, {"StartAttempts", int64(c.StartAttempts)},
 		{"StartBackoffNs", c.StartBackoffNs}, {"StartBackoffMaxNs", c.StartBackoffMaxNs}, {"IdleTimeoutNs", c.IdleTimeoutNs},
 		{"PipelineTargetNs", c.PipelineTargetNs}, {"MaxDepth", int64(c.MaxDepth)}, {"RevokeAfterNs", c.RevokeAfterNs},
-		{"FreeLanes", int64(c.FreeLanes)}, {"IdleGroups", int64(c.IdleGroups)},
-		{"SurplusAfterNs", c.SurplusAfterNs}, {"SurplusEveryNs", c.SurplusEveryNs},
+		{"MaxZeroResourceLanes", int64(c.MaxZeroResourceLanes)}, {"IdleGroups", int64(c.IdleGroups)},
+		{"SpillbackAfterNs", c.SpillbackAfterNs}, {"SpillbackEveryNs", c.SpillbackEveryNs},
 	} {
 		if f.value < 0 {
 			return fmt.Errorf("scheduler config: %s is negative", f.name)
@@ -95,7 +96,7 @@ func (c *Config) validate() error {
 	return nil
 }
 
-// EffectKind says what an effect asks for.
+// EffectKind identifies the action that an Effect requests.
 type EffectKind uint8
 
 const (
@@ -103,31 +104,33 @@ const (
 	Dispatch EffectKind = iota + 1
 	// StartWorker: start a process for Worker (its Job, Kind and Env), then call WorkerStarted or WorkerStartFailed.
 	StartWorker
-	// StopWorker: end Worker's process, which has nothing to do or whose job is gone, then call WorkerGone.
+	// StopWorker: stop the process of Worker, which is idle or whose job is gone, then call WorkerGone.
 	StopWorker
-	// Revoke: ask Lane.Worker for what has not begun in Lane, then call Revoked.
+	// Revoke: ask Lane.Worker to give back the tasks in Lane that have not started, then call Revoked.
 	Revoke
-	// Infeasible: nothing will ever run Task; Scheduler.Reason says why. It is the caller's again.
+	// Infeasible: Task can never run; Scheduler.Reason says why. The task belongs to the caller again.
 	Infeasible
-	// Unplaceable: this node cannot run Task; Scheduler.Reason says why. It waits for a node that can. Where tasks are shared, the Surplus of its
-	// class comes first: with the same event, or up to SurplusEveryNs before. But if arguments of Task are missing, Unplaceable comes when it is
-	// submitted, and Surplus when it is queued.
+	// Unplaceable: this node cannot run Task; Scheduler.Reason says why. The task waits for a node that can.
+	//
+	// If spillback is enabled, the Spillback effect of the task's class comes first, in the same event or up to SpillbackEveryNs earlier.
+	// The exception is a task with missing arguments: Unplaceable comes when it is submitted, and Spillback when it is queued.
 	Unplaceable
-	// HeldUp: Task, the first of its class, has waited for long for what actors and pools hold, which do not end by themselves. It waits on.
-	// Of guests it is told soon and again and again, with their Class.
-	HeldUp
-	// StartFailed: no worker could be started for Task. It is the caller's again.
+	// BlockedByReservations: Task, the first in its queue, has waited a long time for resources that actors and pools hold indefinitely. The
+	// task keeps waiting. A local class is reported once. A class of forwarded tasks is reported sooner and repeatedly, with Class set.
+	BlockedByReservations
+	// StartFailed: no worker could be started for Task. The task belongs to the caller again.
 	StartFailed
-	// WakeAt: call Tick at Time; it replaces the WakeAt before it.
+	// WakeAt: call Tick at Time. This replaces any earlier WakeAt.
 	WakeAt
-	// Warn: there are Count workers, more than MaxWorkers, because tasks wait for tasks that wait.
+	// Warn: there are Count workers, which is more than MaxWorkers, because nested tasks are blocked.
 	Warn
-	// Surplus: Class has queued tasks that this node cannot run, or not soon: Scheduler.Surplus says how many, and Yield takes them out for other nodes. It comes
-	// when that begins, and again every SurplusEveryNs while it lasts; never without Share.
-	Surplus
+	// Spillback: Class has queued tasks that this node cannot run, or cannot start soon. Scheduler.Backlog counts them, and TakeBacklog
+	// removes them for forwarding. The effect is emitted when the backlog appears and every SpillbackEveryNs while it lasts, but only if
+	// SetSpillback has enabled it.
+	Spillback
 )
 
-// String names the kind for people.
+// String returns the name of the kind.
 func (k EffectKind) String() string {
 	switch k {
 	case Dispatch:
@@ -142,22 +145,22 @@ func (k EffectKind) String() string {
 		return "infeasible"
 	case Unplaceable:
 		return "unplaceable"
-	case HeldUp:
-		return "held up"
+	case BlockedByReservations:
+		return "blocked by reservations"
 	case StartFailed:
 		return "start failed"
 	case WakeAt:
 		return "wake at"
 	case Warn:
 		return "warn"
-	case Surplus:
-		return "surplus"
+	case Spillback:
+		return "spillback"
 	default:
 		return "unknown effect"
 	}
 }
 
-// Effect is something that the caller must do; fields that its kind does not name are zero.
+// Effect is an action that the caller must perform. Fields that its kind does not mention are zero.
 type Effect struct {
 	Kind   EffectKind
 	Task   *Task
@@ -169,50 +172,50 @@ type Effect struct {
 	Count int
 }
 
-// never is the time of a wake that nobody needs.
+// never is a time later than any event.
 const never = int64(math.MaxInt64)
 
-// Scheduler is the local scheduler of a node; the package comment says how it works and who may call it.
+// Scheduler is the local scheduler of a node. The package comment explains how it works and who may call it.
 type Scheduler struct {
 	cfg    Config
 	ledger *resource.Ledger
 
-	jobs    []*Job // in the order in which they came
-	ring    list[Job, *Job]
-	active  int // classes with queued tasks
-	piped   laneSet
-	idle    list[Worker, *Worker] // workers without lanes, the longest idle first
-	fresh   []*Lane               // that an event has opened, until it ends
-	reserve reservation
-	floor   float64 // what a job that comes to the ring is taken to have used at least
+	jobs      []*Job // oldest first
+	ring      list[Job, *Job]
+	active    int // number of classes with queued tasks
+	pipelined laneSet
+	idle      list[Worker, *Worker] // workers without lanes, longest idle first
+	newLanes  []*Lane               // lanes that the current event has opened
+	reserve   reservation
+	minUsed   float64 // a job that enters the ring is charged at least this usage
 
-	sharing bool     // other nodes may take tasks
-	watched []*Class // that may have a surplus; only while sharing
+	spillback bool     // tasks may be forwarded to other nodes
+	watched   []*Class // classes that may have a backlog; empty unless spillback is enabled
 
-	workers  int // started and not gone
-	exempt   int // of these, with a waiting task
-	starting int
-	stopping int
-	warnAt   int
+	workers        int // number of workers that were started and are not gone
+	blockedWorkers int // number of workers with a blocked task
+	starting       int
+	stopping       int
+	warnAt         int
 
-	wake    int64 // the earliest time for which a WakeAt is out; never when there is none
+	wake    int64 // the earliest time of an outstanding WakeAt, or never
 	effects []Effect
 	drained []Effect // the buffer that Effects returned last
 }
 
-// New returns a scheduler for a node with a ledger, which from now on only the scheduler changes.
+// New returns a scheduler for a node's ledger. From then on, only the scheduler may change the ledger.
 func New(cfg Config, ledger *resource.Ledger) (*Scheduler, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
 	cfg.defaults()
 	s := &Scheduler{cfg: cfg, ledger: ledger, wake: never, warnAt: cfg.MaxWorkers + 1}
-	s.piped.place = piped
+	s.pipelined.place = pipelined
 	return s, nil
 }
 
-// Effects returns what is to be done because of the events since the last call, in order. The slice is valid until the next call, so
-// the caller may give events while it goes through it.
+// Effects returns the effects of the events since the last call, in order. The slice is valid until the next call, so the caller may
+// report events while it iterates.
 func (s *Scheduler) Effects() []Effect {
 	out := s.effects
 	clear(s.drained) // so that finished tasks are not kept alive
@@ -223,12 +226,12 @@ func (s *Scheduler) Effects() []Effect {
 	return out
 }
 
-// effectsKept is the length up to which a buffer of effects is used again: one burst must not hold memory for ever.
+// effectsKept is the largest capacity of an effect buffer that is reused, so that one burst does not hold memory forever.
 const effectsKept = 1 << 14
 
 func (s *Scheduler) emit(e Effect) { s.effects = append(s.effects, e) }
 
-// wakeAt asks for a Tick at a time unless one will come before.
+// wakeAt requests a Tick at the given time, unless an earlier Tick is already requested.
 func (s *Scheduler) wakeAt(at int64) {
 	if at < s.wake {
 		s.wake = at
@@ -236,15 +239,15 @@ func (s *Scheduler) wakeAt(at int64) {
 	}
 }
 
-// Tick does what is due at a time. The caller calls it when the time of WakeAt has come; calling it at other times does no harm.
+// Tick performs the work that is due. The caller must call it at the time of WakeAt. Extra calls are harmless.
 func (s *Scheduler) Tick(now int64) {
 	s.wake = never
 	s.revokeOverdue(now)
 	s.stopIdle(now)
 	s.dispatch(now)
-	s.tellHeldUp(now)
-	s.lookAround(now)
+	s.reportBlocked(now)
+	s.checkBacklog(now)
 }
 
-// Ledger returns the node's accounts, for reading.
+// Ledger returns the node's ledger. The caller must not change it.
 func (s *Scheduler) Ledger() *resource.Ledger { return s.ledger }

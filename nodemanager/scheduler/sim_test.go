@@ -23,7 +23,7 @@ type sim struct {
 	s       *Scheduler
 	set     *resource.Set
 	now     int64
-	agenda  []appointment // by time, the next last
+	agenda  []simTimer // by time, the next last
 	seq     int64
 	wake    int64
 	tasks   map[*Task]*simTask
@@ -35,7 +35,7 @@ type sim struct {
 	starts  int
 	refuse  func(start int) bool // which starts of workers fail; nil is none
 	onDone  func(*simTask)
-	surplus func(*Class)
+	backlog func(*Class)
 }
 
 type simTask struct {
@@ -63,7 +63,7 @@ type simLane struct {
 	running bool
 }
 
-type appointment struct {
+type simTimer struct {
 	at, seq int64
 	do      func()
 }
@@ -97,8 +97,8 @@ func (m *sim) class(j *Job, function uint64, kind Kind, request resource.Request
 
 func (m *sim) after(d int64, do func()) {
 	m.seq++
-	a := appointment{m.now + d, m.seq, do}
-	i, _ := slices.BinarySearchFunc(m.agenda, a, func(x, y appointment) int {
+	a := simTimer{m.now + d, m.seq, do}
+	i, _ := slices.BinarySearchFunc(m.agenda, a, func(x, y simTimer) int {
 		return cmp.Or(cmp.Compare(y.at, x.at), cmp.Compare(y.seq, x.seq))
 	})
 	m.agenda = slices.Insert(m.agenda, i, a)
@@ -137,7 +137,7 @@ func (m *sim) effects() {
 			m.t.Fatalf("invariant at %v: %v", time.Duration(m.now), err)
 		}
 	}
-	for _, l := range m.s.piped.lanes {
+	for _, l := range m.s.pipelined.lanes {
 		if age := m.now - l.headSince; !l.revoking && age > int64(10*time.Millisecond) {
 			m.t.Fatalf("%d tasks stand behind a head that has run for %v", l.tasks.n-1, time.Duration(age))
 		}
@@ -172,12 +172,12 @@ func (m *sim) apply(e Effect) {
 		m.finished(m.tasks[e.Task])
 	case Infeasible, Unplaceable:
 		m.t.Fatalf("infeasible task")
-	case Surplus:
-		if m.surplus == nil {
-			m.t.Fatalf("a node that is alone has a surplus")
+	case Spillback:
+		if m.backlog == nil {
+			m.t.Fatalf("a node that is alone has a backlog")
 		}
-		m.surplus(e.Class)
-	case Warn, HeldUp:
+		m.backlog(e.Class)
+	case Warn, BlockedByReservations:
 	default:
 		m.t.Fatalf("unknown effect %v", e.Kind)
 	}
@@ -320,7 +320,7 @@ func (m *sim) kill(w *simWorker, isolate bool) {
 	for _, t := range gone.Started {
 		m.s.Requeue(t, true, isolate, m.now)
 	}
-	for _, t := range slices.Backward(gone.Behind) {
+	for _, t := range slices.Backward(gone.Pipelined) {
 		m.s.Requeue(t, true, false, m.now)
 	}
 }
@@ -410,7 +410,7 @@ func simulation(t *rapid.T) {
 		m.after(int64(r.IntN(int(length()))), func() { m.left--; m.enter(task) })
 	}
 	if r.IntN(2) == 0 {
-		m.share(1+r.IntN(4), func() bool { return r.IntN(5) == 0 })
+		m.forwardBacklog(1+r.IntN(4), func() bool { return r.IntN(5) == 0 })
 	}
 	for range r.IntN(8) {
 		m.after(int64(length()), func() {

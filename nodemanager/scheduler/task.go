@@ -1,6 +1,6 @@
 package scheduler
 
-// State of a task in the scheduler; the package comment draws the transitions.
+// State is the state of a task in the scheduler. The package comment shows the transitions.
 type State uint8
 
 const (
@@ -8,15 +8,15 @@ const (
 	Idle State = iota
 	// Waiting: arguments are missing.
 	Waiting
-	// Queued: ready to run, waiting for resources or a worker.
+	// Queued: the task is ready to run and waits for resources or a worker.
 	Queued
-	// Dispatched: given to a worker, running or behind what runs in its lane.
+	// Dispatched: a worker has the task, which is running or is pipelined behind the head of its lane.
 	Dispatched
-	// Blocked: running, waits inside get, its CPUs are lent.
+	// Blocked: the task is blocked in a get and has released its CPUs.
 	Blocked
 )
 
-// String names the state for people.
+// String returns a description of the state.
 func (s State) String() string {
 	switch s {
 	case Idle:
@@ -34,28 +34,28 @@ func (s State) String() string {
 	}
 }
 
-// Task is the scheduler's part of a task: 56 bytes, meant to be embedded in the caller's record. It is linked into the scheduler's lists
-// while it is not Idle, so it must not be copied then.
+// Task is the scheduler's state of a task. It takes 56 bytes and is meant to be embedded in the caller's record. Unless it is Idle, it
+// is linked into the scheduler's lists and must not be copied.
 type Task struct {
-	// Class says what the task is like. The caller sets it before Submit. Requeue with isolate changes it.
+	// Class is the task's class. The caller sets it before Submit. Requeue changes it if isolate is set.
 	Class *Class
-	// Record is the caller's, never touched here: a pointer to what the task is embedded in.
+	// Record points to the caller's record that embeds the task. The scheduler never reads it.
 	Record any
 
 	next, prev *Task
-	lane       *Lane // while Dispatched or Blocked
-	missing    int32 // arguments, while Waiting
+	lane       *Lane // set while Dispatched or Blocked
+	missing    int32 // number of missing arguments, while Waiting
 	state      State
 }
 
-// State returns where the task stands.
+// State returns the task's state.
 func (t *Task) State() State { return t.state }
 
 // Lane returns the lane of a task that is Dispatched or Blocked, and nil otherwise.
 func (t *Task) Lane() *Lane { return t.lane }
 
-// taskList is a doubly linked list through Task.next and Task.prev. A task is in at most one: its job's waiting list, its class's queue
-// or its lane.
+// taskList is a doubly linked list through Task.next and Task.prev. A task is in at most one list: its job's waiting list, its class's
+// queue or its lane.
 type taskList struct {
 	first, last *Task
 	n           int

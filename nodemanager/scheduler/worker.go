@@ -2,18 +2,18 @@ package scheduler
 
 import "slices"
 
-// workerState is a worker's life: starting → ready → (retiring →) stopping → gone, and from any of them → gone.
+// workerState is the state of a worker: starting → ready → (retiring →) stopping → gone. A worker can also become gone from any state.
 type workerState uint8
 
 const (
 	workerStarting workerState = iota
 	workerReady
-	workerRetiring // takes nothing new
-	workerStopping // StopWorker is out
+	workerRetiring // gets no new work
+	workerStopping // StopWorker was emitted
 	workerGone
 )
 
-// String names the state for people.
+// String returns the name of the state.
 func (s workerState) String() string {
 	switch s {
 	case workerStarting:
@@ -31,20 +31,20 @@ func (s workerState) String() string {
 	}
 }
 
-// Worker is a worker process as the scheduler sees it. The scheduler makes it with the effect StartWorker.
+// Worker is the scheduler's view of a worker process. The scheduler creates it with the effect StartWorker.
 type Worker struct {
-	// Record is the caller's, never touched here.
+	// Record is for the caller's use. The scheduler never reads it.
 	Record any
 
-	group     *group
-	state     workerState
-	served    bool // has got a task
-	lanes     laneSet
-	spare     []*Lane // to be used again
-	numbers   uint32  // lanes ever made
-	lent      int     // lanes whose tasks wait
-	idleSince int64   // when it last had no lane, in nanoseconds
-	idleLinks links[Worker]
+	group        *group
+	state        workerState
+	served       bool // has received at least one task
+	lanes        laneSet
+	spare        []*Lane // closed lanes, kept for reuse
+	numbers      uint32  // number of lanes ever created
+	blockedLanes int     // number of lanes whose work is blocked
+	idleSince    int64   // when it last became idle, in nanoseconds
+	idleLinks    links[Worker]
 }
 
 func (w *Worker) links() *links[Worker] { return &w.idleLinks }
@@ -52,19 +52,19 @@ func (w *Worker) links() *links[Worker] { return &w.idleLinks }
 // Job returns the job whose tasks the worker runs.
 func (w *Worker) Job() *Job { return w.group.job }
 
-// Kind returns with whom the process is shared.
+// Kind returns the worker's isolation.
 func (w *Worker) Kind() Kind { return w.group.kind }
 
-// Env returns the process's environment as Spec has it.
+// Env returns the worker's Spec.Env.
 func (w *Worker) Env() string { return w.group.env }
 
-// State names where the worker stands in its life, for people.
+// State returns the name of the worker's state.
 func (w *Worker) State() string { return w.state.String() }
 
 // Lanes returns the number of lanes that are leased on the worker.
 func (w *Worker) Lanes() int { return len(w.lanes.lanes) }
 
-// Actors returns the lanes of the actors that were made on the worker.
+// Actors returns the lanes of the actors that the worker hosts.
 func (w *Worker) Actors() []*Lane {
 	var actors []*Lane
 	for _, l := range w.lanes.lanes {
@@ -75,12 +75,12 @@ func (w *Worker) Actors() []*Lane {
 	return actors
 }
 
-// OldestRunning returns the task that has run longest on the worker among those that do not wait, or nil: the one to count when a process
-// says that it waits and does not know which task does.
+// OldestRunning returns the unblocked task that has run longest on the worker, or nil. It is the task to mark as blocked when a process
+// reports a blocking get without knowing which task made it.
 func (w *Worker) OldestRunning() *Task {
 	var oldest *Lane
 	for _, l := range w.lanes.lanes {
-		if l.state == laneTasks && !l.lent && l.tasks.n > 0 && (oldest == nil || l.headSince < oldest.headSince) {
+		if l.state == laneTasks && !l.cpuReleased && l.tasks.n > 0 && (oldest == nil || l.headSince < oldest.headSince) {
 			oldest = l
 		}
 	}
@@ -90,7 +90,7 @@ func (w *Worker) OldestRunning() *Task {
 	return oldest.tasks.first
 }
 
-// lane returns a spare lane of the worker.
+// lane returns a spare lane of the worker, or a new one.
 func (w *Worker) lane() *Lane {
 	if n := len(w.spare); n > 0 {
 		l := w.spare[n-1]
@@ -102,10 +102,10 @@ func (w *Worker) lane() *Lane {
 	return l
 }
 
-// WorkerStarted says that a worker's process is ready for tasks.
+// WorkerStarted records that a worker's process is ready for tasks.
 func (s *Scheduler) WorkerStarted(w *Worker, now int64) {
 	if w.state != workerStarting {
-		return // it was stopped meanwhile
+		return // stopped while it was starting
 	}
 	g := w.group
 	w.state = workerReady
@@ -115,34 +115,34 @@ func (s *Scheduler) WorkerStarted(w *Worker, now int64) {
 	if g.kind == Shared {
 		g.shared = w
 	}
-	s.rest(w, false, now)
+	s.onIdle(w, false, now)
 	s.dispatch(now)
 }
 
-// WorkerStartFailed says that a worker's process could not be started, or ended before it was ready.
+// WorkerStartFailed records that a worker's process could not be started, or exited before it was ready.
 func (s *Scheduler) WorkerStartFailed(w *Worker, now int64) { s.WorkerGone(w, now) }
 
-// Gone is what a worker leaves behind when its process has ended. All tasks in it are Idle again.
-type Gone struct {
-	// Started are the heads of the lanes and the tasks that waited: they may have begun.
+// LostWork is the work that a worker had when its process exited. All tasks in it are Idle again.
+type LostWork struct {
+	// Started are the heads of the lanes, including blocked ones. They may have started.
 	Started []*Task
-	// Behind are the tasks behind the heads, lane by lane in order. They have not begun if the worker sends Done of a task before it begins
-	// the next; if it gathers several Done in one write, some may have begun and even ended.
-	Behind []*Task
+	// Pipelined are the tasks behind the heads, lane by lane and in order. They have not started if the worker sends each task's Done before
+	// it starts the next task. If the worker batches several Done messages into one write, some may have started or even finished.
+	Pipelined []*Task
 	// Actors are the caller's records of the actors that were on the worker.
 	Actors []any
 }
 
-// WorkerGone says that a worker's process has ended, for whatever reason. What it held is free again; the caller decides which of its
-// tasks to Requeue.
-func (s *Scheduler) WorkerGone(w *Worker, now int64) Gone {
-	var gone Gone
+// WorkerGone records that a worker's process has exited, for any reason, and frees its resources. The caller decides which of its tasks
+// to Requeue.
+func (s *Scheduler) WorkerGone(w *Worker, now int64) LostWork {
+	var gone LostWork
 	if w.state == workerGone {
 		return gone
 	}
 	g := w.group
 	failed := w.state == workerStarting || w.state == workerReady && !w.served
-	s.leave(w)
+	s.unlist(w)
 	w.state = workerGone
 	for len(w.lanes.lanes) > 0 {
 		l := w.lanes.lanes[0]
@@ -150,11 +150,11 @@ func (s *Scheduler) WorkerGone(w *Worker, now int64) Gone {
 			gone.Actors = append(gone.Actors, l.Record)
 		}
 		if head := l.tasks.first; head != nil {
-			s.left(head, now)
+			s.removeFromLane(head, now)
 			gone.Started = append(gone.Started, head)
-			gone.Behind = l.tasks.drain(gone.Behind)
+			gone.Pipelined = l.tasks.drain(gone.Pipelined)
 		}
-		s.end(l, now)
+		s.closeLane(l, now)
 	}
 	g.all = slices.DeleteFunc(g.all, func(o *Worker) bool { return o == w })
 	s.workers--
@@ -165,25 +165,25 @@ func (s *Scheduler) WorkerGone(w *Worker, now int64) Gone {
 	if failed && !g.job.gone {
 		s.startFailed(g, now)
 	}
-	s.forget(g.job)
+	s.removeJobIfDone(g.job)
 	s.dispatch(now)
 	return gone
 }
 
-// leave takes a worker out of the lists of its state.
-func (s *Scheduler) leave(w *Worker) {
+// unlist removes a worker from the lists and counters of its current state.
+func (s *Scheduler) unlist(w *Worker) {
 	g := w.group
 	switch w.state {
 	case workerStarting:
 		g.starting--
 		s.starting--
-		g.job.standing--
+		g.job.usable--
 	case workerReady:
-		g.job.standing--
+		g.job.usable--
 		if g.shared == w {
 			g.shared = nil
 		}
-		s.busy(w)
+		s.markBusy(w)
 		if g.pick() == nil {
 			g.job.unused.remove(g)
 		}
@@ -196,30 +196,31 @@ func (s *Scheduler) leave(w *Worker) {
 	}
 }
 
-// Retire makes a worker take nothing new. It is stopped when its last lane ends.
+// Retire stops giving a worker new work. The worker is stopped when its last lane closes.
 func (s *Scheduler) Retire(w *Worker, now int64) {
 	if w.state != workerReady {
 		return
 	}
-	s.leave(w)
+	s.unlist(w)
 	w.state = workerRetiring
 	for _, l := range w.lanes.lanes {
 		if l.state == laneTasks {
-			l.class.roomy.remove(l)
+			l.class.notFull.remove(l)
 		}
 	}
-	s.rest(w, false, now)
+	s.onIdle(w, false, now)
 	s.dispatch(now)
 }
 
-// rest says that a worker may have no lane any more. A spent worker held an isolated actor, whose state must not leak into other tasks.
-func (s *Scheduler) rest(w *Worker, spent bool, now int64) {
+// onIdle marks a worker as idle, or stops it, if it has no lanes. hadActor is set for an isolated worker that hosted an actor. Such a
+// worker is stopped so that the actor's state cannot leak into other tasks.
+func (s *Scheduler) onIdle(w *Worker, hadActor bool, now int64) {
 	if len(w.lanes.lanes) > 0 {
 		return
 	}
 	switch w.state {
 	case workerReady:
-		if spent {
+		if hadActor {
 			s.stop(w)
 			return
 		}
@@ -229,7 +230,7 @@ func (s *Scheduler) rest(w *Worker, spent bool, now int64) {
 			w.group.idle = append(w.group.idle, w)
 		}
 		s.wakeAt(now + s.cfg.IdleTimeoutNs)
-		s.thin(w.group)
+		s.trimIdle(w.group)
 	case workerRetiring:
 		s.stop(w)
 	case workerStarting, workerStopping, workerGone:
@@ -238,8 +239,8 @@ func (s *Scheduler) rest(w *Worker, spent bool, now int64) {
 	}
 }
 
-// busy takes a worker out of the idle ones.
-func (s *Scheduler) busy(w *Worker) {
+// markBusy removes a worker from the idle lists.
+func (s *Scheduler) markBusy(w *Worker) {
 	s.idle.remove(w)
 	idle := w.group.idle
 	if n := len(idle); n > 0 && idle[n-1] == w {
@@ -249,12 +250,12 @@ func (s *Scheduler) busy(w *Worker) {
 	}
 }
 
-// stop asks for the end of a worker.
+// stop emits StopWorker, unless the worker is already stopping or gone.
 func (s *Scheduler) stop(w *Worker) {
 	if w.state == workerStopping || w.state == workerGone {
 		return
 	}
-	s.leave(w)
+	s.unlist(w)
 	w.state = workerStopping
 	s.stopping++
 	s.emit(Effect{Kind: StopWorker, Worker: w})

@@ -1,6 +1,8 @@
 package service
 
-import "testing"
+import (
+	"testing"
+)
 
 func TestATaskRunsAndItsResultComesBack(t *testing.T) {
 	t.Parallel()

@@ -3,203 +3,188 @@ package service
 import (
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
-	"google.golang.org/protobuf/proto"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/backoff"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
-	"github.com/mobula-dev/mobula/nodemanager/workerpool"
 )
 
-// settle carries out effects until none is left.
-func (n *Node) settle() {
+// applyEffects applies the effects of the object directory, the scheduler and the object store until none is left.
+func (n *Node) applyEffects() {
 	for {
 		effects := n.dir.Effects()
 		for _, e := range effects {
 			n.objectEffect(e)
 		}
 		idle := len(effects) == 0
-		if n.schedulerEffects() || n.storeEffects() {
+		if n.schedulerEffects() || n.storage.applyEffects() {
 			idle = false
 		}
 		if idle {
-			n.tellDeaths()
+			n.remoteActors.sendDeathNotices()
 			return
 		}
 	}
 }
 
+// objectEffect routes one effect of the object directory.
 func (n *Node) objectEffect(e ownership.Effect) {
 	switch e.Kind {
 	case ownership.Deliver:
-		n.deliver(n.sessions[e.Session], e)
+		n.objects.deliver(n.loop.session(e.Session), e)
 	case ownership.ArgReady:
 		for _, w := range e.Waiters {
 			if t, ok := w.(*task); ok {
-				n.arrived(t, e.Object.Value())
+				n.spillback.onArgReady(t, e.Object.Value())
 			}
 		}
 	case ownership.Freed:
-		n.freed(e.Object)
+		n.objectFreed(e.Object)
 	default:
 		panic(fmt.Sprintf("invariant: object effect %d", e.Kind))
 	}
 }
 
-// schedulerEffects carries out what the scheduler decided and reports whether there was anything.
+// schedulerEffects applies the scheduler's pending effects, and reports whether there were any.
 func (n *Node) schedulerEffects() bool {
 	effects := n.sched.Effects()
 	if len(effects) == 0 {
 		return false
 	}
-	n.schedEffects = append(n.schedEffects[:0], effects...)
+	n.schedEffects = append(n.schedEffects[:0], effects...) // Applying an effect may overwrite the scheduler's slice.
 	for _, e := range n.schedEffects {
 		n.schedulerEffect(e)
 	}
 	return true
 }
 
+// schedulerEffect routes one effect of the scheduler.
 func (n *Node) schedulerEffect(e scheduler.Effect) {
 	switch e.Kind {
 	case scheduler.Dispatch:
-		if p, ok := e.Task.Record.(*placement); ok {
-			n.placed(p, e.Lane)
+		if p, ok := e.Task.Record.(*placementGroup); ok {
+			n.groups.onPlaced(p, e.Lane)
 			return
 		}
 		t, w := taskOf(e.Task), workerOf(e.Lane.Worker())
-		if n.life.Dispatched(&t.Task, &w.Executor, e.Lane, n.now) {
-			n.execute(t, w, e.Lane.Number(), e.Lane.Devices().Append(nil))
+		if n.lifecycle.Dispatched(&t.Task, &w.Executor, e.Lane, n.loop.now()) {
+			n.dispatcher.execute(t, w, e.Lane.Number(), e.Lane.Devices().Append(nil))
 		}
-		n.carry()
+		n.loop.applyLifecycleEffects()
 	case scheduler.StartWorker:
 		if e.Worker.Env() == placementEnv {
-			n.sched.WorkerStarted(e.Worker, n.now) // no process is behind it
+			n.sched.WorkerStarted(e.Worker, n.loop.now()) // The worker that holds placement groups has no process.
 			return
 		}
-		n.startWorker(e.Worker)
+		n.workers.start(e.Worker)
 	case scheduler.StopWorker:
 		if e.Worker.Env() == placementEnv {
-			n.sched.WorkerGone(e.Worker, n.now)
+			n.sched.WorkerGone(e.Worker, n.loop.now())
 			return
 		}
-		n.stopWorker(e.Worker)
+		n.workers.stop(e.Worker)
 	case scheduler.Revoke:
 		if w, ok := e.Lane.Worker().Record.(*worker); ok {
 			w.revoking[e.Lane.Number()] = e.Lane
-			n.nudge(w, mobulav1.FrameKind_FRAME_KIND_REVOKE, &mobulav1.Revoke{Lane: e.Lane.Number()})
+			n.loop.sendAndSignal(w, mobulav1.FrameKind_FRAME_KIND_REVOKE, &mobulav1.Revoke{Lane: e.Lane.Number()})
 		}
-	case scheduler.Surplus:
-		n.offload(e.Class)
+	case scheduler.Spillback:
+		n.spillback.forwardExcess(e.Class)
 	case scheduler.Unplaceable:
-		n.placeless(e.Task)
-	case scheduler.HeldUp:
+		n.spillback.onUnplaceable(e.Task)
+	case scheduler.BlockedByReservations:
 		if e.Class != nil {
-			n.declineQueued(e.Class)
+			n.spillback.declineQueued(e.Class)
 		} else {
-			n.heldUp(e.Task)
+			n.jobs.warnBlocked(e.Task)
 		}
 	case scheduler.Infeasible:
 		t := taskOf(e.Task)
-		n.fail(t, &mobulav1.ErrorValue{
-			Kind:      mobulav1.ErrorKind_ERROR_KIND_UNSCHEDULABLE,
-			Message:   fmt.Sprintf("%s can never run in its placement group: %s", t.tmpl.name, n.reason(e.Task)),
-			Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
-			Hint:      "ask for less, or make the placement group with a larger bundle",
-		})
+		n.tasks.fail(t, t.tmpl.fitsNoBundle(n.jobs.infeasibleReason(e.Task)))
 	case scheduler.StartFailed:
 		t := taskOf(e.Task)
-		n.fail(t, n.notStarted(t))
+		n.spillback.onStartFailed(t, n.workers.startError(t))
 	case scheduler.WakeAt:
 		n.wakeAt(e.Time)
 	case scheduler.Warn:
-		n.log.Warn("many workers, because tasks wait for tasks that wait", "workers", e.Count)
+		n.log.Warn("many workers are running, because many tasks are blocked waiting for other tasks", "workers", e.Count)
 	default:
 		panic(fmt.Sprintf("invariant: scheduler effect %v", e.Kind))
 	}
 }
 
-// notStarted is the outcome of a task for which no process could be started.
-func (n *Node) notStarted(t *task) *mobulav1.ErrorValue {
-	e := &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_WORKER_START, Message: "unknown reason"}
-	if why := n.startErrors[t.tmpl.job.id]; why != nil {
-		e = proto.CloneOf(why)
-	}
-	e.Message = fmt.Sprintf("no worker process could be started for %s: %s", t.tmpl.name, e.GetMessage())
-	e.Execution = mobulav1.Execution_EXECUTION_NOT_EXECUTED
-	return e
-}
-
-// startFailed remembers why a worker of a job could not be started.
-func (n *Node) startFailed(j *job, err error) {
-	e := &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_WORKER_START, Message: err.Error()}
-	if r, ok := errors.AsType[*refusal](err); ok {
-		e = r.value
-	}
-	if z, ok := errors.AsType[*workerpool.ZygoteError](err); ok {
-		e.Message, e.Stack = z.Error(), stackOf(z.Reason)
-	}
-	if x, ok := errors.AsType[*startExitError](err); ok {
-		e.Stack = stackOf(x.reason)
-	}
-	n.startErrors[j.id] = e
-}
-
-// startExitError says that a process ended before it could be used.
-type startExitError struct{ reason workerpool.ExitReason }
-
-// Error is a sentence, with the process's last line.
-func (e *startExitError) Error() string {
-	if last := e.reason.LastLine(); last != "" && !strings.Contains(e.reason.String(), last) {
-		return e.reason.String() + ": " + last
-	}
-	return e.reason.String()
-}
-
-// stackOf is what explains the end of a process.
-func stackOf(r workerpool.ExitReason) string {
-	var b strings.Builder
-	for _, line := range r.LastLines {
-		b.WriteString(line)
-		b.WriteByte('\n')
-	}
-	return b.String()
-}
-
-// taskOf is the node's record of a scheduler's task.
-func taskOf(t *scheduler.Task) *task {
-	record, ok := t.Record.(*task)
-	if !ok {
-		panic(fmt.Sprintf("invariant: the record of a task is a %T", t.Record))
-	}
-	return record
-}
-
-// workerOf is the node's record of a scheduler's worker.
-func workerOf(w *scheduler.Worker) *worker {
-	record, ok := w.Record.(*worker)
-	if !ok {
-		panic(fmt.Sprintf("invariant: the record of a worker is a %T", w.Record))
-	}
-	return record
-}
-
-// reason says why a task can never run.
-func (n *Node) reason(t *scheduler.Task) string {
-	if short, ok := n.sched.Reason(t); ok {
-		return short.String()
-	}
-	return "its job has ended"
-}
-
-// wakeAt has the scheduler's clock tick at that time.
+// wakeAt sets the timer that calls tick at the given time on the node's clock.
 func (n *Node) wakeAt(at int64) {
-	n.wake.Reset(max(0, time.Duration(at-n.now)))
+	n.wake.Reset(max(0, time.Duration(at-n.loop.now())))
 }
 
-// tick is the timer of wakeAt.
+// tick tells the scheduler that time has passed.
 func (n *Node) tick() {
-	n.locked(func() { n.sched.Tick(n.now) })
+	n.loop.locked(func() { n.sched.Tick(n.loop.now()) })
+}
+
+// runControlEffects applies the effects that the control plane has for this node, until the node closes.
+func (n *Node) runControlEffects() {
+	retry := backoff.New(recordRetry, recordRetryMax)
+	for n.ctx.Err() == nil {
+		err := n.watchControlEffects(retry.Reset)
+		if n.ctx.Err() != nil {
+			return
+		}
+		if status.Code(err) != codes.FailedPrecondition { // That code means that the node is not registered yet.
+			n.log.Debug("stream of effects ended; opening it again", "error", err)
+		}
+		retry.Wait(n.ctx)
+	}
+}
+
+// watchControlEffects applies and acknowledges the effects of one stream, until the stream fails. It calls progress after each message.
+func (n *Node) watchControlEffects(progress func()) error {
+	stream, err := n.cfg.ControlPlane.WatchEffects(n.ctx, &mobulav1.WatchEffectsRequest{Node: n.nodeRef()})
+	if err != nil {
+		return err
+	}
+	for {
+		m, err := stream.Recv()
+		if err != nil {
+			return err
+		}
+		progress()
+		n.loop.locked(func() {
+			last := uint64(0)
+			for _, e := range m.GetEffects() {
+				n.controlEffect(e)
+				last = e.GetId()
+			}
+			n.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_AckEffects{AckEffects: &mobulav1.AckEffects{Node: n.nodeRef(), Through: last}}}, nil)
+		})
+	}
+}
+
+// controlEffect routes one effect of the control plane. The same effect may arrive more than once.
+func (n *Node) controlEffect(e *mobulav1.Effect) {
+	switch k := e.GetKind().(type) {
+	case *mobulav1.Effect_EndActor:
+		if len(k.EndActor.GetActorId()) != 16 {
+			return
+		}
+		if a := n.actors.get([16]byte(k.EndActor.GetActorId())); a != nil && a.Incarnation() == k.EndActor.GetIncarnation() {
+			n.actors.end(a, a.Identity().Stopped(k.EndActor.GetReason()), true)
+		}
+	case *mobulav1.Effect_EndJob:
+		if len(k.EndJob.GetJobId()) != 16 {
+			return
+		}
+		// Only the driver's node acts, because only it knows what outlives the driver. It then tells the other nodes.
+		if j := n.jobs.get([16]byte(k.EndJob.GetJobId())); j != nil && j.driver != nil && j.driverLink == nil {
+			j.driver.conn.Fail(errors.New("the control plane ended the job"))
+		}
+	case *mobulav1.Effect_Drain:
+		n.drainer.begin(k.Drain.GetReason())
+	}
 }

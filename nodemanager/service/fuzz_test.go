@@ -15,7 +15,7 @@ import (
 	"github.com/mobula-dev/mobula/internal/wire"
 )
 
-// Clients that send anything in any order. Whatever they do, the node goes on, others are served, and nothing is left when they are gone.
+// These tests cover clients that send any frames in any order. The node must keep serving other clients, and must keep no state after they leave.
 
 // script reads choices from a fuzzer's bytes; when they are used up every choice is 0.
 type script struct{ data []byte }
@@ -118,7 +118,7 @@ type running struct {
 	returns int
 }
 
-// state is what a client of the fuzzer has said and heard, so that most of what it says is allowed.
+// state records what a fuzzed client has sent and received, so that most of its frames are valid.
 type state struct {
 	sequence uint64
 	held     []id.Object
@@ -338,12 +338,12 @@ func (f *fuzzed) say(m message) {
 	select {
 	case <-f.acks:
 	case <-f.ended:
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		f.t.Fatalf("%s: the node does not answer", f.name)
 	}
 }
 
-// hear takes note of what the node has sent.
+// hear records the frames that the node has sent.
 func (f *fuzzed) hear() {
 	for {
 		select {
@@ -385,7 +385,7 @@ func (g *game) hire() {
 	}
 }
 
-// turn lets one client say something.
+// turn lets one client send a frame.
 func (g *game) turn() {
 	s := g.s
 	if len(g.workers) == 0 || s.choose(2) == 0 {
@@ -409,9 +409,9 @@ func (g *game) turn() {
 	}
 }
 
-// later has the node's clock tick as if much time had passed.
+// later advances the node's clock by a long time.
 func (g *game) later() {
-	g.locked(func(n *Node) { n.sched.Tick(n.now + int64(2*time.Hour)) })
+	g.locked(func(n *Node) { n.sched.Tick(n.loop.eventTime + int64(2*time.Hour)) })
 }
 
 // play runs a script against a node and checks that nothing is left.

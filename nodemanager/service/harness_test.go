@@ -3,10 +3,12 @@ package service
 import (
 	"context"
 	"fmt"
+	"github.com/mobula-dev/mobula/nodemanager/ownership"
 	"log/slog"
 	"net"
 	"os"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -22,10 +24,10 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// patience is how long a test waits for what must come.
-const patience = time.Minute
+// waitTimeout is how long a test waits for an event that must happen.
+const waitTimeout = time.Minute
 
-// world is a node whose control plane and workers a test plays, frame by frame.
+// world is a real node with a fake control plane and fake workers, which the test drives frame by frame.
 type world struct {
 	t       testing.TB
 	n       *Node
@@ -49,12 +51,16 @@ func open(t testing.TB, change ...func(*Config)) *world {
 		c(&cfg)
 	}
 	var err error
-	w.n, err = newNode(cfg, func(n *Node) (processes, error) { w.procs.serve(n); return w.procs, nil })
+	w.n, err = newNode(cfg, func(n *Node) (processes, error) {
+		checkAfterEvents(t, n)
+		w.procs.serve(n)
+		return w.procs, nil
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(w.close)
-	w.locked(func(n *Node) { n.limits.claim, n.limits.answer = patience, patience }) // a test that holds the control plane may take long
+	w.locked(func(n *Node) { n.limits.claim, n.limits.answer = waitTimeout, waitTimeout }) // a test that holds the control plane may take long
 	return w
 }
 
@@ -66,12 +72,12 @@ func (w *world) close() {
 }
 
 // locked calls f under the node's lock, as an event.
-func (w *world) locked(f func(n *Node)) { w.n.locked(func() { f(w.n) }) }
+func (w *world) locked(f func(n *Node)) { w.n.loop.locked(func() { f(w.n) }) }
 
 // await polls until unmet returns nothing, and fails with what it returned last.
 func await(t testing.TB, unmet func() string) {
 	t.Helper()
-	deadline := time.After(patience)
+	deadline := time.After(waitTimeout)
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
 	for {
@@ -81,16 +87,16 @@ func await(t testing.TB, unmet func() string) {
 		}
 		select {
 		case <-deadline:
-			t.Fatalf("waited %v: %s", patience, why)
+			t.Fatalf("waited %v: %s", waitTimeout, why)
 		case <-tick.C:
 		}
 	}
 }
 
-// leftovers says what a node still has; nothing when it is as it was in the beginning.
+// leftovers describes the state that a node still keeps. It is empty if the node is in its initial state.
 func leftovers(n *Node) string {
-	n.mu.Lock()
-	defer n.mu.Unlock()
+	n.loop.mu.Lock()
+	defer n.loop.mu.Unlock()
 	l := n.sched.Ledger()
 	for i := range l.Columns() {
 		if c := columnOf(i); l.Free(c) != l.Total(c) {
@@ -98,7 +104,7 @@ func leftovers(n *Node) string {
 		}
 	}
 	used := 0
-	for _, s := range n.handles.slots {
+	for _, s := range n.running.slots() {
 		if s.task != nil {
 			used++
 		}
@@ -108,8 +114,9 @@ func leftovers(n *Node) string {
 		what string
 		n    int
 	}{
-		{"objects", n.dir.Len()}, {"sessions", len(n.sessions)}, {"jobs", len(n.jobs)}, {"actors", len(n.actors)},
-		{"workers", len(n.workers)}, {"handles", used}, {"stored objects", store.Objects}, {"segments", store.Segments},
+		{"objects", n.dir.Len()}, {"sessions", len(n.loop.sessions)}, {"jobs", len(n.jobs.byID)}, {"actors", len(n.actors.byID)},
+		{"workers", len(n.workers.byID)}, {"handles", used}, {"stored objects", store.Objects}, {"segments", store.Segments},
+		{"tracked values", len(n.locations.byID)}, {"downloads", len(n.locations.downloads)},
 	}
 	for _, c := range counts {
 		if c.n != 0 {
@@ -118,8 +125,8 @@ func leftovers(n *Node) string {
 				sessions, internal := o.Holders()
 				why += fmt.Sprintf("; object %v, held by sessions %v and %d times by the node, value %v", o.ID, sessions, internal, o.Value())
 			}
-			for _, a := range n.actors {
-				why += fmt.Sprintf("; actor %s: %v, alias %v, no handles %v, its object is live %v, its creation is done %v", a, a.State(), a.alias != nil, a.Unreachable(), a.creation.first.Live(), a.creation.Done())
+			for _, a := range n.actors.byID {
+				why += fmt.Sprintf("; actor %s: %v, alias %v, no handles %v, its object is live %v, its creation is done %v", a, a.State(), a.route.alias != nil, a.Unreachable(), a.creation.first.Live(), a.creation.Done())
 			}
 			return why
 		}
@@ -135,8 +142,8 @@ func (w *world) quiescent() {
 
 // objects returns how many objects the node has.
 func (w *world) objects() int {
-	w.n.mu.Lock()
-	defer w.n.mu.Unlock()
+	w.n.loop.mu.Lock()
+	defer w.n.loop.mu.Unlock()
 	return w.n.dir.Len()
 }
 
@@ -162,7 +169,7 @@ func socketpair(t testing.TB) (a, b *net.UnixConn) {
 	return ends[0], ends[1]
 }
 
-// procs is the worker pool that a test plays. A process that the node stops or kills ends at once, unless it is stubborn.
+// procs is a fake worker pool. A process that the node stops or kills exits at once, unless stubborn is set.
 type procs struct {
 	t       testing.TB
 	n       *Node
@@ -175,7 +182,7 @@ type procs struct {
 	pid      int
 	refuse   error         // what Start returns
 	gate     chan struct{} // Start returns when it is closed; nil: at once
-	stubborn bool          // processes that are made do not end when they are asked to
+	stubborn bool          // new processes do not exit when they are asked to
 	closed   bool
 
 	preloads []string // what was to be preloaded; guarded by Node.mu
@@ -189,9 +196,10 @@ type proc struct {
 	secret    takeover.Secret
 	near, far *net.UnixConn
 	stubborn  bool
+	orphaned  atomic.Bool
 	ended     bool                       // guarded by procs.mu
 	orders    chan workerpool.ExitReason // what the node has asked for
-	nudges    chan struct{}              // has one when the node has sent a signal since it was emptied
+	signals   chan struct{}              // holds a value if the node has sent a signal since the last read
 }
 
 func newProcs(t testing.TB) *procs {
@@ -222,7 +230,7 @@ func (p *procs) Start(ctx context.Context, spec workerpool.Spec) (process, error
 		return nil, p.refuse
 	}
 	p.pid++
-	x := &proc{p: p, spec: spec, pid: p.pid, secret: takeover.NewSecret(), stubborn: p.stubborn, orders: make(chan workerpool.ExitReason, 16), nudges: make(chan struct{}, 1)}
+	x := &proc{p: p, spec: spec, pid: p.pid, secret: takeover.NewSecret(), stubborn: p.stubborn, orders: make(chan workerpool.ExitReason, 16), signals: make(chan struct{}, 1)}
 	x.near, x.far = socketpair(p.t)
 	p.all[spec.Worker] = x
 	gate := p.gate
@@ -283,13 +291,13 @@ func (p *procs) Close() error {
 	return nil
 }
 
-// exit ends the process: the node hears of it once.
+// exit ends the process and reports that to the node once.
 func (x *proc) exit(reason workerpool.ExitReason) {
 	x.exitUnread(reason)
 	_ = x.near.Close() // the node may have closed it
 }
 
-// exitUnread is exit while what the process has sent is still on its way.
+// exitUnread is like exit, but the frames that the process has sent are still in flight.
 func (x *proc) exitUnread(reason workerpool.ExitReason) {
 	x.p.mu.Lock()
 	defer x.p.mu.Unlock()
@@ -319,10 +327,13 @@ func (x *proc) Conn() *net.UnixConn { return x.near }
 // Served implements process.
 func (x *proc) Served() {}
 
-// Nudge implements process.
-func (x *proc) Nudge() {
+// Orphaned implements process.
+func (x *proc) Orphaned() bool { return x.orphaned.Load() }
+
+// Signal implements process.
+func (x *proc) Signal() {
 	select {
-	case x.nudges <- struct{}{}:
+	case x.signals <- struct{}{}:
 	default:
 	}
 }
@@ -336,5 +347,12 @@ func (p *procs) Preload(s workerpool.Spec) { p.preloads = append(p.preloads, s.P
 // Lease implements processes.
 func (*procs) Lease(time.Duration) func() { return func() {} }
 
-// CatchUp implements processes.
-func (*procs) CatchUp(id.Worker) {}
+// FlushOutput implements processes.
+func (*procs) FlushOutput(id.Worker) {}
+
+// bareNode returns a node that has its components and an object directory, but no scheduler, goroutines or workers.
+func bareNode() *Node {
+	n := &Node{shared: &shared{dir: ownership.New(ownership.Seed{})}}
+	n.wire(func() {})
+	return n
+}

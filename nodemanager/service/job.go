@@ -10,89 +10,130 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/spelling"
-	"github.com/mobula-dev/mobula/nodemanager/life"
+	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
+	"github.com/mobula-dev/mobula/nodemanager/ownertransfer"
+	"github.com/mobula-dev/mobula/nodemanager/reconstruction"
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 )
 
-// job is the work of one driver.
+// job is the work of one driver, as far as this node takes part in it. Each component that keeps data for a job has its own field.
 type job struct {
-	life.Job
-	id         id.Job
-	namespace  string
-	program    string
-	language   mobulav1.Language
-	driver     *session // nil when it has ended; that of a link when it is at another node
-	home       *link    // to the node of the driver; nil when that is this one
-	links      []*link  // to nodes that run tasks of the job, or are its home
-	seeking    seeking  // more of them
-	spreading  spreading
-	groups     map[string]id.Node           // that have made placement groups, by the ids of these
-	executable *os.File                     // from which Go workers are started
-	path       string                       // of the executable where there is no descriptor
-	digest     func() []byte                // of the executable, as other nodes know it; made when it is first asked for
-	envs       map[string]map[string]string // environments of tasks, by key
-	// environments are those of envs, and that of the job, for which something is to be set up, by the same keys.
-	environments map[string]*environment
-	workerArgs   []string
-	workingDir   string
-	env          map[string]string
-	functions    map[string]uint64 // what the driver's stubs call: name to fingerprint
-	schemas      keptSchemas
-	sched        *scheduler.Job
-	templates    map[string]*template
-	numbered     map[uint32]*template // the same by their numbers
-	started      int64                // wall clock, unix nanoseconds
-	staffed      bool                 // workers were started ahead of need, after the first task
-	answered     bool                 // a task has succeeded: what speeds up later workers no longer competes with the first result
-	told         map[string]bool      // demands of which the driver knows that no node can meet them
+	lifecycle.Job
+	id        id.Job
+	namespace string
+	program   string
+	language  mobulav1.Language
+	started   int64 // wall clock, in Unix nanoseconds
+	ownsNode  bool  // the node exits when the job ends
+	sched     *scheduler.Job
 
-	bytes    uint64              // of specs and inline values
-	lineage  int                 // bytes of specs that are kept to make lost results again
-	turn     uint64              // of the last task of which one was kept
-	wills    map[id.Object]*will // of a guest; they count as lineage
-	tasks    int
-	errands  int // those of the tasks that are here for other nodes
-	maxTasks int
-	starved  []*session // waiting for room in the budget
-	ownsNode bool       // the node ends with it
+	driver     *session   // nil after the driver has exited; the session of driverLink if the driver is on another node
+	driverLink *link      // leads to the driver's node, possibly through other nodes; nil on the driver's node
+	driverNode driverNode // the driver's node, if that is another node
+	links      []*link    // the links to all nodes that take part in the job
+
+	code      jobCode
+	budget    jobBudget
+	workers   jobWorkers
+	templates jobTemplates
+	spillback jobSpillback
+	lineage   jobLineage
+	groups    map[string]id.Node // the owners of placement groups on other nodes, by group id
+	warned    map[string]bool    // the demands about which the driver has been warned
+}
+
+// jobCode describes the program of a job.
+type jobCode struct {
+	executable *os.File          // Go workers are started from this file
+	path       string            // the path of the executable, on systems that cannot pass a descriptor
+	digest     func() []byte     // the hash by which other nodes know the executable; computed on first use
+	functions  map[string]uint64 // the fingerprints of the functions that the driver's stubs call, by name
+	schemas    keptSchemas
+	shipped    shippedCode
+}
+
+// jobBudget counts what a job has queued on this node. Its clients get no credit while the budget is used up.
+type jobBudget struct {
+	bytes         uint64 // the size of task specs and inline values
+	tasks         int    // unfinished tasks
+	forwardedHere int    // the unfinished tasks that other nodes have forwarded to this node
+	maxTasks      int
+	starved       []*session // sessions that wait for room in the budget
+}
+
+// jobWorkers says how the workers of a job are started.
+type jobWorkers struct {
+	args         []string
+	dir          string // where workers start on this node
+	driverDir    string // the driver's working directory, which may not exist on this node
+	env          map[string]string
+	envs         map[string]map[string]string // the variables that templates add to env, by environment key
+	environments map[string]*environment      // the runtime environments that must be set up, by the same keys
+	prestarted   bool                         // the job's first task has caused more workers to start
+	preloaded    bool                         // a task has succeeded, so preloading no longer delays the first result
+}
+
+// jobTemplates indexes the templates of a job.
+type jobTemplates struct {
+	byKey    map[string]*template
+	byNumber map[uint32]*template
+}
+
+// jobSpillback is what a job knows about other nodes that could run its tasks.
+type jobSpillback struct {
+	selection nodeSelection
+	spread    spreadState
+}
+
+// jobLineage is what a job keeps in order to reconstruct lost objects.
+type jobLineage struct {
+	reconstruction.Job
+	records ownertransfer.Records // empty on the driver's node
+	direct  *link                 // the link to the driver's node over which refs were last sent, if that was not the driver link
 }
 
 // String names the job for people.
 func (j *job) String() string { return j.id.String() }
 
-func (j *job) charge(n int) { j.bytes += uint64(n) }
-func (j *job) refund(n int) { j.bytes -= uint64(n) }
+// charge adds the size of a spec or an inline value to the job's budget.
+func (j *job) charge(n int) { j.budget.bytes += uint64(n) }
 
-// count adds to the tasks that have not ended.
+// refund reverses charge.
+func (j *job) refund(n int) { j.budget.bytes -= uint64(n) }
+
+// count adds by to the number of unfinished tasks.
 func (j *job) count(t *task, by int) {
-	j.tasks += by
-	if t.errand() {
-		j.errands += by
+	j.budget.tasks += by
+	if t.forwardedHere() {
+		j.budget.forwardedHere += by
 	}
 }
 
-// full reports whether the job may not queue more for now.
-func (j *job) full() bool { return j.bytes >= j.MaxBytes || j.tasks >= j.maxTasks }
+// full reports whether the job's budget is used up.
+func (j *job) full() bool { return j.budget.bytes >= j.MaxBytes || j.budget.tasks >= j.budget.maxTasks }
 
-// notServed says why the job's workers do not serve a template's function, or nothing.
+// notServed says why the job's workers cannot run a template's function. It returns "" if they can.
 func (j *job) notServed(t *template) string {
 	if t.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD && t.frame.GetFingerprint() == 0 {
-		return "" // of a class of which the caller knows the name alone, and maybe not the language: the actor's process says whether it has the method
+		return "" // The caller knows only the name of the class. The actor's process checks whether it has the method.
+	}
+	if t.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD && t.frame.GetContract() != "" {
+		return "" // The actor's process compares the signatures, and its error can show both.
 	}
 	if t.language != j.language {
-		return j.notSpoken(t)
+		return j.unsupportedLanguage(t)
 	}
-	if t.frame.GetExecutable() != "" { // of another program than the driver's
-		return j.notSpoken(t)
+	if t.frame.GetExecutable() != "" { // The function is in another program than the driver's.
+		return j.unsupportedLanguage(t)
 	}
 	if t.language != mobulav1.Language_LANGUAGE_GO {
-		return "" // its code comes with it, or the worker looks for it by its name
+		return "" // The template carries the code, or the worker imports the function by name.
 	}
-	fingerprint, ok := j.functions[t.name]
+	fingerprint, ok := j.code.functions[t.name]
 	switch {
 	case !ok:
 		why := fmt.Sprintf("function %s is not known: no generated code registers it in this program; run go generate and import its package", t.name)
-		if near := spelling.NearestFunction(t.name, slices.Sorted(maps.Keys(j.functions))); near != "" {
+		if near := spelling.NearestFunction(t.name, slices.Sorted(maps.Keys(j.code.functions))); near != "" {
 			why += ", or did you mean " + near + "?"
 		}
 		return why
@@ -103,7 +144,7 @@ func (j *job) notServed(t *template) string {
 	}
 }
 
-// sortedTemplates returns the templates of a job in the order in which they came.
+// sortedTemplates returns the templates of a job in the order of their registration.
 func (j *job) sortedTemplates() []*template {
-	return slices.SortedFunc(maps.Values(j.templates), func(a, b *template) int { return cmp.Compare(a.number, b.number) })
+	return slices.SortedFunc(maps.Values(j.templates.byKey), func(a, b *template) int { return cmp.Compare(a.number, b.number) })
 }

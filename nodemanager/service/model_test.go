@@ -6,23 +6,23 @@ import (
 	"strings"
 )
 
-// A model of how nodes hold each other's objects (docs/protocol.md, section 9): what abroad.go, errand.go and results.go decide, without bytes, credit and
-// scheduling. This file has the rules; modelcheck_test.go has what can happen and what must not, and goes through all of it; modelplay_test.go has real nodes do
-// the same.
+// This is a model of reference counting between nodes (docs/protocol.md, section 9). It covers the decisions of remote.go, spillback.go and objects.go, but
+// not bytes, credit or scheduling. This file has the rules. model_check_test.go lists the possible events and the invariants, and explores all states.
+// model_replay_test.go replays the same events on real nodes.
 //
-// Node 0 is that of the driver, and has a link with each other one. On every node one client stands for all processes: it may use what it holds, what the tasks
-// that run there were given, and what is inside the values of these. A model is one state of everything. It is a value without pointers: to try something is to
-// copy it, and two states are the same when they are equal.
+// Node 0 is the driver's node and has a link to every other node. On each node, one client represents all processes. It may use the objects that it holds,
+// the arguments of the node's tasks, and the refs inside their values. A model is one state of the whole system. It has no pointers, so the checker can
+// copy it to try an event, and can compare two states with ==.
 //
-// A node does its work in turns, as the real one does under its lock: it handles the frames that one read brought, or what its client wants, then tells other
-// nodes of the objects that nobody needs any more. The methods of turn are called like those of Node where they decide the same: find, hold(Abroad),
-// leave(Abroad), want, adopt.
+// A node works in turns, as the real node does under its lock. In a turn it handles the frames of one read, or one request of its client. It then
+// releases the remote objects that are no longer needed. The methods find, hold, release, requestFromOwner and adopt of turn model the methods of
+// objectTable and remoteObjects that make the same decisions.
 
 const (
 	modelNodes   = 3
 	modelObjects = 3
 	modelTasks   = 2
-	modelWire    = 4 // frames on their way in one direction; states with more are not looked at
+	modelWire    = 4 // the maximum of frames in flight in one direction; states with more are not explored
 )
 
 // objects is a set of objects, nodes one of nodes.
@@ -32,7 +32,8 @@ type (
 )
 
 func (s objects) has(o uint8) bool { return s>>o&1 != 0 }
-func (s nodes) has(n uint8) bool   { return s>>n&1 != 0 }
+
+func (s nodes) has(n uint8) bool { return s>>n&1 != 0 }
 
 // each yields the members.
 func (s objects) each(yield func(uint8) bool) {
@@ -45,31 +46,31 @@ func (s objects) each(yield func(uint8) bool) {
 
 // modelObject is what a node knows of an object.
 type modelObject struct {
-	live    bool
-	foreign bool // another node makes it
-	known   bool // it has its outcome
-	lost    bool // which is an error
-	sought  bool // its owner was asked for it, or says it unasked
-	waits   bool // the client has asked for it
-	refs    objects
-	client  uint8 // holds of the node's client
-	peers   [modelNodes]uint8
-	asked   nodes // that will be told the outcome, this one for its client
+	live     bool
+	borrowed bool // another node produces the object
+	known    bool // it has its outcome
+	lost     bool // which is an error
+	sought   bool // the object was requested from its owner, or the owner sends it without a request
+	waits    bool // the client has asked for it
+	refs     objects
+	client   uint8 // holds of the node's client
+	peers    [modelNodes]uint8
+	asked    nodes // that will be told the outcome, this one for its client
 
-	// What the node knows of the object's owner. It outlives the object until the frames that came together are dealt with.
-	abroad bool
-	held   bool
-	owner  uint8
+	// These fields describe the object's owner. They outlive the object until all frames of the same read are handled.
+	tracked bool
+	held    bool
+	owner   uint8
 }
 
 // phase is how far a task is, for the node that submitted it.
 type phase uint8
 
 const (
-	unused  phase = iota
-	queued        // it waits for its arguments, or for room
-	away          // another node has it
-	forgone       // its outcome was given up, and another node may still run it
+	unused    phase = iota
+	queued          // it waits for its arguments, or for room
+	forwarded       // another node runs the task
+	abandoned       // the owner no longer wants the outcome, but another node may still run the task
 	over
 )
 
@@ -134,26 +135,26 @@ func (m *model) wire(from, to uint8) *wireOf {
 	return &m.wires[1][from]
 }
 
-// flaw is a rule that the nodes of a model do not keep, to show that the checker finds out.
+// flaw is a rule that the model's nodes break on purpose, to show that the checker detects it.
 type flaw uint8
 
 const (
-	sound          flaw = iota
-	holdsNothing        // who sees a ref for the first time does not hold it
-	releasesEarly       // who gets a result gives it back before it holds what is inside
-	lendsNothing        // who submits a task lets go of its arguments once they are sent
-	forgetsForgone      // who has given a task up does not give back its result
-	dropsForgone        // who gives a task up lets go at once of what it reads
-	neverReleases       // who lets go of an object does not say so
-	waitsForOther       // who waits for an object is forgotten when the task comes that makes it
+	sound            flaw = iota
+	holdsNothing          // a node does not hold a ref that it sees for the first time
+	releasesEarly         // a node releases a result before it holds the refs inside
+	lendsNothing          // the owner releases a task's arguments as soon as they are sent
+	forgetsAbandoned      // the owner does not release the result of an abandoned task
+	dropsAbandoned        // the owner releases the arguments of an abandoned task at once
+	neverReleases         // a node drops an object without sending a Release
+	waitsForOther         // a waiter is forgotten when the task that produces its object arrives
 	// These take three objects to show.
 	keepsLent     // an argument goes back to its owner without its value
-	confusesFreed // an object that comes while it goes is taken for the one that went
-	holdsTwice    // who sees a ref again holds it again
+	confusesFreed // an object that arrives again while it is being freed is confused with the freed one
+	holdsTwice    // a node takes another hold each time that it sees a ref
 	flaws
 )
 
-// turn is one node's work on the frames that came together, or on what its client wants.
+// turn is one node's work on the frames of one read, or on one request of its client.
 type turn struct {
 	*model
 	flaw  flaw
@@ -163,7 +164,7 @@ type turn struct {
 	wrong string // the first thing that must not happen
 }
 
-// letter is what other nodes are told at the end of a turn: the outcome of a task or of an object, or that an object has gone, whoever owned it.
+// letter is a message that is sent at the end of a turn. It has the outcome of a task or of an object, or reports that an object was freed.
 type letter struct {
 	frame
 	to uint8
@@ -190,7 +191,7 @@ func (t *turn) send(to uint8, f frame) {
 // needed reports whether anything at the node holds an object.
 func (t *turn) needed(o uint8) bool {
 	x := t.at(o)
-	if x.client > 0 || x.peers != [modelNodes]uint8{} || !x.known && !x.foreign {
+	if x.client > 0 || x.peers != [modelNodes]uint8{} || !x.known && !x.borrowed {
 		return true
 	}
 	for i := range t.objects[t.node] {
@@ -215,10 +216,10 @@ func (t *turn) lends(p phase) bool {
 	switch p {
 	case queued:
 		return true
-	case away:
+	case forwarded:
 		return t.flaw != lendsNothing
-	case forgone:
-		return t.flaw != dropsForgone
+	case abandoned:
+		return t.flaw != dropsAbandoned
 	case unused, over:
 	}
 	return false
@@ -233,14 +234,14 @@ func (t *turn) drop() {
 			if !x.live || t.needed(i) {
 				continue
 			}
-			*x = modelObject{abroad: x.abroad, held: x.held, owner: x.owner}
+			*x = modelObject{tracked: x.tracked, held: x.held, owner: x.owner}
 			t.later = append(t.later, letter{frame: frame{kind: releaseFrame, id: i}})
 			again = true
 		}
 	}
 }
 
-// end tells other nodes what they are to know, in the order in which it came about.
+// end sends the turn's messages in the order in which they arose.
 func (t *turn) end() {
 	t.drop()
 	for len(t.later) > 0 {
@@ -250,7 +251,7 @@ func (t *turn) end() {
 		case l.kind != releaseFrame:
 			t.send(l.to, l.frame)
 		case !t.at(l.id).live || t.flaw == confusesFreed: // else it has come again
-			t.leave(l.id)
+			t.release(l.id)
 		}
 		if l.kind == outcomeFrame && l.refs == 0 {
 			t.at(t.tasks[l.id].result).peers[l.to]-- // the other node has all of it
@@ -259,7 +260,7 @@ func (t *turn) end() {
 	}
 }
 
-// hold is holdAbroad.
+// hold models remoteObjects.hold.
 func (t *turn) hold(o uint8) {
 	if x := t.at(o); !x.held && t.flaw != holdsNothing {
 		x.held = true
@@ -267,20 +268,20 @@ func (t *turn) hold(o uint8) {
 	}
 }
 
-// leave is leaveAbroad.
-func (t *turn) leave(o uint8) {
+// release models remoteObjects.release.
+func (t *turn) release(o uint8) {
 	x := t.at(o)
 	if x.held && t.flaw != neverReleases {
 		t.send(x.owner, frame{kind: releaseFrame, id: o})
 	}
-	x.abroad, x.held, x.owner = false, false, 0
+	x.tracked, x.held, x.owner = false, false, 0
 }
 
 // find is what a node does with a ref that another one sends.
 func (t *turn) find(from, o uint8, lent bool) {
 	x := t.at(o)
 	if x.live {
-		if t.flaw == holdsTwice && x.abroad {
+		if t.flaw == holdsTwice && x.tracked {
 			t.send(x.owner, frame{kind: holdFrame, id: o})
 		}
 		return
@@ -291,17 +292,17 @@ func (t *turn) find(from, o uint8, lent bool) {
 	if !x.held {
 		x.owner = from
 	}
-	x.live, x.foreign, x.abroad, x.sought = true, true, true, lent
+	x.live, x.borrowed, x.tracked, x.sought = true, true, true, lent
 	if !lent {
 		t.hold(o)
 	}
 }
 
-// want asks the owner of an object for its outcome.
-func (t *turn) want(o uint8) {
-	if x := t.at(o); x.foreign && !x.known && !x.sought {
+// requestFromOwner asks the owner of an object for its outcome.
+func (t *turn) requestFromOwner(o uint8) {
+	if x := t.at(o); x.borrowed && !x.known && !x.sought {
 		x.sought = true
-		if !x.abroad {
+		if !x.tracked {
 			t.violates("node %d does not know who has object %d", t.node, o)
 			return
 		}
@@ -350,7 +351,7 @@ func (t *turn) receive(from uint8, f frame) {
 func (t *turn) hear(from uint8, f frame, x *modelObject) {
 	switch f.kind {
 	case valueFrame, errorFrame:
-		if x.live && x.foreign && !x.known {
+		if x.live && x.borrowed && !x.known {
 			for r := range f.refs.each {
 				t.find(from, r, false)
 			}
@@ -375,7 +376,7 @@ func (t *turn) hear(from uint8, f frame, x *modelObject) {
 		case x.known:
 			t.later = append(t.later, letter{t.news(f.id), from})
 		default:
-			t.want(f.id)
+			t.requestFromOwner(f.id)
 			x.asked |= 1 << from
 		}
 	default:
@@ -396,23 +397,23 @@ func (t *turn) begin(k *modelTask) {
 	k.there = true
 }
 
-// adopt enters the result of a task that another node has sent. Somebody here may wait for it already: now it is made here.
+// adopt registers the result of a forwarded task. A client may already wait for that object, which this node now produces.
 func (t *turn) adopt(o uint8) {
 	x := t.at(o)
 	if t.flaw == waitsForOther {
 		x.asked = 0
 	}
-	t.leave(o)
-	x.live, x.foreign, x.sought = true, false, false
+	t.release(o)
+	x.live, x.borrowed, x.sought = true, false, false
 }
 
 // submit sends a task to the node that runs it, with the values of its arguments.
 func (t *turn) submit(number uint8) {
 	k := &t.tasks[number]
-	k.phase = away
+	k.phase = forwarded
 	t.send(k.at, frame{kind: submitFrame, id: number})
 	for o := range k.args.each {
-		if x := t.at(o); !x.abroad || x.owner != k.at || !x.held && t.flaw != keepsLent {
+		if x := t.at(o); !x.tracked || x.owner != k.at || !x.held && t.flaw != keepsLent {
 			t.send(k.at, t.news(o))
 		}
 	}
@@ -423,16 +424,16 @@ func (t *turn) finish(number uint8, refs objects) {
 	k := &t.tasks[number]
 	t.resolve(k.result, refs, false)
 	k.there = false
-	if k.phase == away || k.phase == forgone {
+	if k.phase == forwarded || k.phase == abandoned {
 		t.later = append(t.later, letter{frame{kind: outcomeFrame, id: number, refs: refs}, k.from})
 	}
 }
 
-// outcome takes that of a task from the node that has run it.
+// outcome receives a task's outcome from the node that ran it.
 func (t *turn) outcome(k *modelTask, f frame) {
 	back := frame{kind: releaseFrame, id: k.result}
-	if k.phase == forgone {
-		if f.refs != 0 && t.flaw != forgetsForgone {
+	if k.phase == abandoned {
+		if f.refs != 0 && t.flaw != forgetsAbandoned {
 			t.send(k.at, back)
 		}
 		k.phase = over
@@ -458,17 +459,17 @@ func (t *turn) lose(other uint8) {
 		case k.from == other:
 			k.phase = over // it may still run here
 		case k.at != other:
-		case k.phase == away:
+		case k.phase == forwarded:
 			k.phase, k.there = queued, false // it runs again
-		case k.phase == forgone:
+		case k.phase == abandoned:
 			k.phase, k.there = over, false
 		}
 	}
 	for o := range t.made {
 		x := t.at(o)
 		x.peers[other], x.asked = 0, x.asked&^(1<<other)
-		if x.abroad && x.owner == other {
-			x.abroad, x.held = false, false
+		if x.tracked && x.owner == other {
+			x.tracked, x.held = false, false
 			if x.live && !x.known {
 				t.resolve(o, 0, true)
 			}

@@ -9,13 +9,13 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// decision says where an option is accepted and, because none is ignored, what honours it. A kind that is not named refuses it.
+// decision says where an option is accepted and what implements it, because no option is ignored. A kind that is not listed refuses the option.
 type decision struct {
 	set     func(*mobulav1.Options)
 	honours map[mobulav1.TemplateKind]string
 }
 
-// Who honours what is accepted, in words and by the test that shows it.
+// This table names the code that implements each accepted option, and the test that shows it.
 func decisions() map[protoreflect.Name]decision {
 	one, some := int64(unit), int32(2)
 	f, a, m := aFunction, anActor, aMethod
@@ -33,10 +33,10 @@ func decisions() map[protoreflect.Name]decision {
 			by{f: "TestAUsersErrorIsRetriedAsTheOptionsSay", m: "TestARetriedUsersErrorOfACallComesFirst"}},
 		"retry_exception_names": {func(o *mobulav1.Options) { o.RetryExceptions, o.RetryExceptionNames = true, []string{"x"} },
 			by{f: "TestAUsersErrorIsRetriedAsTheOptionsSay", m: "TestARetriedUsersErrorOfACallComesFirst"}},
-		"max_restarts":      {func(o *mobulav1.Options) { o.MaxRestarts = &some }, by{a: "TestARestartedActorIsMadeAnewAndRepeatsNoCall"}},
+		"max_restarts":      {func(o *mobulav1.Options) { o.MaxRestarts = &some }, by{a: "TestARestartedActorRunsItsConstructorAndRepeatsNoCall"}},
 		"max_task_retries":  {func(o *mobulav1.Options) { o.MaxTaskRetries = &some }, by{a: "callActor: the default of its methods", m: "TestCallsWithRetriesRunAgainInTheirOrder"}},
 		"max_pending_calls": {func(o *mobulav1.Options) { o.MaxPendingCalls = &some }, by{a: "TestPendingCallsAreLimited"}},
-		"max_concurrency":   {func(o *mobulav1.Options) { o.MaxConcurrency = 2 }, by{a: "the worker; TestActorsLendTheirCPUWhileAllTheirCallsWait"}},
+		"max_concurrency":   {func(o *mobulav1.Options) { o.MaxConcurrency = 2 }, by{a: "the worker; TestActorsReleaseTheirCPUWhileAllTheirCallsAreBlocked"}},
 		"allow_out_of_order_execution": {func(o *mobulav1.Options) { o.AllowOutOfOrderExecution = true },
 			by{a: "TestOutOfOrderCallsDoNotWaitForEachOther"}},
 		"lifetime":      {func(o *mobulav1.Options) { o.Lifetime = mobulav1.Lifetime_LIFETIME_NON_DETACHED }, by{f: "it is the default", a: "it is the default", m: "it is the default"}},
@@ -56,19 +56,19 @@ func decisions() map[protoreflect.Name]decision {
 		"scheduling_strategy": {func(o *mobulav1.Options) { o.SchedulingStrategy = new(mobulav1.SchedulingStrategy) },
 			by{f: "TestNodesAreChosenByIDAndLabels", a: "TestNodesAreChosenByIDAndLabels"}},
 		"streaming": {func(o *mobulav1.Options) { o.Streaming = true },
-			by{f: "TestItemsOfAStreamComeWhileItsTaskRuns", m: "TestItemsOfAStreamComeWhileItsTaskRuns"}},
+			by{f: "TestItemsArriveWhileTheirTaskRuns", m: "TestItemsArriveWhileTheirTaskRuns"}},
 		"generator_backpressure": {func(o *mobulav1.Options) { o.Streaming, o.GeneratorBackpressure = true, 1 },
 			by{f: "TestTheProducerIsToldWhatWasRead", m: "TestTheProducerIsToldWhatWasRead"}},
 		"max_calls":           {set: func(o *mobulav1.Options) { o.MaxCalls = 1 }},
-		"concurrency_groups":  {set: func(o *mobulav1.Options) { o.ConcurrencyGroups = map[string]int32{"io": 2} }},
-		"concurrency_group":   {set: func(o *mobulav1.Options) { o.ConcurrencyGroup = "io" }},
+		"concurrency_groups":  {func(o *mobulav1.Options) { o.ConcurrencyGroups = map[string]int32{"io": 2} }, by{a: "the worker"}},
+		"concurrency_group":   {func(o *mobulav1.Options) { o.ConcurrencyGroup = "io" }, by{m: "the worker"}},
 		"runtime_env":         {set: func(o *mobulav1.Options) { o.RuntimeEnv = "{}" }},
 		"tensor_transport":    {set: func(o *mobulav1.Options) { o.TensorTransport = true }},
 		"object_store_memory": {set: func(o *mobulav1.Options) { o.ObjectStoreMemory = 1 }},
 	}
 }
 
-// A new field of Options fails this test until it was decided what becomes of it.
+// A new field of Options fails this test until it has a decision.
 func TestEveryOptionIsHonouredOrRefused(t *testing.T) {
 	t.Parallel()
 	w := open(t)
@@ -113,9 +113,12 @@ func (w *world) refusalIn(t *testing.T, language mobulav1.Language, kind mobulav
 	}
 	refused := ""
 	w.locked(func(n *Node) {
-		j := &job{language: language, templates: make(map[string]*template), numbered: make(map[uint32]*template), envs: make(map[string]map[string]string),
-			functions: map[string]uint64{"f": 7}, sched: n.sched.NewJob(nil)}
-		if e := n.intern(&session{job: j}, m).refused; e != nil {
+		j := &job{
+			language: language, sched: n.sched.NewJob(nil), code: jobCode{functions: map[string]uint64{"f": 7}},
+			templates: jobTemplates{byKey: make(map[string]*template), byNumber: make(map[uint32]*template)},
+			workers:   jobWorkers{envs: make(map[string]map[string]string)},
+		}
+		if e := n.templates.intern(&session{job: j}, m).refused; e != nil {
 			if e.GetKind() != mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT || e.GetExecution() != notExecuted {
 				t.Errorf("%v", e)
 			}

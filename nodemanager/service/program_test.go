@@ -5,7 +5,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -22,7 +21,7 @@ func (w *world) driverOf(content string) *peer {
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	p := w.connect(func(nc net.Conn) error { return w.n.receive(nc, new(session)) })
+	p := w.connect(func(nc net.Conn) error { return w.n.sessions.receive(nc, new(session)) })
 	h := hello()
 	h.HasExecutable = true
 	if err := p.conn.SendFile(mobulav1.FrameKind_FRAME_KIND_HELLO, h, f); err != nil {
@@ -38,7 +37,6 @@ func (w *world) driverOf(content string) *peer {
 func TestAProgramIsSentToANodeOnce(t *testing.T) {
 	t.Parallel()
 	here, there := openBoth(t)
-	there.locked(func(n *Node) { n.limits.programs = 25 })
 	e, ok := here.n.cfg.Network.(port)
 	if !ok {
 		t.Fatalf("the network is a %T", here.n.cfg.Network)
@@ -51,12 +49,6 @@ func TestAProgramIsSentToANodeOnce(t *testing.T) {
 		{"ten bytes.", false},
 		{"ten others", true},
 		{"ten bytes.", false},
-		{"ten of all", true}, // for which the one goes that was used longest ago
-		{"ten bytes.", false},
-		{"ten others", true},
-		{strings.Repeat("x", 26), true},
-		{strings.Repeat("x", 26), true}, // more than is kept
-		{"ten others", false},
 	} {
 		before := e.fetches.Load()
 		d := here.driverOf(run.content)

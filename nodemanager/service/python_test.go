@@ -31,7 +31,7 @@ func (w *world) pythonWorker() *peer {
 	return w.workerIn(mobulav1.Language_LANGUAGE_PYTHON)
 }
 
-// workerIn has the next process take over as a worker of a language whose functions come by name.
+// workerIn makes the next process take over as a worker of a language whose functions are called by name.
 func (w *world) workerIn(language mobulav1.Language) *peer {
 	w.t.Helper()
 	x := w.process()
@@ -46,13 +46,13 @@ func (w *world) workerIn(language mobulav1.Language) *peer {
 // inPython makes a template one of Python.
 func inPython(m *mobulav1.Template) { m.Language, m.Fingerprint = mobulav1.Language_LANGUAGE_PYTHON, 0 }
 
-// nudged waits for a signal of the node to the worker.
-func (p *peer) nudged() {
+// signalled waits until the node signals the worker.
+func (p *peer) signalled() {
 	p.t.Helper()
 	select {
-	case <-p.process.nudges:
-	case <-time.After(patience):
-		p.t.Fatal("the node does not nudge the worker")
+	case <-p.process.signals:
+	case <-time.After(waitTimeout):
+		p.t.Fatal("the node does not signal the worker")
 	}
 }
 
@@ -98,7 +98,7 @@ func TestLargePackagesAreLoadedOnceTheFirstResultIsThere(t *testing.T) {
 func TestAPythonDriverNamesItsInterpreter(t *testing.T) {
 	t.Parallel()
 	w := open(t)
-	p := w.connect(func(nc net.Conn) error { return w.n.receive(nc, new(session)) })
+	p := w.connect(func(nc net.Conn) error { return w.n.sessions.receive(nc, new(session)) })
 	h := hello()
 	h.Language = mobulav1.Language_LANGUAGE_PYTHON
 	p.send(h)
@@ -138,7 +138,7 @@ func TestATemplateWhoseCodeIsLostIsRefused(t *testing.T) {
 	}
 }
 
-func TestAPythonWorkerIsNudgedToSeeACancellation(t *testing.T) {
+func TestAPythonWorkerIsSignalledToSeeACancellation(t *testing.T) {
 	t.Parallel()
 	w := open(t)
 	d, wk := w.pythonDriver()
@@ -148,7 +148,7 @@ func TestAPythonWorkerIsNudgedToSeeACancellation(t *testing.T) {
 	if got := expect[*mobulav1.CancelTask](wk); got.GetHandle() != e.GetHandle() {
 		t.Error(got)
 	}
-	wk.nudged()
+	wk.signalled()
 	wk.failed(e)
 	d.failure(c, cancelled)
 }
@@ -165,7 +165,7 @@ func TestACancelledCallOfAPythonActorIsTheWorkersToDecide(t *testing.T) {
 	e, f := wk.executes(c), wk.executes(behind)
 	d.cancel(c, true) // force is for tasks: an actor is killed by name
 	expect[*mobulav1.CancelTask](wk)
-	wk.nudged()
+	wk.signalled()
 	wk.done(e, "all the same")
 	if got := d.result(c, 0); got != "all the same" {
 		t.Error(got)
@@ -202,7 +202,7 @@ func TestAWorkerThatLeavesLosesNothing(t *testing.T) {
 	}
 }
 
-// A process that knows an id of another job's, from wherever, may not use it: its release is passed over, as its Hold was.
+// A process may not use an object of another job, even if it knows the id. Its Release is ignored, as its Hold was.
 func TestAReleaseOfWhatCouldNotBeHeldIsPassedOver(t *testing.T) {
 	t.Parallel()
 	w := open(t)
@@ -236,7 +236,7 @@ func TestResolvedArgumentsCanBeHeld(t *testing.T) {
 	}
 }
 
-func TestConcurrencyGroupsCountWhenCPUsAreLent(t *testing.T) {
+func TestConcurrencyGroupsCountWhenCPUsAreReleased(t *testing.T) {
 	t.Parallel()
 	a := &actor{tmpl: &template{options: &mobulav1.Options{MaxConcurrency: 3, ConcurrencyGroups: map[string]int32{"io": 2, "cpu": 4}}}}
 	if got := a.tmpl.capacity(); got != 9 {
@@ -279,14 +279,12 @@ func TestATypeOfAcceleratorIsAResource(t *testing.T) {
 	d.result(c, 0)
 }
 
-// What only Python's workers honour is accepted of Python and of nobody else.
+// Options that only Python workers implement are accepted only for Python.
 func TestPythonHonoursMoreOptions(t *testing.T) {
 	t.Parallel()
 	w := open(t)
 	for name, change := range map[string]func(*mobulav1.Template){
 		"max_calls": options(func(o *mobulav1.Options) { o.MaxCalls = 1 }),
-		"a group":   func(m *mobulav1.Template) { m.Kind, m.Options.ConcurrencyGroup = aMethod, "io" },
-		"groups":    func(m *mobulav1.Template) { m.Kind, m.Options.ConcurrencyGroups = anActor, map[string]int32{"io": 2} },
 	} {
 		if w.refusalOf(t, aFunction, change) == "" {
 			t.Errorf("%s of Go is accepted", name)

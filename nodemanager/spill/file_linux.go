@@ -6,27 +6,29 @@ import (
 	"os"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/mobula-dev/mobula/internal/descriptor"
 )
 
-// nameless makes a file without a name.
-func nameless(dir string) (*os.File, error) {
+// createUnnamed creates a file without a name.
+func createUnnamed(dir string) (*os.File, error) {
 	fd, err := unix.Open(dir, unix.O_TMPFILE|unix.O_RDWR|unix.O_CLOEXEC, 0o600)
-	if err != nil { // a file system that cannot
-		return named(dir)
+	if err != nil { // the file system may not support O_TMPFILE
+		return createAndUnlink(dir)
 	}
 	return os.NewFile(uintptr(fd), dir+"/values"), nil
 }
 
-// again opens a file that may have no name.
-func again(f *os.File, flag int) (*os.File, error) {
-	return os.OpenFile(fmt.Sprintf("/proc/self/fd/%d", f.Fd()), flag, 0)
+// reopen opens a file again with other flags. The file need not have a name.
+func reopen(f *os.File, flag int) (*os.File, error) {
+	return descriptor.Get(f, func(fd int) (*os.File, error) { return os.OpenFile(fmt.Sprintf("/proc/self/fd/%d", fd), flag, 0) })
 }
 
-func readOnly(f *os.File) (*os.File, error) { return again(f, os.O_RDONLY) }
-func writable(f *os.File) (*os.File, error) { return again(f, os.O_WRONLY) }
+func readOnly(f *os.File) (*os.File, error) { return reopen(f, os.O_RDONLY) }
+func writable(f *os.File) (*os.File, error) { return reopen(f, os.O_WRONLY) }
 
-// room returns how much of the disk this user may still fill, and how long the disk is.
-func room(dir string) (free, total uint64, err error) {
+// diskSpace returns the space that is available to this user, and the size of the disk.
+func diskSpace(dir string) (free, total uint64, err error) {
 	var fs unix.Statfs_t
 	if err := unix.Statfs(dir, &fs); err != nil {
 		return 0, 0, &os.PathError{Op: "statfs", Path: dir, Err: err}
@@ -34,15 +36,16 @@ func room(dir string) (free, total uint64, err error) {
 	return fs.Bavail * uint64(fs.Bsize), fs.Blocks * uint64(fs.Bsize), nil
 }
 
-// OnDisk reports whether a directory exists and lies on a disk: files of others take memory.
+// OnDisk reports whether a directory exists and is on a disk. Files on tmpfs and ramfs use memory.
 func OnDisk(dir string) bool {
 	var fs unix.Statfs_t
 	return unix.Statfs(dir, &fs) == nil && fs.Type != unix.TMPFS_MAGIC && fs.Type != unix.RAMFS_MAGIC
 }
 
-// allocate takes the room before anything is written, so that a disk without it says so at once. Some file systems cannot.
+// allocate reserves disk space before anything is written, so that a full disk fails at once. It does nothing on file systems that do
+// not support this.
 func allocate(f *os.File, length uint64) error {
-	err := unix.Fallocate(int(f.Fd()), 0, 0, int64(length))
+	err := descriptor.Use(f, func(fd int) error { return unix.Fallocate(fd, 0, 0, int64(length)) })
 	if errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.EINTR) {
 		return nil
 	}
@@ -50,30 +53,27 @@ func allocate(f *os.File, length uint64) error {
 }
 
 func punch(f *os.File, offset, n uint64) error {
-	err := unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, int64(offset), int64(n))
+	err := descriptor.Use(f, func(fd int) error {
+		return unix.Fallocate(fd, unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, int64(offset), int64(n))
+	})
 	if errors.Is(err, unix.EOPNOTSUPP) {
-		return nil // it goes back with the file
+		return nil // the space is released when the file is closed
 	}
 	return os.NewSyscallError("fallocate", err)
 }
 
-// flush has the disk begin with what was written. It returns when the disk has taken the orders, which waits when it has many.
+// flush starts writing the file to disk. It returns when the writes are queued, which blocks while the disk is busy.
 func flush(f *os.File) {
-	raw, err := f.SyscallConn()
-	if err != nil {
-		return // it was closed: nobody needs it
-	}
-	_ = raw.Control(func(fd uintptr) {
-		_ = unix.SyncFileRange(int(fd), 0, 0, unix.SYNC_FILE_RANGE_WRITE) // the kernel does it later in any case
-	})
+	// An error is harmless, because the kernel writes the file later in any case.
+	_ = descriptor.Use(f, func(fd int) error { return unix.SyncFileRange(fd, 0, 0, unix.SYNC_FILE_RANGE_WRITE) })
 }
 
-// ahead has the kernel read what will be read.
-func ahead(f *os.File, offset, n uint64) {
-	_ = unix.Fadvise(int(f.Fd()), int64(offset), int64(n), unix.FADV_WILLNEED) // an advice
+// readAhead asks the kernel to prefetch a range of the file.
+func readAhead(f *os.File, offset, n uint64) {
+	_ = descriptor.Use(f, func(fd int) error { return unix.Fadvise(fd, int64(offset), int64(n), unix.FADV_WILLNEED) }) // It is only advice.
 }
 
-func full(err error) error {
+func wrapFull(err error) error {
 	if errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) {
 		return fmt.Errorf("%w: %w", ErrFull, err)
 	}

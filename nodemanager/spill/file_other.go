@@ -8,22 +8,15 @@ import (
 	"math"
 	"os"
 	"syscall"
+
+	"github.com/mobula-dev/mobula/internal/descriptor"
 )
 
-func nameless(dir string) (*os.File, error) { return named(dir) }
+func createUnnamed(dir string) (*os.File, error) { return createAndUnlink(dir) }
 
-// readOnly and writable have one open file for both where none without a name can be opened again.
-func readOnly(f *os.File) (*os.File, error) { return duplicate(f) }
-func writable(f *os.File) (*os.File, error) { return duplicate(f) }
-
-func duplicate(f *os.File) (*os.File, error) {
-	fd, err := syscall.Dup(int(f.Fd()))
-	if err != nil {
-		return nil, os.NewSyscallError("dup", err)
-	}
-	syscall.CloseOnExec(fd)
-	return os.NewFile(uintptr(fd), f.Name()), nil
-}
+// readOnly and writable duplicate the descriptor, because this system cannot reopen a file that has no name.
+func readOnly(f *os.File) (*os.File, error) { return descriptor.Dup(f) }
+func writable(f *os.File) (*os.File, error) { return descriptor.Dup(f) }
 
 // OnDisk reports whether a directory exists.
 func OnDisk(dir string) bool {
@@ -31,13 +24,13 @@ func OnDisk(dir string) bool {
 	return err == nil && info.IsDir()
 }
 
-func room(string) (free, total uint64, err error) { return math.MaxInt64, 0, nil }
-func allocate(*os.File, uint64) error             { return nil }
-func punch(*os.File, uint64, uint64) error        { return nil }
-func flush(*os.File)                              {}
-func ahead(*os.File, uint64, uint64)              {}
+func diskSpace(string) (free, total uint64, err error) { return math.MaxInt64, 0, nil }
+func allocate(*os.File, uint64) error                  { return nil }
+func punch(*os.File, uint64, uint64) error             { return nil }
+func flush(*os.File)                                   {}
+func readAhead(*os.File, uint64, uint64)               {}
 
-func full(err error) error {
+func wrapFull(err error) error {
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 		return fmt.Errorf("%w: %w", ErrFull, err)
 	}

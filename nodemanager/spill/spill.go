@@ -1,7 +1,8 @@
-// Package spill keeps values on disk for which the object store has no room.
+// Package spill writes values to disk when the object store has no space for them.
 //
-// What is moved together lies in one file, each value on pages of its own, as in a segment of shared memory; who reads it maps the file. The file has no
-// name: it goes with the last process that has it open, however that ends, and nobody else can cut it off or take it away.
+// Values that are spilled together share one file. As in a shared memory segment, each value starts on its own page, and readers map the
+// file. The file has no name. It disappears when the last process that has it open closes it or dies, and other programs cannot truncate
+// or delete it by name.
 package spill
 
 import (
@@ -16,34 +17,34 @@ import (
 	"github.com/mobula-dev/mobula/internal/segment"
 )
 
-// reserve is the part of a disk that stays free: a disk that is full to the last byte hurts everybody on the machine.
+// reserve is the fraction of a disk that is left free, because a full disk harms every program on the machine.
 const reserve = 0.05
 
-// ErrFull means that the disk has no room for the values.
-var ErrFull = errors.New("the disk has no room")
+// ErrFull means that the disk has no space for the values.
+var ErrFull = errors.New("the disk is full")
 
-// Dir is a directory for values.
+// Dir is a directory for spill files.
 type Dir struct {
-	path     string
-	settling sync.Mutex // held while the disk is given a file
+	path      string
+	writeback sync.Mutex // held while StartWriteback queues a file
 }
 
-// At returns the directory with that path, which is made when it is first needed.
+// At returns the Dir for a path. The directory is created when it is first needed.
 func At(path string) *Dir { return &Dir{path: path} }
 
 // Path returns the directory's path.
 func (d *Dir) Path() string { return d.path }
 
-// Part is a value: where it lies in its source, and where it is to lie in the file.
+// Part is the location of one value in its source (From) and in the spill file (To).
 type Part struct{ From, To segment.Block }
 
-// File is a file with values. It is read through its descriptor, which allows nothing else.
+// File is a spill file. Its descriptor is for reading only.
 type File struct{ file *os.File }
 
 // Descriptor returns the file's descriptor, which belongs to the File.
 func (f *File) Descriptor() *os.File { return f.file }
 
-// Close lets go of the file.
+// Close closes the file.
 func (f *File) Close() error { return f.file.Close() }
 
 var (
@@ -51,15 +52,15 @@ var (
 	buffers    = sync.Pool{New: func() any { return new([pieceBytes]byte) }}
 )
 
-// pieceBytes fits into a core's cache: the bytes are fetched from memory once, for the sum and for the copy.
+// pieceBytes fits into a core's cache, so the checksum and the copy read each byte from memory only once.
 const pieceBytes = 256 << 10
 
-// Write copies parts of a source into a new file of the given length and returns it with the checksum of each. An error wraps ErrFull when the disk
-// has no room, with what is to stay free.
+// Write copies parts of a source into a new file of the given length. It returns the file and the checksum of each part. The error wraps
+// ErrFull if the disk has too little space beyond its reserve.
 func (d *Dir) Write(source io.ReaderAt, length uint64, parts []Part) (*File, []uint32, error) {
 	f, err := d.create(length)
 	if err != nil {
-		return nil, nil, fmt.Errorf("move values to %s: %w", d.path, err)
+		return nil, nil, fmt.Errorf("spill values to %s: %w", d.path, err)
 	}
 	sums, err := copyParts(f, source, parts)
 	if err == nil {
@@ -68,14 +69,14 @@ func (d *Dir) Write(source io.ReaderAt, length uint64, parts []Part) (*File, []u
 			return &File{file: file}, sums, f.Close()
 		}
 	}
-	return nil, nil, errors.Join(fmt.Errorf("move values to %s: %w", d.path, full(err)), f.Close())
+	return nil, nil, errors.Join(fmt.Errorf("spill values to %s: %w", d.path, wrapFull(err)), f.Close())
 }
 
-// Settle has the disk begin with a file, so that the kernel's cache can let go of it soon. While the disk is busy that takes long, so nothing may wait
-// for it; files that come meanwhile are left to the kernel, which writes them later.
-func (d *Dir) Settle(f *File) {
-	if d.settling.TryLock() {
-		defer d.settling.Unlock()
+// StartWriteback starts writing a file to disk, so that the kernel can soon drop it from the page cache. It blocks while the disk is
+// busy, so nothing may wait for it. A concurrent call returns at once and leaves its file for the kernel to write later.
+func (d *Dir) StartWriteback(f *File) {
+	if d.writeback.TryLock() {
+		defer d.writeback.Unlock()
 		flush(f.file)
 	}
 }
@@ -84,25 +85,25 @@ func (d *Dir) create(length uint64) (*os.File, error) {
 	if err := os.MkdirAll(d.path, 0o700); err != nil {
 		return nil, err
 	}
-	free, total, err := room(d.path)
+	free, total, err := diskSpace(d.path)
 	if err != nil {
 		return nil, err
 	}
 	if least := uint64(reserve * float64(total)); free < length+least {
-		return nil, fmt.Errorf("%w: it has %d bytes free, %d are needed, and %d stay free", ErrFull, free, length, least)
+		return nil, fmt.Errorf("%w: it has %d bytes free, %d are needed, and %d must stay free", ErrFull, free, length, least)
 	}
-	f, err := nameless(d.path)
+	f, err := createUnnamed(d.path)
 	if err != nil {
-		return nil, full(err)
+		return nil, wrapFull(err)
 	}
 	if err := errors.Join(f.Truncate(int64(length)), allocate(f, length)); err != nil {
-		return nil, errors.Join(full(err), f.Close())
+		return nil, errors.Join(wrapFull(err), f.Close())
 	}
 	return f, nil
 }
 
-// named makes a file and takes its name away.
-func named(dir string) (*os.File, error) {
+// createAndUnlink creates a file and removes its name.
+func createAndUnlink(dir string) (*os.File, error) {
 	f, err := os.CreateTemp(dir, "values-")
 	if err != nil {
 		return nil, err
@@ -147,9 +148,9 @@ func pieces(r io.ReaderAt, b segment.Block, do func([]byte) error) error {
 	return nil
 }
 
-// Intact reads a value, so that the kernel has it in its cache, and reports whether it is what was written.
+// Intact reads a value, which also loads it into the page cache, and reports whether its checksum matches.
 func (f *File) Intact(b segment.Block, sum uint32) (bool, error) {
-	ahead(f.file, b.Offset, b.Size)
+	readAhead(f.file, b.Offset, b.Size)
 	got := uint32(0)
 	err := pieces(f.file, b, func(piece []byte) error {
 		got = crc32.Update(got, castagnoli, piece)
@@ -158,7 +159,7 @@ func (f *File) Intact(b segment.Block, sum uint32) (bool, error) {
 	return got == sum, err
 }
 
-// Punch gives the room of values that are gone back to the disk.
+// Punch releases the disk space of removed values.
 func (f *File) Punch(blocks []segment.Block) error {
 	w, err := writable(f.file)
 	if err != nil {
@@ -170,7 +171,7 @@ func (f *File) Punch(blocks []segment.Block) error {
 	return errors.Join(err, w.Close())
 }
 
-// Resolve returns where a directory really is, for people.
+// Resolve returns the directory's path with symbolic links resolved, for use in messages.
 func (d *Dir) Resolve() string {
 	if p, err := filepath.EvalSymlinks(d.path); err == nil {
 		return p

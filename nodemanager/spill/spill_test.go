@@ -11,7 +11,7 @@ import (
 	"github.com/mobula-dev/mobula/internal/segment"
 )
 
-func TestValuesComeBackFromAFileWithoutAName(t *testing.T) {
+func TestValuesAreReadBackFromAnUnnamedFile(t *testing.T) {
 	t.Parallel()
 	source := make([]byte, 3<<20)
 	_, _ = rand.NewChaCha8([32]byte{1}).Read(source)
@@ -51,7 +51,7 @@ func TestValuesComeBackFromAFileWithoutAName(t *testing.T) {
 	}
 }
 
-func TestADiskWithoutRoomSaysSo(t *testing.T) {
+func TestAFullDiskReturnsErrFull(t *testing.T) {
 	t.Parallel()
 	if _, _, err := At(t.TempDir()).Write(bytes.NewReader(nil), 1<<60, nil); !errors.Is(err, ErrFull) {
 		t.Errorf("an exbibyte: %v", err)

@@ -10,20 +10,22 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/mobula-dev/mobula/internal/backoff"
 )
 
 const (
-	// failuresMax is how many connections may break before a request, or a part of a long one, is given up.
+	// failuresMax is how many connections may break before a request, or a part of a large fetch, fails.
 	failuresMax = 4
-	// pauseFirst is how long the second try waits after the first; later ones wait twice as long each.
-	pauseFirst = 100 * time.Millisecond
+	// The first retry is immediate. The second waits for pauseFirst, and the delay then doubles up to pauseMax.
+	pauseFirst, pauseMax = 100 * time.Millisecond, 200 * time.Millisecond
 )
 
 // Config has the limits of a Client.
 type Config struct {
-	// Connections is how many are open at most; 0 is 4. Callers beyond them wait for their turn.
+	// Connections bounds the open connections; 0 means 4. Further callers wait for a connection.
 	Connections int
-	// IdleAfter is how long a connection is kept that nobody needs; 0 is 30 seconds.
+	// IdleAfter is how long an unused connection is kept; 0 means 30 seconds.
 	IdleAfter time.Duration
 }
 
@@ -37,33 +39,34 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Client reads from one other node, over connections that it opens when they are needed. All methods may be called from any goroutine.
+// Client reads from one remote node, and opens connections on demand. Its methods may be called from any goroutine.
 type Client struct {
 	dial func(context.Context) (net.Conn, error)
 	cfg  Config
-	// root ends with the Client, and with it all that is under way.
+	// root is cancelled by Close, which aborts all requests in progress.
 	root  context.Context
 	close context.CancelCauseFunc
 
-	// places has an element for each connection in use.
-	places chan struct{}
-	// waiting counts those who wait for a place.
+	// slots has an element for each connection in use.
+	slots chan struct{}
+	// waiting counts the callers that wait for a slot.
 	waiting atomic.Int32
 
 	mu     sync.Mutex // guards the fields below
-	idle   []*conn    // the one used last is last
+	idle   []*conn    // most recently used last
 	closed bool
 }
 
-// NewClient returns a Client that opens its connections with dial, which returns one on which the other node calls Serve. dial must end with its context.
+// NewClient returns a Client that opens connections with dial. The remote node must call Serve on each of them. dial must return when
+// its context is cancelled.
 func NewClient(dial func(context.Context) (net.Conn, error), cfg Config) *Client {
 	cfg = cfg.withDefaults()
-	c := &Client{dial: dial, cfg: cfg, places: make(chan struct{}, cfg.Connections)}
+	c := &Client{dial: dial, cfg: cfg, slots: make(chan struct{}, cfg.Connections)}
 	c.root, c.close = context.WithCancelCause(context.Background())
 	return c
 }
 
-// Close ends all connections. What is under way fails with ErrClosed.
+// Close closes all connections. Requests in progress fail with ErrClosed.
 func (c *Client) Close() error {
 	c.close(ErrClosed)
 	c.mu.Lock()
@@ -77,13 +80,13 @@ func (c *Client) Close() error {
 	return nil
 }
 
-// Size asks how long something is.
+// Size returns the length of the data that key names.
 func (c *Client) Size(ctx context.Context, key Key) (int64, error) {
 	ctx, end := c.begin(ctx)
 	defer end()
 	var size int64
-	err := c.with(ctx, ctx, func(cn *conn) (err error) {
-		r := request{what: askSize, key: key}
+	err := c.withConn(ctx, ctx, func(cn *conn) (err error) {
+		r := request{op: askSize, key: key}
 		if err = cn.ask(r); err == nil {
 			size, _, err = cn.receive(r, nil)
 		}
@@ -95,7 +98,7 @@ func (c *Client) Size(ctx context.Context, key Key) (int64, error) {
 	return size, nil
 }
 
-// begin returns a context that ends with the Client, too.
+// begin returns a context that is also cancelled when the Client is closed.
 func (c *Client) begin(ctx context.Context) (_ context.Context, end func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	stop := context.AfterFunc(c.root, func() { cancel(ErrClosed) })
@@ -105,19 +108,19 @@ func (c *Client) begin(ctx context.Context) (_ context.Context, end func()) {
 	}
 }
 
-// with has do use a connection, and another one when that breaks, a few times. needed is ctx or ends earlier: then nothing is begun any more, and that is no
-// error.
-func (c *Client) with(ctx, needed context.Context, do func(*conn) error) error {
+// withConn calls do with a connection. If the connection breaks, it retries with another one, up to failuresMax attempts. needed is ctx
+// or a context derived from it. If only needed is cancelled, withConn starts nothing new and returns nil.
+func (c *Client) withConn(ctx, needed context.Context, do func(*conn) error) error {
 	for failures := 0; ; {
 		select {
-		case c.places <- struct{}{}:
+		case c.slots <- struct{}{}:
 		default:
 			if !c.wait(needed) {
 				return context.Cause(ctx)
 			}
 		}
-		kept, err := c.try(ctx, needed, do)
-		<-c.places
+		stale, err := c.try(ctx, needed, do)
+		<-c.slots
 		broken := (*brokenError)(nil)
 		switch {
 		case err == nil:
@@ -126,31 +129,31 @@ func (c *Client) with(ctx, needed context.Context, do func(*conn) error) error {
 			return context.Cause(ctx)
 		case !errors.As(err, &broken):
 			return err
-		case kept: // there are only so many of those
+		case stale: // not counted as a failure, because the number of idle connections is bounded
 			continue
 		}
 		if failures++; failures == failuresMax {
-			return fmt.Errorf("%w, %d times: %w", ErrEnded, failures, broken.cause)
+			return fmt.Errorf("%w, %d times: %w", ErrDisconnected, failures, broken.cause)
 		}
-		if failures > 1 && !pause(needed, pauseFirst<<(failures-2)) {
+		if failures > 1 && !pause(needed, backoff.Delay(pauseFirst, pauseMax, failures-1)) {
 			return context.Cause(ctx)
 		}
 	}
 }
 
-// wait waits for a place, and reports whether there is one.
+// wait waits for a slot, and reports whether it got one.
 func (c *Client) wait(ctx context.Context) bool {
 	c.waiting.Add(1)
 	defer c.waiting.Add(-1)
 	select {
-	case c.places <- struct{}{}:
+	case c.slots <- struct{}{}:
 		return true
 	case <-ctx.Done():
 	}
 	return false
 }
 
-// pause waits for about d, and reports whether ctx lasted as long.
+// pause sleeps for about d. It returns false if ctx is cancelled first.
 func pause(ctx context.Context, d time.Duration) bool {
 	t := time.NewTimer(d/2 + rand.N(d)) //nolint:gosec // it only keeps nodes from trying at the same time
 	defer t.Stop()
@@ -162,21 +165,22 @@ func pause(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// try has do use a connection, which is kept when it is whole afterwards. kept says that it broke after it had been idle, before anything came.
-func (c *Client) try(ctx, needed context.Context, do func(*conn) error) (kept bool, err error) {
+// try calls do with a connection, and keeps the connection if it is still usable afterwards. stale means that the connection had been
+// idle and has received nothing since.
+func (c *Client) try(ctx, needed context.Context, do func(*conn) error) (stale bool, err error) {
 	cn, err := c.open(needed)
 	if err != nil {
 		return false, err
 	}
 	end := cn.begin(ctx)
 	err = do(cn)
-	kept = cn.kept
+	stale = cn.reused
 	if whole := end(); whole && cn.unanswered == 0 {
-		c.keep(cn)
+		c.putIdle(cn)
 	} else {
 		hangUp(cn.nc)
 	}
-	return kept, err
+	return stale, err
 }
 
 // open returns an idle connection or a new one.
@@ -187,22 +191,22 @@ func (c *Client) open(ctx context.Context) (*conn, error) {
 		c.idle = c.idle[:n-1]
 		if cn.idle.Stop() {
 			c.mu.Unlock()
-			cn.kept = true
+			cn.reused = true
 			return cn, nil
 		}
 	}
 	c.mu.Unlock()
-	ctx, cancel := context.WithTimeout(ctx, silenceMax)
+	ctx, cancel := context.WithTimeout(ctx, stallTimeout)
 	defer cancel()
 	nc, err := c.dial(ctx)
 	if err != nil {
-		return nil, &brokenError{fmt.Errorf("open one: %w", err)}
+		return nil, &brokenError{fmt.Errorf("open a connection: %w", err)}
 	}
 	return &conn{nc: nc}, nil
 }
 
-// keep puts a connection by for a while.
-func (c *Client) keep(cn *conn) {
+// putIdle keeps a connection for reuse until Config.IdleAfter has passed.
+func (c *Client) putIdle(cn *conn) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
@@ -214,6 +218,6 @@ func (c *Client) keep(cn *conn) {
 		c.mu.Lock()
 		c.idle = slices.DeleteFunc(c.idle, func(other *conn) bool { return other == cn })
 		c.mu.Unlock()
-		_ = cn.nc.Close() // it is not needed
+		_ = cn.nc.Close() // the connection is unused, so an error does not matter
 	})
 }

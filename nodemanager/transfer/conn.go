@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// brokenError is what went wrong with a connection, after which another one may do.
+// brokenError is a connection failure after which a retry on another connection may succeed.
 type brokenError struct{ cause error }
 
 func (e *brokenError) Error() string { return e.cause.Error() }
@@ -19,17 +19,18 @@ func (e *brokenError) Unwrap() error { return e.cause }
 // conn is a connection of a Client. One goroutine uses it at a time.
 type conn struct {
 	nc net.Conn
-	// unanswered counts requests whose answers did not come to their end: a connection with some is of no use to others.
+	// unanswered counts the requests whose answers have not been read completely. A connection with such requests cannot be reused.
 	unanswered int
-	// kept says that the connection was idle, and nothing has come since: the other node may have closed it long ago.
-	kept bool
-	// patience is when the deadline for reading was set last.
-	patience time.Time
-	// idle closes the connection when nobody needs it.
+	// reused means that the connection was idle and has received nothing since. The remote node may have closed it long ago.
+	reused bool
+	// deadlineSetAt is when the read deadline was last set.
+	deadlineSetAt time.Time
+	// idle closes the connection when it has been unused for too long.
 	idle *time.Timer
 }
 
-// begin has a connection end with ctx, however it is used just then. What it returns reports whether the connection is whole.
+// begin arranges for the connection to be closed when ctx is cancelled, even during a read or write. The returned function undoes this,
+// and reports whether the connection is still open.
 func (c *conn) begin(ctx context.Context) (end func() bool) {
 	return context.AfterFunc(ctx, func() { hangUp(c.nc) })
 }
@@ -39,7 +40,7 @@ func (c *conn) ask(r request) error {
 	var b [requestBytes]byte
 	r.encode(&b)
 	c.unanswered++
-	if err := c.nc.SetWriteDeadline(time.Now().Add(silenceMax)); err != nil {
+	if err := c.nc.SetWriteDeadline(time.Now().Add(stallTimeout)); err != nil {
 		return &brokenError{err}
 	}
 	if _, err := c.nc.Write(b[:]); err != nil {
@@ -48,8 +49,8 @@ func (c *conn) ask(r request) error {
 	return nil
 }
 
-// receive reads the answer to the oldest request, and the bytes of a range into to. It returns the size that the answer tells, and how many bytes came
-// even when it fails.
+// receive reads the answer to the oldest request, and reads the bytes of a range into to. It returns the size from the answer and, even
+// after an error, the number of bytes received.
 func (c *conn) receive(r request, to []byte) (size int64, got int, err error) {
 	var b [answerBytes]byte
 	if _, err := c.fill(b[:]); err != nil {
@@ -59,7 +60,7 @@ func (c *conn) receive(r request, to []byte) (size int64, got int, err error) {
 	if err != nil {
 		return 0, 0, err
 	}
-	if a.status != statusHere {
+	if a.status != statusOK {
 		reason := make([]byte, n)
 		if _, err := c.fill(reason); err != nil {
 			return 0, 0, err
@@ -72,24 +73,25 @@ func (c *conn) receive(r request, to []byte) (size int64, got int, err error) {
 	return a.size, got, a.err(r.size)
 }
 
-// fill reads until b is full, and gives up when nothing comes for long. The deadline is moved now and then, not for every record.
+// fill reads until b is full. It fails if nothing arrives for stallTimeout. It extends the deadline periodically, not for every TLS
+// record.
 func (c *conn) fill(b []byte) (got int, err error) {
 	for got < len(b) {
-		if now := time.Now(); now.Sub(c.patience) > silenceMax/20 {
-			c.patience = now
-			if err := c.nc.SetReadDeadline(now.Add(silenceMax)); err != nil {
+		if now := time.Now(); now.Sub(c.deadlineSetAt) > stallTimeout/20 {
+			c.deadlineSetAt = now
+			if err := c.nc.SetReadDeadline(now.Add(stallTimeout)); err != nil {
 				return got, &brokenError{err}
 			}
 		}
 		n, err := c.nc.Read(b[got:])
 		got += n
 		if n > 0 {
-			c.kept = false
+			c.reused = false
 		}
 		switch {
 		case err == nil || got == len(b):
 		case errors.Is(err, os.ErrDeadlineExceeded):
-			return got, fmt.Errorf("%w for %v", ErrSilent, silenceMax)
+			return got, fmt.Errorf("%w for %v", ErrStalled, stallTimeout)
 		case errors.Is(err, io.EOF):
 			return got, &brokenError{io.ErrUnexpectedEOF}
 		default:

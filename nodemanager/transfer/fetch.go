@@ -1,20 +1,34 @@
 package transfer
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"sync"
+	"sync/atomic"
+	"time"
 )
 
-// rangeBytes is the length of a range: long against a round trip, and short enough that whoever waits for a connection waits for milliseconds.
+// rangeBytes is the length of a range. A range takes much longer than a round trip, but a caller that waits for a connection still waits
+// only milliseconds.
 const rangeBytes = 4 << 20
 
-// Fetch fills to with the whole of something, which must have that length. What is longer than a range is read over several connections at once. When Fetch
-// returns, whatever the outcome, nothing writes to to any more.
+// Fetch reads all of the data that key names into to, which must have exactly the data's length. Data longer than one range is read over
+// several connections in parallel. After Fetch returns, with or without an error, nothing writes to the buffer.
 func (c *Client) Fetch(ctx context.Context, key Key, to []byte) error {
+	d := NewDownload(int64(len(to)), new(atomic.Uint64))
+	d.Into(to)
+	return c.Resume(ctx, key, d)
+}
+
+// Resume is like Fetch, but reads only the bytes that a download lacks. The caller must know that the remote node has the same data as the
+// earlier sources of the download.
+func (c *Client) Resume(ctx context.Context, key Key, d *Download) error {
 	ctx, end := c.begin(ctx)
 	defer end()
-	f := newFetch(c, key, to)
+	f := newFetch(c, key, d)
 	if f.workers == 1 {
 		if err := f.work(ctx, ctx); err != nil {
 			return fmt.Errorf("fetch %v: %w", key, err)
@@ -25,12 +39,12 @@ func (c *Client) Fetch(ctx context.Context, key Key, to []byte) error {
 	defer cancel(nil)
 	needed, whole := context.WithCancel(ctx)
 	defer whole()
-	f.whole = whole
+	f.complete = whole
 	var wg sync.WaitGroup
 	for range f.workers {
 		wg.Go(func() {
 			if err := f.work(ctx, needed); err != nil {
-				cancel(err) // the others need not go on
+				cancel(err) // stop the other goroutines
 			}
 		})
 	}
@@ -41,49 +55,54 @@ func (c *Client) Fetch(ctx context.Context, key Key, to []byte) error {
 	return nil
 }
 
-// fetch is what is under way for one call of Fetch.
+// fetch is the state of one call of Resume.
 type fetch struct {
-	client  *Client
-	key     Key
-	to      []byte
-	workers int
-	// whole is called when nothing is missing; nil when one worker reads alone.
-	whole context.CancelFunc
+	client   *Client
+	key      Key
+	download *Download
+	to       []byte
+	workers  int
+	// complete is called when all ranges have arrived. It is nil if there is only one worker.
+	complete context.CancelFunc
 
 	mu sync.Mutex // guards the fields below
-	// next is where what was never asked for begins; again has what was, on connections that broke.
-	next  int64
-	again []span
-	// missing is how many ranges, or parts of them, did not come yet.
+	// wanted lists the ranges that are neither received nor in flight, in order. A node that is still receiving gets them in that order too.
+	wanted []byteRange
+	// progress is when the fetch began, or when the latest range arrived.
+	progress time.Time
+	// missing is the number of ranges that have not arrived completely.
 	missing int
 }
 
-func newFetch(c *Client, key Key, to []byte) *fetch {
-	f := &fetch{client: c, key: key, to: to}
-	f.missing = (len(to) + rangeBytes - 1) / rangeBytes
-	if f.missing == 0 { // whether it exists is asked all the same
-		f.missing, f.again = 1, []span{{}}
+func newFetch(c *Client, key Key, d *Download) *fetch {
+	f := &fetch{client: c, key: key, download: d, progress: time.Now()}
+	if f.to, f.wanted = d.missing(); len(f.wanted) == 0 { // empty data still needs one request, to check that it exists
+		f.wanted = []byteRange{{}}
 	}
+	f.missing = len(f.wanted)
 	f.workers = min(c.cfg.Connections, f.missing)
 	return f
 }
 
-// work reads ranges until none is left to take. Those that others have under way are theirs, also when their connections break.
+// work reads ranges until none is left to take. Each worker is responsible for the ranges that it has in flight, even if its connection
+// breaks.
 func (f *fetch) work(ctx, needed context.Context) error {
 	for f.left() > 0 {
-		if err := f.client.with(ctx, needed, f.read); err != nil {
+		if err := f.client.withConn(ctx, needed, f.read); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// read reads ranges over a connection until none is left, or somebody else waits for a connection.
+// read reads ranges over a connection until none is left, another caller waits for a connection, or the remote node does not have a
+// range yet. In the last case it gives up the connection too, because the remote node may be waiting for another fetch of this client.
 func (f *fetch) read(cn *conn) error {
-	var asked []span // while one comes, the request for the next is on its way
-	defer func() { f.giveBack(asked) }()
-	for came := false; ; came = true {
-		for len(asked) < 2 && (!came || f.client.waiting.Load() == 0) {
+	var asked []byteRange // the next range is requested while the current one arrives
+	defer func() { f.requeue(asked) }()
+	early := false
+	for received := false; ; received = true {
+		for len(asked) < 2 && !early && (!received || f.client.waiting.Load() == 0) {
 			s, ok := f.take(len(asked) > 0)
 			if !ok {
 				break
@@ -94,65 +113,76 @@ func (f *fetch) read(cn *conn) error {
 			}
 		}
 		if len(asked) == 0 {
-			return nil
+			return f.checkProgress(early)
 		}
 		s := asked[0]
 		_, got, err := cn.receive(f.request(s), f.to[s.offset:s.offset+s.length])
-		if err != nil {
-			asked[0] = span{offset: s.offset + int64(got), length: s.length - int64(got)}
+		f.download.add(s.offset, got)
+		switch {
+		case err == nil:
+			f.arrived()
+		case errors.Is(err, ErrNotYet):
+			early = true
+			f.requeue(asked[:1])
+		default:
+			asked[0] = byteRange{offset: s.offset + int64(got), length: s.length - int64(got)}
 			return err
 		}
 		asked = asked[1:]
-		f.arrived()
 	}
 }
 
-func (f *fetch) request(s span) request {
-	return request{what: askRange, key: f.key, span: s, size: int64(len(f.to))}
+// checkProgress returns ErrNotYet if the remote node has just lacked a range, and has sent none for notYetMax.
+func (f *fetch) checkProgress(early bool) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if early && time.Since(f.progress) > notYetMax {
+		return ErrNotYet
+	}
+	return nil
 }
 
-// left returns how many ranges nobody has under way.
+func (f *fetch) request(s byteRange) request {
+	return request{op: askRange, key: f.key, byteRange: s, size: int64(len(f.to))}
+}
+
+// left returns the number of ranges that are neither received nor in flight.
 func (f *fetch) left() int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.leftLocked()
+	return len(f.wanted)
 }
 
-func (f *fetch) leftLocked() int {
-	return len(f.again) + int((int64(len(f.to))-f.next+rangeBytes-1)/rangeBytes)
-}
-
-// take returns a range to ask for. One that is asked for ahead of its turn is taken only while there are enough for all.
-func (f *fetch) take(ahead bool) (span, bool) {
+// take returns the next range to request. With ahead, it returns one only if enough ranges remain for all workers.
+func (f *fetch) take(ahead bool) (byteRange, bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if left := f.leftLocked(); left == 0 || ahead && left < f.workers {
-		return span{}, false
+	if left := len(f.wanted); left == 0 || ahead && left < f.workers {
+		return byteRange{}, false
 	}
-	if n := len(f.again); n > 0 {
-		s := f.again[n-1]
-		f.again = f.again[:n-1]
-		return s, true
-	}
-	s := span{offset: f.next, length: min(rangeBytes, int64(len(f.to))-f.next)}
-	f.next += s.length
+	s := f.wanted[0]
+	f.wanted = f.wanted[1:]
 	return s, true
 }
 
-// giveBack returns ranges that did not come.
-func (f *fetch) giveBack(s []span) {
+// requeue puts back ranges that did not arrive.
+func (f *fetch) requeue(s []byteRange) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.again = append(f.again, s...)
+	for _, r := range s {
+		i, _ := slices.BinarySearchFunc(f.wanted, r, func(a, b byteRange) int { return cmp.Compare(a.offset, b.offset) })
+		f.wanted = slices.Insert(f.wanted, i, r)
+	}
 }
 
-// arrived counts a range that is there.
+// arrived counts a range that has arrived completely.
 func (f *fetch) arrived() {
 	f.mu.Lock()
 	f.missing--
-	whole := f.missing == 0 && f.whole != nil
+	f.progress = time.Now()
+	whole := f.missing == 0 && f.complete != nil
 	f.mu.Unlock()
 	if whole {
-		f.whole()
+		f.complete()
 	}
 }

@@ -13,82 +13,95 @@ const (
 	// rangeMax bounds how long a source is in use for one request.
 	rangeMax  = 64 << 20
 	reasonMax = 1 << 10
-	// sizeMax is far beyond any value, and far from where offsets overflow.
+	// sizeMax is far larger than any value, and far too small for offsets to overflow.
 	sizeMax = 1 << 48
 )
 
-// errMalformed means that the peer does not speak this format.
+// errMalformed means that the peer does not follow the wire format.
 var errMalformed = errors.New("malformed")
 
-// what is asked for.
-type what uint8
+// op is the operation of a request.
+type op uint8
 
 const (
-	askSize  what = 1
-	askRange what = 2
+	askSize  op = 1
+	askRange op = 2
+	// On the wire, these replace askRange if the key has a stamp.
+	askStamped op = 3
+	askRelayed op = 4
 )
 
-// request is a question of a Client.
+// request is a request from a Client.
 type request struct {
-	what what
-	key  Key
-	span
-	// size is how long the whole is said to be.
+	op  op
+	key Key
+	byteRange
+	// size is the total length that the client expects.
 	size int64
 }
 
-// span is a range of bytes.
-type span struct{ offset, length int64 }
+// byteRange is a range of bytes.
+type byteRange struct{ offset, length int64 }
 
 func (r request) encode(b *[requestBytes]byte) {
-	b[0], b[1], b[2], b[3] = byte(r.what), byte(r.key.Kind), 0, 0
+	b[0], b[1], b[2], b[3] = byte(r.op), byte(r.key.Kind), 0, 0
+	switch {
+	case r.key.Stamp != 0 && r.key.Relay:
+		b[0] = byte(askRelayed)
+	case r.key.Stamp != 0:
+		b[0] = byte(askStamped)
+	}
 	copy(b[4:24], r.key.ID[:])
 	binary.LittleEndian.PutUint64(b[24:], uint64(r.offset))
-	binary.LittleEndian.PutUint64(b[32:], uint64(r.length))
+	binary.LittleEndian.PutUint64(b[32:], uint64(r.length)|uint64(r.key.Stamp)<<32)
 	binary.LittleEndian.PutUint64(b[40:], uint64(r.size))
 }
 
-// decodeRequest returns a request whose range lies inside its size. An error wraps errMalformed and says what is wrong.
+// decodeRequest decodes a request and checks that its range is within its size. An error wraps errMalformed.
 func decodeRequest(b *[requestBytes]byte) (request, error) {
-	r := request{what: what(b[0]), key: Key{Kind: Kind(b[1]), ID: [20]byte(b[4:24])}}
+	r := request{op: op(b[0]), key: Key{Kind: Kind(b[1]), ID: [20]byte(b[4:24])}}
 	offset, length, size := binary.LittleEndian.Uint64(b[24:]), binary.LittleEndian.Uint64(b[32:]), binary.LittleEndian.Uint64(b[40:])
+	if stamp := uint32(length >> 32); stamp != 0 && (r.op == askStamped || r.op == askRelayed) {
+		r.op, r.key.Stamp, r.key.Relay, length = askRange, stamp, r.op == askRelayed, uint64(uint32(length))
+	}
 	switch {
-	case r.what != askSize && r.what != askRange:
-		return r, fmt.Errorf("%w request: it asks for %d, which is neither a length nor a range", errMalformed, r.what)
+	case r.op != askSize && r.op != askRange:
+		return r, fmt.Errorf("%w request: it asks for %d, which is neither a length nor a range", errMalformed, r.op)
 	case r.key.Kind < KindObject || r.key.Kind > KindSnapshot:
-		return r, fmt.Errorf("%w request: things of kind %d are unknown here", errMalformed, r.key.Kind)
+		return r, fmt.Errorf("%w request: unknown kind %d", errMalformed, r.key.Kind)
 	case b[2]|b[3] != 0:
 		return r, fmt.Errorf("%w request: bytes 2 and 3 are %x, not zero", errMalformed, b[2:4])
-	case r.what == askSize && offset|length|size != 0:
-		return r, fmt.Errorf("%w request: a question for the length has a range", errMalformed)
+	case r.op == askSize && offset|length|size != 0:
+		return r, fmt.Errorf("%w request: a request for the length has a range", errMalformed)
 	case size > sizeMax || offset > size || length > size-offset:
-		return r, fmt.Errorf("%w request: %d bytes from %d on do not lie within %d", errMalformed, length, offset, size)
+		return r, fmt.Errorf("%w request: %d bytes at offset %d exceed the size %d", errMalformed, length, offset, size)
 	case length > rangeMax:
 		return r, fmt.Errorf("%w request: a range of %d bytes is longer than %d", errMalformed, length, rangeMax)
 	}
-	r.span, r.size = span{offset: int64(offset), length: int64(length)}, int64(size)
+	r.byteRange, r.size = byteRange{offset: int64(offset), length: int64(length)}, int64(size)
 	return r, nil
 }
 
-// status is how an answer begins.
+// status is the first byte of an answer.
 type status uint8
 
 const (
-	statusHere      status = 1
+	statusOK        status = 1
 	statusGone      status = 2
 	statusSize      status = 3
 	statusFailed    status = 4
 	statusMalformed status = 5
+	statusNotYet    status = 6
 )
 
-// answer is what comes before the bytes of a range, or in their place.
+// answer is the header that precedes the bytes of a range, or reports why there are none.
 type answer struct {
 	status status
 	reason string
 	size   int64
 }
 
-// appendTo appends the answer with its reason, which it shortens when it is too long.
+// appendTo appends the encoded answer to b. It truncates a reason that is too long.
 func (a answer) appendTo(b []byte) []byte {
 	reason := a.reason
 	if len(reason) > reasonMax {
@@ -100,26 +113,28 @@ func (a answer) appendTo(b []byte) []byte {
 	return append(b, reason...)
 }
 
-// decodeAnswer returns an answer without its reason, and how long that is. An error wraps errMalformed.
+// decodeAnswer decodes an answer's header, and returns the length of the reason that follows. An error wraps errMalformed.
 func decodeAnswer(b *[answerBytes]byte) (a answer, reason int, err error) {
 	a.status = status(b[0])
 	n, size := binary.LittleEndian.Uint32(b[4:]), binary.LittleEndian.Uint64(b[8:])
-	if a.status < statusHere || a.status > statusMalformed || b[1]|b[2]|b[3] != 0 || n > reasonMax || size > sizeMax || a.status == statusHere && n != 0 {
+	if a.status < statusOK || a.status > statusNotYet || b[1]|b[2]|b[3] != 0 || n > reasonMax || size > sizeMax || a.status == statusOK && n != 0 {
 		return a, 0, fmt.Errorf("%w answer: %x", errMalformed, b[:])
 	}
 	a.size = int64(size)
 	return a, int(n), nil
 }
 
-// err returns what an answer means to who asked; nil when it is here.
+// err converts the answer's status to an error, which is nil for statusOK.
 func (a answer) err(expected int64) error {
 	switch a.status {
-	case statusHere:
+	case statusOK:
 		return nil
 	case statusGone:
 		return ErrGone
 	case statusSize:
-		return fmt.Errorf("%w: %d bytes, expected were %d", ErrSize, a.size, expected)
+		return fmt.Errorf("%w: %d bytes, expected %d", ErrSize, a.size, expected)
+	case statusNotYet:
+		return ErrNotYet
 	case statusFailed, statusMalformed:
 	}
 	return fmt.Errorf("%w: %s", ErrRefused, a.reason)

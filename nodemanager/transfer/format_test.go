@@ -9,9 +9,9 @@ import (
 
 func FuzzRequest(f *testing.F) {
 	for _, r := range []request{
-		{what: askSize, key: Key{Kind: KindExecutable, ID: [20]byte{1}}},
-		{what: askRange, key: Key{Kind: KindObject, ID: [20]byte{19: 9}}, span: span{offset: 4 << 20, length: 1}, size: 4<<20 + 1},
-		{what: askRange, key: object(1)},
+		{op: askSize, key: Key{Kind: KindExecutable, ID: [20]byte{1}}},
+		{op: askRange, key: Key{Kind: KindObject, ID: [20]byte{19: 9}}, byteRange: byteRange{offset: 4 << 20, length: 1}, size: 4<<20 + 1},
+		{op: askRange, key: object(1)},
 	} {
 		var b [requestBytes]byte
 		r.encode(&b)
@@ -39,7 +39,7 @@ func FuzzRequest(f *testing.F) {
 }
 
 func FuzzAnswer(f *testing.F) {
-	f.Add(answer{status: statusHere, size: 12}.appendTo(nil))
+	f.Add(answer{status: statusOK, size: 12}.appendTo(nil))
 	f.Add(answer{status: statusFailed, reason: "no"}.appendTo(nil))
 	f.Add(bytes.Repeat([]byte{0xff}, answerBytes))
 	f.Fuzz(func(t *testing.T, data []byte) {

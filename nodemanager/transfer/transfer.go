@@ -1,34 +1,39 @@
-// Package transfer moves the bytes of long values, and the executables of jobs, from one node to another.
+// Package transfer copies large objects, and the executables and directory snapshots of jobs, from one node to another.
 //
-// It knows connections, keys, files and memory, and nothing of who needs an object or for how long. A node answers with Serve on every connection
-// that another opened for it, and reads with one Client for each other node. The connections are those of crypto/tls and carry nothing else, so that a long
-// value never delays a message.
+// It deals only with connections, keys, files and memory. It does not know who needs an object or for how long. A node calls Serve on
+// every transfer connection that another node opens, and has one Client for each node that it reads from. The connections use crypto/tls
+// and carry nothing else, so a large value never delays a message.
 //
-// What bounds a transfer on a fast network is the cipher of TLS: to encrypt and to decrypt takes more processor time than to send and to receive.
+// On a fast network, the TLS cipher limits a transfer: encrypting and decrypting take more CPU time than sending and receiving.
 // BenchmarkGigabyte measures both.
 //
 // # Format
 //
-// The node that opened the connection sends requests, and the other answers them one after another, in order. Numbers are little-endian.
+// The node that opened the connection sends requests, and the remote node answers them in order. Numbers are little-endian.
 //
-//	request  0  what      1: how long is it, 2: send a range
-//	         1  kind      1: an object, 2: the executable of a job
+//	request  0  op        1: get the length, 2: send a range, 3: send a range of a stamped object, 4: like 3, and relay it
+//	         1  kind      1: an object, 2: the executable of a job, 3: a snapshot
 //	         2  zero      2 bytes
-//	         4  id        20 bytes; that of a job is padded with zeros
+//	         4  id        20 bytes; a shorter id is padded with zeros
 //	        24  offset    8 bytes, first byte of the range
-//	        32  length    8 bytes, of the range; at most 64 MiB
-//	        40  size      8 bytes, how long the whole is said to be; these three are 0 in a question for the length
+//	        32  length    4 bytes, length of the range; at most 64 MiB
+//	        36  stamp     4 bytes; 0 exactly for ops 1 and 2
+//	        40  size      8 bytes, expected total length; offset, length and size are 0 for op 1
 //
-//	answer   0  status    1: here it is, 2: gone, 3: it has another length, 4: it cannot be read, 5: the request is malformed
+//	answer   0  status    1: OK, 2: gone, 3: wrong size, 4: read failed, 5: malformed request, 6: not yet (only for ops 3 and 4)
 //	         1  zero      3 bytes
-//	         4  reason    4 bytes, length of a text for people that follows; 0 with status 1, and at most 1 KiB
-//	         8  size      8 bytes, how long the whole is; with status 1 and 3
-//	        16  the reason, or the bytes of the range
+//	         4  reason    4 bytes, length of the error text that follows; 0 with status 1, and at most 1 KiB
+//	         8  size      8 bytes, total length; set with status 1 and 3
+//	        16  the error text, or the bytes of the range
 //
-// The connection ends after a malformed request, and when a source fails in the middle of a range.
+// The server closes the connection after a malformed request, and when a source fails in the middle of a range.
+//
+// Nodes of earlier versions know only ops 1 and 2. With ops 3 and 4, the server may itself still be receiving the object. If the range does
+// not arrive there soon, the server answers "not yet", and the client asks again. A wait for a live node therefore never looks like a stall.
 package transfer
 
 import (
+	"context"
 	"encoding/hex"
 	"errors"
 	"io"
@@ -36,42 +41,50 @@ import (
 )
 
 const (
-	// silenceMax is how long a node may neither send nor take anything while something is awaited from it.
-	silenceMax = 10 * time.Second
-	// idleMax is how long a node keeps a connection open on which nothing is asked: longer than any Client keeps one.
+	// stallTimeout is how long a remote node may go without sending or accepting data while a transfer waits for it.
+	stallTimeout = 10 * time.Second
+	// notYetAfter is how long a server waits for a range of a stamped object before it answers "not yet". The request occupies one of the
+	// client's few connections for that time.
+	notYetAfter = 100 * time.Millisecond
+	// notYetMax is how long a client accepts only that answer before it returns ErrNotYet, so that its caller can look for a better source.
+	notYetMax = time.Minute
+	// idleMax is how long a server keeps an unused connection open. It is longer than a Client keeps one.
 	idleMax = 5 * time.Minute
-	// pieceBytes is what is read and encrypted at a time: it stays in a core's cache.
+	// pieceBytes is how much is read and encrypted at a time. It fits into a core's cache.
 	pieceBytes = 256 << 10
 )
 
 var (
-	// ErrGone means that the other node does not have it any more. What find returns may wrap it.
-	ErrGone = errors.New("the other node does not have it any more")
-	// ErrSize means that it is not as long as the caller expects.
-	ErrSize = errors.New("it has another length at the other node")
-	// ErrRefused means that the other node has it and cannot send it, or does not understand the request; its reason follows.
-	ErrRefused = errors.New("the other node cannot send it")
-	// ErrEnded means that connections to the other node broke or could not be made, again and again.
-	ErrEnded = errors.New("the connection to the other node ended")
-	// ErrSilent means that the other node has sent nothing for ten seconds.
-	ErrSilent = errors.New("the other node sends nothing")
+	// ErrGone means that the remote node no longer has the data. The find function of Serve may return an error that wraps it.
+	ErrGone = errors.New("the remote node no longer has the data")
+	// ErrSize means that the data does not have the expected length.
+	ErrSize = errors.New("the data has a different length on the remote node")
+	// ErrRefused means that the remote node has the data but cannot send it, or does not understand the request. The error includes the
+	// remote node's reason.
+	ErrRefused = errors.New("the remote node cannot send the data")
+	// ErrDisconnected means that connections to the remote node repeatedly broke or could not be opened.
+	ErrDisconnected = errors.New("the connection to the remote node failed")
+	// ErrStalled means that the remote node has sent nothing for ten seconds.
+	ErrStalled = errors.New("the remote node sent nothing")
+	// ErrNotYet means that the remote node answers, but has itself been waiting for the data for a minute.
+	ErrNotYet = errors.New("the remote node is still waiting for the data")
 	// ErrClosed means that the Client was closed.
 	ErrClosed = errors.New("the client is closed")
 )
 
-// Kind says what a Key names.
+// Kind is the kind of data that a Key names.
 type Kind uint8
 
 const (
 	// KindObject: the bytes of an object; ID is its id.
 	KindObject Kind = 1
-	// KindExecutable: the executable of a job; ID is that of the job, padded with zeros.
+	// KindExecutable: the executable of a job; ID is the job's id, padded with zeros.
 	KindExecutable Kind = 2
 	// KindSnapshot: an archive of a directory that a job sends to its workers; ID is the hash that names it, padded with zeros.
 	KindSnapshot Kind = 3
 )
 
-// String returns the kind as people call it.
+// String returns the name of the kind for messages.
 func (k Kind) String() string {
 	if k == KindExecutable {
 		return "executable of job"
@@ -79,13 +92,18 @@ func (k Kind) String() string {
 	return "object"
 }
 
-// Key names what is transferred.
+// Key names the data to transfer.
 type Key struct {
 	Kind Kind
 	ID   [20]byte
+	// Stamp identifies the bytes of an object, which may have had other values under the same id. If it is 0, the remote node sends the
+	// value that it has. It must be 0 for a node of an earlier version.
+	Stamp uint32
+	// Relay asks the remote node to pull a stamped object that it does not have. Without a stamp, it always does that.
+	Relay bool
 }
 
-// String returns kind and id.
+// String returns the kind and the id.
 func (k Key) String() string {
 	if k.Kind == KindExecutable {
 		return k.Kind.String() + " " + hex.EncodeToString(k.ID[:16])
@@ -93,12 +111,14 @@ func (k Key) String() string {
 	return k.Kind.String() + " " + hex.EncodeToString(k.ID[:])
 }
 
-// Source is where the bytes of something lie.
+// Source is the location of the data that a Key names.
 type Source struct {
-	// File has them from Offset on, Size bytes in all.
+	// File contains the data, which starts at Offset and is Size bytes long.
 	File   io.ReaderAt
 	Offset int64
 	Size   int64
-	// Close ends the use, if it is not nil; the place may change afterwards.
+	// Await, if it is not nil, waits until a range of the data can be read. Its offset does not include Offset.
+	Await func(ctx context.Context, offset, length int64) error
+	// Close, if it is not nil, is called when the source is no longer needed. The data may move afterwards.
 	Close func()
 }

@@ -17,7 +17,7 @@ import (
 	"time"
 )
 
-func TestFetchBringsEveryByte(t *testing.T) {
+func TestFetchReadsEveryByte(t *testing.T) {
 	t.Parallel()
 	const before = 4097 // where the value begins in its file
 	sizes := []int{0, 1, 100 << 10, pieceBytes, rangeBytes, rangeBytes + 1, 9*rangeBytes + 77}
@@ -82,7 +82,7 @@ func TestErrorsSayWhatHappened(t *testing.T) {
 	}{
 		{first: 0, size: 5, want: ErrGone, says: "fetch object 00"},
 		{first: 0, size: 0, want: ErrGone},
-		{first: 1, size: 7, want: ErrSize, says: "5 bytes, expected were 7"},
+		{first: 1, size: 7, want: ErrSize, says: "5 bytes, expected 7"},
 		{first: 1, size: 5, want: ErrRefused, says: "EOF"}, // the source is shorter than it says
 		{first: 2, size: 5, want: ErrRefused, says: "its disk was pulled out"},
 	} {
@@ -139,7 +139,7 @@ func (f fragile) Write(b []byte) (int, error) {
 	return f.Conn.Write(b)
 }
 
-func TestWhatIsMissingComesOverAnotherConnection(t *testing.T) {
+func TestMissingBytesAreFetchedOverAnotherConnection(t *testing.T) {
 	t.Parallel()
 	want := noise(2, 5*rangeBytes+3)
 	for _, connections := range []int{1, 4} {
@@ -202,7 +202,7 @@ func TestFetchGivesUpWhenNoConnectionLasts(t *testing.T) {
 		}, Config{})
 		defer c.Close() //nolint:errcheck // it returns none
 		err := c.Fetch(t.Context(), object(0), make([]byte, 8))
-		if !errors.Is(err, ErrEnded) || !strings.Contains(err.Error(), "nobody listens") || dials != failuresMax {
+		if !errors.Is(err, ErrDisconnected) || !strings.Contains(err.Error(), "nobody listens") || dials != failuresMax {
 			t.Errorf("after %d connections: %v", dials, err)
 		}
 	})
@@ -222,14 +222,14 @@ func pipe(serve func(net.Conn), cfg Config) (c *Client, open *atomic.Int32) {
 	}, cfg), open
 }
 
-func TestASilentNodeFailsTheRequest(t *testing.T) {
+func TestAStalledNodeFailsTheRequest(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := pipe(func(nc net.Conn) { _, _ = io.Copy(io.Discard, nc) }, Config{})
 		defer c.Close() //nolint:errcheck // it returns none
 		began := time.Now()
 		err := c.Fetch(t.Context(), object(0), make([]byte, 8))
-		if took := time.Since(began); !errors.Is(err, ErrSilent) || took > silenceMax {
+		if took := time.Since(began); !errors.Is(err, ErrStalled) || took > stallTimeout {
 			t.Errorf("after %v: %v", took, err)
 		}
 	})

@@ -6,25 +6,25 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// children are the processes that the pool forked and has not reaped. Whoever kills or reaps other children of this process holds its lock, so
-// that a process half forked, or just reaped, is never taken for an orphan.
+// children is the set of processes that the pool has forked and not yet reaped. Code that kills or reaps other children of this process
+// holds mu, so that a process that is being forked or was just reaped is never mistaken for an orphan.
 type children struct {
 	mu   sync.Mutex
 	pids map[int]bool // guarded by mu
 }
 
-// fork starts a program and enters it. It runs on the forker's thread.
-func (c *children) fork(p program, dying bool) (int, error) {
+// fork starts a program and adds it to the set. It runs on the forker's thread.
+func (c *children) fork(p program, dieWithParent bool) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	pid, err := fork(p, dying)
+	pid, err := fork(p, dieWithParent)
 	if pid != 0 {
 		c.pids[pid] = true
 	}
 	return pid, err
 }
 
-// reap runs the given function, which frees the number, and removes it.
+// reap removes a process from the set and calls the given function, which frees the PID.
 func (c *children) reap(pid int, reap func() (unix.WaitStatus, error)) (unix.WaitStatus, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

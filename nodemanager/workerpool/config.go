@@ -17,52 +17,59 @@ import (
 	"github.com/mobula-dev/mobula/internal/takeover/guard"
 )
 
-// Config of a pool. The zero value of each field but Notify is usable.
+// Config configures a Pool. Every field except Notify may be zero.
 type Config struct {
-	// Notify receives the events of all processes, one at a time, from a goroutine of the pool. A slow Notify delays other events and, in the
-	// end, new starts, nothing else. It may call every method of the pool but Close. Required.
+	// Notify receives the events of all processes, one at a time, on a goroutine of the pool. A slow Notify delays other events and
+	// eventually new starts, but nothing else. It may call any method of the pool except Close. It is required.
 	Notify func(Event)
-	// Log receives the workers' output. Nil drops it, after it went to the files.
+	// Log receives worker output. If it is nil, the output goes only to the log files.
 	Log LogSink
-	// Logs is where the output is kept; nil keeps none. It stays the caller's, and open until the pool is closed.
+	// Logs is the directory for log files; nil means no files. The caller owns it and must keep it open until the pool is closed.
 	Logs *logdir.Dir
-	// Logger is where the pool reports its own troubles; nil means slog.Default().
+	// Logger receives the pool's own warnings and errors; nil means slog.Default().
 	Logger *slog.Logger
 	// ProcessesMax bounds the processes alive at a time; 0 means 512.
 	ProcessesMax int
-	// TakeoverTimeout is how long a worker may take until it has taken over; 0 means takeover.DefaultTimeout.
+	// TakeoverTimeout is how long a worker may take to complete its takeover; 0 means takeover.DefaultTimeout.
 	TakeoverTimeout time.Duration
 	// CloseTimeout bounds Close; 0 means 5 s.
 	CloseTimeout time.Duration
-	// Backoff is how long a job must wait after its nth crash in a row before it may start another worker. Nil means Backoff of this package
-	// with random jitter.
+	// Backoff returns how long a job must wait to start another worker after the given number of consecutive crashes. Nil means this
+	// package's Backoff with random jitter.
 	Backoff func(crashes int) time.Duration
-	// HealthyAfter is the age at which a worker's crash does not count as one of a row; 0 means 10 s.
+	// StartBackoffMax limits that wait after a zygote has crashed, or a worker that had not completed its takeover; 0 means no limit. It suits
+	// a caller that paces and limits its own attempts to start a worker.
+	StartBackoffMax time.Duration
+	// HealthyAfter is the age at which a worker resets its job's count of consecutive crashes; 0 means 10 s.
 	HealthyAfter time.Duration
-	// OwnProcess says that this process is a node's: it starts no children but through this one pool. The pool then adopts, kills and reaps the
-	// orphans of workers, and has a guard. It must be false where other code starts processes, as in a program's unit test; there
-	// only a worker's process group is ended with it, and only the worker itself when this process is killed.
+	// OwnProcess means that this process is a dedicated node, which starts children only through this pool. The pool then adopts, kills and
+	// reaps the orphans of workers, and runs a guard process.
+	//
+	// It must be false if other code starts processes, as in a program's unit test. In that case only a worker's process group is killed
+	// when the worker exits, and only the worker itself is killed when this process is killed.
 	OwnProcess bool
-	// InheritEnv lists the variables of this process that workers get: names, or prefixes that end in "*". Nil means DefaultInheritEnv().
+	// InheritEnv lists the environment variables that workers inherit, as names or as prefixes that end in "*". Nil means
+	// DefaultInheritEnv(). Workers never inherit the variables in withheldEnv.
 	InheritEnv []string
-	// Output bounds what is kept of a worker's output.
+	// Output limits the output of each worker.
 	Output OutputLimits
 }
 
-// OutputLimits bound what a worker's standard output and error may cost. They hold for each of the two streams; zero means the default.
+// OutputLimits bounds the cost of a worker's standard output and standard error. The limits apply to each stream separately. Zero means
+// the default.
 type OutputLimits struct {
-	// LineBytesMax is where a line is cut; 0 means 16 KiB.
+	// LineBytesMax is the length at which a line is truncated; 0 means 16 KiB.
 	LineBytesMax int
-	// BytesPerSecond and BurstBytes are what is passed on, counting each line as its bytes and 64 more. What exceeds it is dropped and counted.
-	// 0 means 2 MiB and 8 MiB.
+	// BytesPerSecond and BurstBytes limit the rate of output. Each line counts as its length plus 64 bytes. The excess is dropped and
+	// counted. The defaults are 2 MiB and 8 MiB.
 	BytesPerSecond, BurstBytes int64
 }
 
-// LogSink receives one line of a worker's output, without its end. It must not block, and the line is only valid during the call. It is called from
-// two goroutines per worker.
+// LogSink receives one line of a worker's output, without the newline. It must not block, and the line is valid only during the call.
+// Two goroutines per worker call it.
 type LogSink func(worker id.Worker, stream Stream, line []byte)
 
-// Stream is one of a worker's two outputs.
+// Stream is a worker's standard output or standard error.
 type Stream uint8
 
 // The streams.
@@ -79,42 +86,62 @@ func (s Stream) String() string {
 	return "out"
 }
 
-// Spec says what to start.
+// Spec describes a worker to start.
 type Spec struct {
 	Job    id.Job
 	Worker id.Worker
 	Node   id.Node
-	// Executable is the program, as a descriptor: a path may name another program, or none, by the time that it is needed. It stays
-	// the caller's and may be closed once Start has returned.
+	// Executable is the program as an open file, because a path may name another program, or none, by the time it is used. The caller owns
+	// the file and may close it once Start has returned.
 	Executable *os.File
-	// Path is the program where Executable is nil (an installed interpreter) or where the system cannot start a descriptor.
+	// Path is the program's path. It is used if Executable is nil, as for an installed interpreter, or if the system cannot execute a
+	// descriptor.
 	Path string
-	// Args holds the program's name and its arguments; at least the name.
+	// Args holds the program's name, which is required, and its arguments.
 	Args []string
-	// Env is set beside the inherited variables and wins over them.
+	// Env is added to the inherited variables and overrides them.
 	Env map[string]string
 	// Dir is the working directory; empty means this process's.
 	Dir string
-	// LogName begins the names of the files in which the output is kept, NAME-WORKER-PID.out and .err; empty means none.
+	// LogName is the prefix of the log files, NAME-WORKER-PID.out and .err. If it is empty, no files are written.
 	LogName string
-	// Socket and Settings are handed on in the worker's role; see takeover.Role.
+	// Socket and Settings are passed in the worker's role; see takeover.Role.
 	Socket   string
 	Settings map[string]string
-	// Isolated is handed on in the worker's role.
+	// Isolated is passed in the worker's role.
 	Isolated bool
-	// TakeoverTimeout replaces that of the pool's Config, unless it is 0.
+	// TakeoverTimeout overrides Config.TakeoverTimeout unless it is 0.
 	TakeoverTimeout time.Duration
-	// Fork says that the program serves the role of a zygote, from which the worker is forked; workers of a job with the same program, arguments,
-	// directory and environment share one. Where that does not work the worker is started by exec as others are.
+	// Fork means that the program can act as a zygote, from which the worker is forked. Workers of a job with the same program, arguments,
+	// directory and environment share one zygote. If forking is not possible, the worker is started by exec.
 	Fork bool
-	// Preload is what the environment of a second zygote has beside Env; empty means that there is none. It may take long until it is ready, having
-	// loaded more. It is started with the second worker; once it is ready workers are forked from it, and the first zygote ends with its last one.
+	// Preload holds the variables that are added to Env for a second, preloaded zygote. If it is empty, there is no such zygote. The
+	// preloaded zygote imports more, so it may take long to become ready. It is started with the second worker. Once it is ready, new
+	// workers are forked from it, and the first zygote exits after its last worker.
 	Preload map[string]string
 }
 
-// DefaultInheritEnv returns what a worker needs of its node's environment: where things are, the locale, proxies, and the settings of
-// runtimes and devices. Everything else comes from the job.
-func DefaultInheritEnv() []string {
+// withheldEnv lists the variables that workers never inherit from their node. A job may still set them.
+var withheldEnv = []string{
+	// Anyone with such a token can join its cluster. Users run Ray beside Mobula.
+	"MOBULA_JOIN_TOKEN", "RAY_AUTH_TOKEN", "RAY_AUTH_TOKEN_PATH",
+	// These choose the files of the interpreter that started the node. A job may use another interpreter.
+	"PYTHONHOME", "PYTHONPATH", "VIRTUAL_ENV", "NODE_OPTIONS",
+	// Node.js sets these for one child process. With NODE_CHANNEL_FD, a TypeScript worker would take its role descriptor for a channel to its parent.
+	"NODE_CHANNEL_FD", "NODE_TEST_CONTEXT", "NODE_UNIQUE_ID",
+	// Mobula sets these for one process or one job. A node has them if a task or a Ray program started it.
+	"MOBULA_CHURN", "MOBULA_DRIVER_PATH", "MOBULA_LOGGING", "MOBULA_OWN_THREADS", "MOBULA_PRELOAD", "MOBULA_RAY", "MOBULA_READY_FD",
+	"MOBULA_RUNTIME_DIR", "MOBULA_RUNTIME_ENV", "MOBULA_RUNTIME_ENV_ONLY", "MOBULA_RUNTIME_PATH", "MOBULA_RUNTIME_USES",
+	"MOBULA_TRACING_HOOK", "MOBULA_WARM", "MOBULA_WORKER_EXECUTABLE", "MOBULA_WORKER_LANGUAGE",
+}
+
+// DefaultInheritEnv returns the pattern for the node's whole environment. Cloud SDKs, NCCL and batch systems are configured by the variables of
+// each machine.
+func DefaultInheritEnv() []string { return []string{"*"} }
+
+// MinimalInheritEnv returns the variables that a worker needs at a minimum: paths, the locale, proxies, and the settings of runtimes and
+// devices.
+func MinimalInheritEnv() []string {
 	return []string{
 		"PATH", "HOME", "USER", "LOGNAME", "SHELL", "TMPDIR", "TZ", "LANG", "LANGUAGE", "LC_*", "LD_LIBRARY_PATH", "XDG_*",
 		"SSL_CERT_FILE", "SSL_CERT_DIR", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "http_proxy", "https_proxy", "no_proxy",
@@ -122,7 +149,8 @@ func DefaultInheritEnv() []string {
 	}
 }
 
-// Backoff doubles from 100 ms up to 30 s, the first crash being free. Jitter, in [0, 1), spreads the second half of each wait.
+// Backoff returns the wait after a number of consecutive crashes. There is no wait after the first crash. The wait then doubles from 100
+// ms up to 30 s. jitter, in [0, 1), scales the second half of the wait.
 func Backoff(crashes int, jitter float64) time.Duration {
 	const first, last = 100 * time.Millisecond, 30 * time.Second
 	if crashes < 2 {
@@ -180,7 +208,7 @@ func orDefault[T comparable](field *T, value T) {
 	}
 }
 
-// validate checks what the kernel would refuse with a worse message, or not at all.
+// validate rejects a spec that the kernel would accept, or would reject with a less helpful message.
 func (s Spec) validate() error {
 	if s.Worker == (id.Worker{}) {
 		return errors.New("the worker has no id")
@@ -202,12 +230,12 @@ func (s Spec) validate() error {
 	return nil
 }
 
-// environment returns the variables of a worker, sorted. Role variables are added by the caller.
+// environment returns the sorted environment of a worker. The caller adds the role variables.
 func environment(own []string, inherit []string, spec Spec, mark string) []string {
 	vars := make(map[string]string, len(spec.Env)+len(inherit))
 	for _, kv := range own {
 		name, value, _ := strings.Cut(kv, "=")
-		if slices.ContainsFunc(inherit, func(pattern string) bool { return matches(pattern, name) }) {
+		if !slices.Contains(withheldEnv, name) && slices.ContainsFunc(inherit, func(pattern string) bool { return matches(pattern, name) }) {
 			vars[name] = value
 		}
 	}

@@ -9,24 +9,24 @@ import (
 )
 
 var (
-	// ErrClosed says that the pool is closed; nothing was started.
+	// ErrClosed means that the pool is closed. No worker was started.
 	ErrClosed = errors.New("the worker pool is closed")
-	// ErrNotRunning says that the pool has no such worker, or that it has ended already.
+	// ErrNotRunning means that the pool has no such worker, or that the worker has exited.
 	ErrNotRunning = errors.New("the worker is not running")
-	// ErrRunning says that a worker with this id runs already; nothing was started.
+	// ErrRunning means that a worker with this id is already running. No worker was started.
 	ErrRunning = errors.New("the worker is running already")
 )
 
-// LimitError says that the pool has as many processes as it may have; nothing was started.
+// LimitError means that the pool has reached its limit of processes. No worker was started.
 type LimitError struct {
 	Max int
 }
 
 func (e *LimitError) Error() string {
-	return fmt.Sprintf("the node has %d worker processes and may have no more", e.Max)
+	return fmt.Sprintf("the node has %d worker processes which is its limit", e.Max)
 }
 
-// BackoffError says that workers of the job crash one after the other, so that it must wait; nothing was started.
+// BackoffError means that the job's workers crash repeatedly, so the job must wait. No worker was started.
 type BackoffError struct {
 	Job        id.Job
 	Crashes    int

@@ -10,24 +10,24 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ExitKind is the way in which a worker ended.
+// ExitKind classifies the exit of a worker.
 type ExitKind uint8
 
-// The ways; zero when the exit status was lost. A worker that the node asked to end counts as Killed, whether it ended on request or
-// was forced, unless it crashed on the way.
+// The exit kinds. The zero value means that the exit status was lost. A worker that the node asked to stop counts as Killed, whether it
+// exited on request or was forced, unless it crashed while stopping.
 const (
-	// Clean: it exited with code 0 by itself.
+	// Clean: the worker exited on its own with code 0.
 	Clean ExitKind = iota + 1
-	// UserExit: it exited with another code, from os.Exit, log.Fatal, or a panic or fatal error of the Go runtime (code 2).
+	// UserExit: the worker exited with another code, from os.Exit, log.Fatal, or a panic or fatal error of the Go runtime (code 2).
 	UserExit
-	// Signaled: a signal that the node did not send ended it.
+	// Signaled: the worker was killed by a signal that the node did not send.
 	Signaled
-	// TakeoverFailed: it never became a worker; Reason.Err says why.
+	// TakeoverFailed: the process never became a worker; ExitReason.Err says why.
 	TakeoverFailed
-	// Killed: the node ended it; Reason.Cause says why.
+	// Killed: the node stopped or killed the worker; ExitReason.Cause says why.
 	Killed
-	// OOMSuspected: SIGKILL that the node did not send, while the kernel counted an out-of-memory kill in the
-	// node's memory group, or on its machine where groups do not count.
+	// OOMSuspected: the worker got a SIGKILL that the node did not send, and the kernel counted an out-of-memory kill. The count is that of
+	// the node's cgroup, or of the machine if the cgroup has none.
 	OOMSuspected
 )
 
@@ -51,7 +51,7 @@ func (k ExitKind) String() string {
 	}
 }
 
-// Cause is why the node ended a worker.
+// Cause is the reason why the node stopped a worker.
 type Cause string
 
 // The causes.
@@ -62,28 +62,28 @@ const (
 	CauseRetired   Cause = "it was retired"
 	CauseMemory    Cause = "the node ran short of memory"
 	CauseShutdown  Cause = "the node is shutting down"
-	CauseZygote    Cause = "the process that had forked it ended"
+	CauseZygote    Cause = "the process that had forked it exited"
 )
 
-// ExitReason says how and why a worker ended. It is a value: nothing changes it once it was reported.
+// ExitReason describes how and why a worker exited. It does not change after it has been reported.
 type ExitReason struct {
 	Kind ExitKind
-	// Code is the exit code; -1 when a signal ended the process.
+	// Code is the exit code, or -1 if a signal killed the process.
 	Code int
-	// Signal ended the process; 0 when it exited.
+	// Signal is the signal that killed the process, or 0 if the process exited.
 	Signal     syscall.Signal
 	CoreDumped bool
 	// Cause is set when Kind is Killed.
 	Cause Cause
 	// Err is set when Kind is TakeoverFailed.
 	Err error
-	// LastLines are what explains the end best: the head of a crash report of the worker's runtime, then its last lines of output.
+	// LastLines is the output that best explains the exit: the start of the runtime's crash report, if any, followed by the last lines.
 	LastLines []string
-	// Started and Ended are set once, for every kind.
+	// Started and Ended are set for every kind.
 	Started, Ended time.Time
 }
 
-// String is a sentence for the user, without the last lines.
+// String returns a sentence for the user. It does not include LastLines.
 func (r ExitReason) String() string {
 	switch r.Kind {
 	case Clean:
@@ -93,20 +93,20 @@ func (r ExitReason) String() string {
 	case TakeoverFailed:
 		return fmt.Sprintf("the worker did not start: %v (%s)%s", r.Err, r.how(), r.headline())
 	case Killed:
-		return fmt.Sprintf("the node ended the worker because %s (%s)", r.Cause, r.how())
+		return fmt.Sprintf("the node stopped the worker because %s (%s)", r.Cause, r.how())
 	case OOMSuspected:
 		return "the worker was killed by SIGKILL, probably by the kernel for lack of memory: the kernel has just counted such a kill"
 	case Signaled:
 		if r.Signal == syscall.SIGKILL {
 			return "the worker was killed by SIGKILL, which the node did not send: by the kernel for lack of memory, or by another process"
 		}
-		return fmt.Sprintf("the worker was ended by %s (%s)%s", unix.SignalName(r.Signal), r.Signal, r.headline())
+		return fmt.Sprintf("the worker was killed by %s (%s)%s", unix.SignalName(r.Signal), r.Signal, r.headline())
 	default:
-		return "the worker ended in a way that the node could not learn"
+		return "the worker exited, but its exit status was lost"
 	}
 }
 
-// LastLine returns the last line of output that is not empty, or nothing.
+// LastLine returns the last non-empty line of output, or "".
 func (r ExitReason) LastLine() string {
 	for _, line := range slices.Backward(r.LastLines) {
 		if line = strings.TrimSpace(line); line != "" {
@@ -116,15 +116,15 @@ func (r ExitReason) LastLine() string {
 	return ""
 }
 
-// how tells code or signal.
+// how describes the exit code or signal.
 func (r ExitReason) how() string {
 	if r.Signal != 0 {
-		return "ended by " + unix.SignalName(r.Signal)
+		return "killed by " + unix.SignalName(r.Signal)
 	}
 	return fmt.Sprintf("exit code %d", r.Code)
 }
 
-// headline is the first line of a crash report, if there is one.
+// headline returns the first line of a crash report as a suffix for a message, or "" if there is no report.
 func (r ExitReason) headline() string {
 	if len(r.LastLines) > 0 && isCrashHead([]byte(r.LastLines[0])) {
 		return ": " + strings.TrimSpace(r.LastLines[0])
@@ -132,16 +132,16 @@ func (r ExitReason) headline() string {
 	return ""
 }
 
-// ending is what the pool knows when a process has ended, besides the kernel's status.
-type ending struct {
-	cause       Cause // empty unless the pool ended it
-	takeoverErr error // nil once it was ready
-	forced      bool  // the pool killed it since it did not take over
+// exitFacts is what the pool knows about an exited process in addition to its wait status.
+type exitFacts struct {
+	cause       Cause // empty unless the pool stopped the process
+	takeoverErr error // nil if the process became ready
+	forced      bool  // the pool killed the process because its takeover failed
 	oomCounted  func() bool
 }
 
-// classify makes the reason from the kernel's status. It asks for an out-of-memory kill only where one is possible.
-func classify(status unix.WaitStatus, e ending) ExitReason {
+// classify derives the exit reason from a wait status. It calls oomCounted only if the exit could be an out-of-memory kill.
+func classify(status unix.WaitStatus, e exitFacts) ExitReason {
 	r := ExitReason{Code: -1}
 	if status.Signaled() {
 		r.Signal, r.CoreDumped = status.Signal(), status.CoreDump()
@@ -167,5 +167,5 @@ func classify(status unix.WaitStatus, e ending) ExitReason {
 	return r
 }
 
-// crash reports whether the end counts against the job: the worker failed, and not because the node wanted it.
+// crash reports whether the exit counts against the job, which means that the worker failed and the node did not stop it.
 func (r ExitReason) crash() bool { return r.Kind != Clean && r.Kind != Killed }

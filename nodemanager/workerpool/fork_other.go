@@ -8,29 +8,34 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/mobula-dev/mobula/internal/descriptor"
 )
 
-// fork starts the program by its path. There is no parent-death signal: a worker ends itself when its role connection ends.
+// fork starts the program by its path. This system has no parent-death signal, so a worker exits on its own when its role connection
+// closes.
 func fork(p program, _ bool) (pid int, err error) {
 	path := p.path
 	if path == "" {
 		return 0, fmt.Errorf("start program %q: %w: this system starts programs by path only", p.args[0], errors.ErrUnsupported)
 	}
-	fds := make([]uintptr, len(p.files))
-	for i, f := range p.files {
-		fds[i] = f.Fd()
-	}
-	attr := &syscall.ProcAttr{Dir: p.dir, Env: p.env, Files: fds, Sys: &syscall.SysProcAttr{Setpgid: true}}
-	pid, err = syscall.ForkExec(path, p.args, attr)
+	err = descriptor.UseAll(p.files, func(fds []int) (err error) {
+		attr := &syscall.ProcAttr{Dir: p.dir, Env: p.env, Sys: &syscall.SysProcAttr{Setpgid: true}}
+		for _, fd := range fds {
+			attr.Files = append(attr.Files, uintptr(fd))
+		}
+		pid, err = syscall.ForkExec(path, p.args, attr)
+		return err
+	})
 	if err != nil {
 		return 0, fmt.Errorf("start program %q: %w", p.args[0], err)
 	}
 	return pid, nil
 }
 
-// awaitEnd reaps the child, for want of a portable way to await its end without that, and returns a function that tells its status. In the moment
-// after it, the process's number may already be another's; Linux has no such moment.
-func awaitEnd(pid int) (reap func() (unix.WaitStatus, error)) {
+// awaitExit waits for the child, reaps it, and returns a function that returns its status. There is no portable way to wait without
+// reaping. Unlike on Linux, the PID may therefore be reused as soon as awaitExit returns.
+func awaitExit(pid int) (reap func() (unix.WaitStatus, error)) {
 	var status unix.WaitStatus
 	_, err := unix.Wait4(pid, &status, 0, nil)
 	for errors.Is(err, unix.EINTR) {

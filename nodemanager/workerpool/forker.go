@@ -7,8 +7,8 @@ import (
 	"sync"
 )
 
-// forker runs functions on one thread for the pool's whole life. Children forked there get their parent-death signal when that thread ends: when this process
-// ends, or when stop is called.
+// forker runs functions on one thread for as long as the pool is open. Children forked on that thread get their parent-death signal when
+// the thread exits, which happens when this process exits or stop is called.
 type forker struct {
 	work     chan func()
 	stopOnce sync.Once
@@ -23,13 +23,14 @@ func newForker() *forker {
 
 func (f *forker) run() {
 	defer close(f.stopped)
-	runtime.LockOSThread() // Never unlocked: the thread ends with the goroutine.
+	runtime.LockOSThread() // Never unlocked, so the thread exits with the goroutine.
 	for fn := range f.work {
 		fn()
 	}
 }
 
-// do runs fn on the thread and waits for it. Once fn has begun, do returns only after it has ended. It must not be called after stop.
+// do runs fn on the thread and waits for it. Once fn has started, do waits for it even if ctx is cancelled. It must not be called after
+// stop.
 func (f *forker) do(ctx context.Context, fn func()) error {
 	done := make(chan struct{})
 	select {
@@ -41,18 +42,18 @@ func (f *forker) do(ctx context.Context, fn func()) error {
 	}
 }
 
-// stop ends the thread.
+// stop makes the thread exit.
 func (f *forker) stop() {
 	f.stopOnce.Do(func() { close(f.work) })
 	<-f.stopped
 }
 
-// program is one process to start.
+// program describes a process to start.
 type program struct {
-	executable *os.File // or nil
+	executable *os.File // nil to use path
 	path       string
 	args       []string
 	env        []string
 	dir        string
-	files      []*os.File // by number in the child
+	files      []*os.File // indexed by descriptor number in the child
 }

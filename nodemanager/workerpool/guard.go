@@ -16,25 +16,26 @@ import (
 )
 
 const (
-	guardFailuresMax = 5 // in a row
+	guardFailuresMax = 5 // consecutive failures
 	guardRestart     = time.Second
-	guardHealthy     = time.Minute // a guard that lived so long did not fail
+	guardHealthy     = time.Minute // a guard that ran this long resets the failure count
 	guardWriteLimit  = 100 * time.Millisecond
 )
 
-// guardLink keeps the pool's guard process alive and informed. It is started when the first worker is ready, so that it does not compete with that for the
-// first result; what it missed it is told then. Where workers have a lease it is started with that.
+// guardLink runs the pool's guard process, restarts it, and sends it the workers' process groups. The guard is started when the first
+// worker is ready, so that it does not delay the first result, and is then sent all existing groups. If the workers get a lease earlier,
+// the guard is started then.
 type guardLink struct {
 	pool     string
-	exe      *os.File // this process's program; nil where there is no /proc
-	path     string   // the same, by path
+	exe      *os.File // this process's executable; nil if there is no /proc
+	path     string   // the executable's path, if exe is nil
 	null     *os.File
 	forker   *forker
 	children *children
-	timeout  time.Duration // until it must have taken over
+	timeout  time.Duration // the guard's takeover timeout
 	logger   *slog.Logger
 
-	needed    chan struct{} // closed by need
+	needed    chan struct{} // closed by ensureStarted
 	needOnce  sync.Once
 	closed    chan struct{}
 	closeOnce sync.Once
@@ -43,7 +44,7 @@ type guardLink struct {
 	mu      sync.Mutex
 	groups  map[int]bool      // guarded by mu
 	leased  bool              // the workers have a lease; guarded by mu
-	until   guard.Moment      // when that lapses; guarded by mu
+	until   guard.Moment      // when the lease expires; guarded by mu
 	starter *takeover.Starter // nil while there is no guard; guarded by mu
 	pid     int               // guarded by mu
 }
@@ -63,34 +64,34 @@ func newGuardLink(p *Pool) (*guardLink, error) {
 	return g, nil
 }
 
-// need starts the guard if it has not been started.
-func (g *guardLink) need() { g.needOnce.Do(func() { close(g.needed) }) }
+// ensureStarted starts the guard if it has not been started.
+func (g *guardLink) ensureStarted() { g.needOnce.Do(func() { close(g.needed) }) }
 
-// add tells the guard of a worker's process group; remove is called while the group's number cannot be another's yet.
+// add sends a worker's process group to the guard. remove must be called before the group's id can be reused.
 func (g *guardLink) add(group int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.groups[group] = true
-	g.tell(guard.Add, group)
+	g.send(guard.Add, group)
 }
 
 func (g *guardLink) remove(group int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	delete(g.groups, group)
-	g.tell(guard.Remove, group)
+	g.send(guard.Remove, group)
 }
 
 // lease renews the lease of the workers.
 func (g *guardLink) lease(until guard.Moment) {
-	g.need()
+	g.ensureStarted()
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.leased, g.until = true, until
-	g.tell(guard.Lease, int(until))
+	g.send(guard.Lease, int(until))
 }
 
-// awaitLease waits while the lease of the workers has lapsed.
+// awaitLease blocks for as long as the workers' lease is expired.
 func (g *guardLink) awaitLease(ctx context.Context) error {
 	lapsed := func() bool {
 		g.mu.Lock()
@@ -101,14 +102,14 @@ func (g *guardLink) awaitLease(ctx context.Context) error {
 		select {
 		case <-time.After(guardWriteLimit):
 		case <-ctx.Done():
-			return fmt.Errorf("the lease of the node's workers has lapsed: %w", context.Cause(ctx))
+			return fmt.Errorf("the lease of the node's workers has expired: %w", context.Cause(ctx))
 		}
 	}
 	return nil
 }
 
-// tell writes to the guard; mu is held. A guard that does not read is replaced.
-func (g *guardLink) tell(op byte, groups ...int) {
+// send writes records to the guard. A guard that does not read them is killed and restarted. mu must be held.
+func (g *guardLink) send(op byte, groups ...int) {
 	if g.starter == nil {
 		return
 	}
@@ -123,11 +124,11 @@ func (g *guardLink) tell(op byte, groups ...int) {
 		_, err = conn.Write(records)
 	}
 	if err != nil && g.pid != 0 {
-		_ = unix.Kill(g.pid, unix.SIGKILL) // Its end is noticed by run.
+		_ = unix.Kill(g.pid, unix.SIGKILL) // run notices the exit.
 	}
 }
 
-// run starts the guard, and starts it again when it ends, until close.
+// run starts the guard and restarts it when it exits, until close is called or it has failed too often.
 func (g *guardLink) run() {
 	defer close(g.done)
 	select {
@@ -136,9 +137,9 @@ func (g *guardLink) run() {
 		return
 	}
 	for failures := 0; failures < guardFailuresMax; failures++ {
-		born := time.Now()
-		err := g.live()
-		if time.Since(born) >= guardHealthy {
+		started := time.Now()
+		err := g.runOnce()
+		if time.Since(started) >= guardHealthy {
 			failures = 0
 		}
 		select {
@@ -146,25 +147,25 @@ func (g *guardLink) run() {
 			return
 		default:
 		}
-		g.logger.Warn("the guard process of the worker pool has ended; it is started again", "error", err)
+		g.logger.Warn("the guard process of the worker pool exited; restarting it", "error", err)
 		select {
 		case <-g.closed:
 			return
 		case <-time.After(guardRestart):
 		}
 	}
-	g.logger.Error("there is no guard process: should this node be killed, subprocesses of its workers may live on", "failures", guardFailuresMax)
+	g.logger.Error("there is no guard process: if this node is killed, subprocesses of its workers may keep running", "failures", guardFailuresMax)
 }
 
-// live is one life of a guard.
-func (g *guardLink) live() error {
+// runOnce starts a guard and waits for it to exit.
+func (g *guardLink) runOnce() error {
 	pid, starter, err := g.start()
 	if err != nil {
 		return err
 	}
 	ended := make(chan error, 1)
 	go func() {
-		reap := awaitEnd(pid)
+		reap := awaitExit(pid)
 		g.mu.Lock()
 		g.pid, g.starter = 0, nil
 		g.mu.Unlock()
@@ -178,7 +179,7 @@ func (g *guardLink) live() error {
 	return <-ended
 }
 
-// start forks the guard and tells it of all groups.
+// start forks the guard and sends it all groups and the lease.
 func (g *guardLink) start() (int, *takeover.Starter, error) {
 	role := takeover.Role{Kind: takeover.KindGuard, Settings: map[string]string{takeover.GuardPool: g.pool}}
 	starter, err := takeover.New(role, 3)
@@ -188,7 +189,7 @@ func (g *guardLink) start() (int, *takeover.Starter, error) {
 	prog := program{
 		executable: g.exe,
 		path:       g.path,
-		args:       []string{os.Args[0], "mobula-guard"}, // Seen by ps, and by a program that does not take over: it should know no such command.
+		args:       []string{os.Args[0], "mobula-guard"}, // Shown by ps. A program that does not take over should reject it as unknown.
 		env:        append(takeover.Environ(os.Environ()), append(starter.Env(), "GOMAXPROCS=1")...),
 		dir:        "/",
 		files:      []*os.File{g.null, g.null, g.null, starter.File()},
@@ -214,10 +215,10 @@ func (g *guardLink) start() (int, *takeover.Starter, error) {
 		groups = append(groups, group)
 	}
 	if len(groups) > 0 {
-		g.tell(guard.Add, groups...)
+		g.send(guard.Add, groups...)
 	}
 	if g.leased {
-		g.tell(guard.Lease, int(g.until))
+		g.send(guard.Lease, int(g.until))
 	}
 	return pid, starter, nil
 }
@@ -230,12 +231,12 @@ func (g *guardLink) kill() {
 	}
 }
 
-// close lets the guard sweep a last time and end, and waits for that until the deadline, when it is killed.
+// close tells the guard to sweep one last time and exit, and waits for it. At the deadline the guard is killed.
 func (g *guardLink) close(deadline time.Time) {
 	g.closeOnce.Do(func() { close(g.closed) })
 	g.mu.Lock()
 	if g.starter != nil {
-		_ = g.starter.Conn().CloseWrite() // It has ended if this fails.
+		_ = g.starter.Conn().CloseWrite() // If this fails, the guard has exited.
 	}
 	g.mu.Unlock()
 	select {

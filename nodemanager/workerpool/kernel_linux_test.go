@@ -10,7 +10,7 @@ import (
 
 // Answers of kernels that are not this one.
 
-func TestWorkersAreWatchedOnKernelsThatDoNotKnowTheFlagOfPidfds(t *testing.T) {
+func TestWorkersAreWatchedOnKernelsWithoutNonblockingPidfds(t *testing.T) {
 	t.Parallel()
 	cmd := exec.CommandContext(t.Context(), "cat")
 	stdin, err := cmd.StdinPipe()
@@ -50,7 +50,7 @@ func TestWorkersAreWatchedOnKernelsThatDoNotKnowTheFlagOfPidfds(t *testing.T) {
 	}
 }
 
-func TestTheKernelPrefersToEndWorkers(t *testing.T) {
+func TestTheOOMKillerPrefersWorkers(t *testing.T) {
 	t.Parallel()
 	for own, want := range map[string]int{"0\n": 500, "1000\n": 1000, "-998\n": -498, "700\n": 1000, "": 500} {
 		if got := oomScoreAbove([]byte(own)); got != want {

@@ -12,10 +12,10 @@ import (
 	"sync"
 )
 
-// oomCounter notices out-of-memory kills of the kernel in this process's memory group. The number is of the whole group: it makes a kill
-// probable, not certain.
+// oomCounter detects out-of-memory kills in this process's cgroup. The count covers the whole cgroup, so it makes an out-of-memory kill
+// of a given worker probable but not certain.
 type oomCounter struct {
-	file string // empty when the kernel tells nothing
+	file string // empty if the kernel provides no count
 
 	mu   sync.Mutex
 	seen int64 // kills accounted for; guarded by mu
@@ -27,7 +27,7 @@ func newOOMCounter() *oomCounter {
 	return c
 }
 
-// claim reports whether the kernel counted a kill that no worker's end has claimed yet, and claims it.
+// claim reports whether the kernel has counted a kill that is not yet attributed to a worker, and marks it as attributed.
 func (c *oomCounter) claim() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -61,9 +61,9 @@ func parseOOMKills(b []byte) (int64, bool) {
 	return 0, false
 }
 
-// oomFile finds the file that counts the kills of this process's memory group. The group's path is of the host, and in a container the
-// mount begins at the container's own group: so the path is tried first, and the mount's root after it. Where no group counts, the
-// machine's own count must do.
+// oomFile finds the file that counts the out-of-memory kills in this process's cgroup. The cgroup's path is relative to the host, but in
+// a container the mount starts at the container's own cgroup. So the full path is tried first, and then the root of the mount. If no
+// cgroup has a count, the machine's count is used.
 func oomFile(root fs.FS) string {
 	if file := groupOOMFile(root); file != "" {
 		return file

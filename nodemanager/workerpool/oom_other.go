@@ -2,7 +2,7 @@
 
 package workerpool
 
-// oomCounter knows nothing where there are no control groups.
+// oomCounter never detects a kill on systems without cgroups.
 type oomCounter struct{}
 
 func newOOMCounter() *oomCounter { return &oomCounter{} }

@@ -12,19 +12,19 @@ import (
 	"github.com/mobula-dev/mobula/internal/takeover/guard"
 )
 
-// orphans takes in the subprocesses of workers whose parents have ended. As the subreaper this process becomes their parent; they are reaped when they end, and
-// killed when the worker that they come from has ended. One whose worker cannot be told, since it left group, session and environment behind, is
-// killed when no worker is left.
+// orphans manages the subprocesses of workers whose parents have exited. This process is the subreaper, so it becomes their parent. An
+// orphan is reaped when it exits, and killed when the worker that it descends from has exited. If the orphan has left its group and
+// session and cleared its environment, its worker is unknown, and it is killed when no worker remains.
 type orphans struct {
 	pool     string
 	children *children
-	// alive reports whether the worker with the given id, in hexadecimal, has not ended; with "", whether any has not.
+	// alive reports whether the worker with the given hexadecimal id is running. For "" it reports whether any worker is running.
 	alive func(worker string) bool
 	kick  chan struct{} // capacity 1
 }
 
-// adopt makes this process the parent of orphans below it, or stops that.
-func adopt(on bool) error {
+// setSubreaper sets whether this process becomes the parent of its orphaned descendants.
+func setSubreaper(on bool) error {
 	var arg uintptr
 	if on {
 		arg = 1
@@ -35,7 +35,7 @@ func adopt(on bool) error {
 	return nil
 }
 
-// run sweeps whenever a child ends and when it is kicked, until ctx ends.
+// run sweeps whenever a child exits or a sweep is requested, until ctx is cancelled.
 func (o *orphans) run(ctx context.Context) {
 	ended := make(chan os.Signal, 1)
 	signal.Notify(ended, unix.SIGCHLD)
@@ -51,34 +51,35 @@ func (o *orphans) run(ctx context.Context) {
 	}
 }
 
-// look asks for a sweep soon.
-func (o *orphans) look() {
+// requestSweep asks for a sweep soon.
+func (o *orphans) requestSweep() {
 	select {
 	case o.kick <- struct{}{}:
-	default: // One is due already and will see what there is now.
+	default: // A sweep is already pending and will see the current state.
 	}
 }
 
-// sweep reaps and kills what is due, and returns how many orphans it has seen.
+// sweep reaps the orphans that have exited and kills those whose worker has exited. It returns how many running orphans it found.
 func (o *orphans) sweep() int {
 	procs, err := guard.Children()
 	if err != nil {
-		return 0 // Without /proc orphans are left to the kernel, which reaps them when this process ends.
+		return 0 // Without /proc, orphans are left to the kernel, which reaps them after this process exits.
 	}
 	self, seen := os.Getpid(), 0
 	for _, p := range procs {
-		if p.Parent == self && !o.children.has(p.PID) && o.treat(self, p.PID) {
+		if p.Parent == self && !o.children.has(p.PID) && o.reapOrKill(self, p.PID) {
 			seen++
 		}
 	}
 	return seen
 }
 
-// treat reaps or kills one child if it is an orphan. It looks again under the lock: only then is it sure that the number is still the same process's, since
-// an orphan's number is free only after it was reaped here.
-func (o *orphans) treat(self, pid int) bool {
+// reapOrKill reaps or kills one child if it is an orphan, and reports whether it found a running orphan. It checks the process again
+// under the lock. Only then is the PID certain to name the same process, because an orphan's PID becomes free only when it is reaped
+// here.
+func (o *orphans) reapOrKill(self, pid int) bool {
 	worker, _ := guard.Mark(pid, o.pool)
-	doomed := !o.alive(worker)
+	workerExited := !o.alive(worker)
 	o.children.mu.Lock()
 	defer o.children.mu.Unlock()
 	p, ok := guard.Lookup(pid)
@@ -87,23 +88,23 @@ func (o *orphans) treat(self, pid int) bool {
 	}
 	switch {
 	case p.State == 'Z':
-		_, _ = unix.Wait4(pid, nil, unix.WNOHANG, nil) // Nobody asks for its status.
+		_, _ = unix.Wait4(pid, nil, unix.WNOHANG, nil) // The status is not needed.
 		return false
-	case doomed:
-		_ = unix.Kill(pid, unix.SIGKILL) // It may have ended; its end brings the next sweep.
+	case workerExited:
+		_ = unix.Kill(pid, unix.SIGKILL) // It may have exited already. Its exit triggers the next sweep.
 	}
 	return true
 }
 
-// has reports whether the process is one of the pool's. It waits for a fork that is under way.
+// has reports whether the pool forked the process. It waits for a fork that is in progress.
 func (c *children) has(pid int) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.pids[pid]
 }
 
-// end sweeps until no orphan is left, or until the deadline.
-func (o *orphans) end(deadline time.Time) error {
+// sweepAll sweeps until no orphan is left, or until the deadline.
+func (o *orphans) sweepAll(deadline time.Time) error {
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
 	left := o.sweep()
@@ -111,7 +112,7 @@ func (o *orphans) end(deadline time.Time) error {
 		<-tick.C
 	}
 	if left > 0 {
-		return fmt.Errorf("%d subprocesses of workers have not ended", left)
+		return fmt.Errorf("%d subprocesses of workers have not exited", left)
 	}
 	return nil
 }

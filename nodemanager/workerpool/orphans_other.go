@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// orphans are not adopted on this system: only a worker's process group is ended with it.
+// orphans does nothing on this system. When a worker exits, only its process group is killed.
 type orphans struct {
 	pool     string
 	children *children
@@ -15,10 +15,10 @@ type orphans struct {
 	kick     chan struct{}
 }
 
-func adopt(bool) error { return nil }
+func setSubreaper(bool) error { return nil }
 
 func (o *orphans) run(ctx context.Context) { <-ctx.Done() }
 
-func (o *orphans) look() {}
+func (o *orphans) requestSweep() {}
 
-func (o *orphans) end(time.Time) error { return nil }
+func (o *orphans) sweepAll(time.Time) error { return nil }

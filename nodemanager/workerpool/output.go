@@ -19,32 +19,33 @@ import (
 )
 
 const (
-	// lineCost is counted for a line beside its bytes, so that empty lines are not free.
+	// lineCost is charged for each line in addition to its length, so that empty lines are not free.
 	lineCost = 64
-	// muteFor is how long a stream stays silent once it exceeds its limit: one notice per that time, not one per line.
+	// muteFor is how long a stream is muted once it exceeds its limit, so that there is one notice per interval instead of one per line.
 	muteFor   = time.Second
 	readBytes = 64 << 10 // the size of a pipe
 )
 
-// capture cuts one stream of a worker into lines and hands them on within limits. It belongs to one goroutine, but for catchUp.
+// capture splits one output stream of a worker into lines and forwards them within the limits. One goroutine uses it, except that
+// readPending may be called from others.
 //
-// A worker that prints more than the limit is never slowed down, since that would stop its tasks; the excess is read and thrown away, and a line
-// says how much it was. Only the tail sees all of it that matters.
+// A worker that exceeds the limit is never slowed down, because that would stall its tasks. The excess is read and discarded, and a
+// notice says how much was dropped. The tail still receives the last lines and any crash report.
 type capture struct {
-	mu     sync.Mutex // held while a chunk is read and handed on; guards the rest
+	mu     sync.Mutex // held while a chunk is read and forwarded; guards the fields below
 	limits OutputLimits
-	emit   func(line []byte) // to the log sink
-	file   *logdir.File      // nil when there is none
-	warn   func(error)       // called for the first failure of the file
+	emit   func(line []byte) // sends a line to the log sink
+	file   *logdir.File      // nil if there is no log file
+	warn   func(error)       // called for the first error from the file
 	tail   *tail
 	bucket bucket
 
-	source source // who writes now
-	told   string // who wrote what the sink got last
-	noted  source // who wrote what the file got last
+	source     source // the source of the current output
+	sinkSource string // the source name last sent to the sink
+	fileSource source // the source last written to the file
 
-	partial []byte // the line that has not ended, up to LineBytesMax
-	cut     int64  // bytes of it beyond that
+	partial []byte // the incomplete line, up to LineBytesMax
+	cut     int64  // number of bytes of that line beyond LineBytesMax
 
 	mutedUntil                 time.Time
 	droppedLines, droppedBytes int64 // since the last notice
@@ -63,7 +64,7 @@ func (c *capture) run(r *os.File) {
 		case errors.Is(err, os.ErrDeadlineExceeded):
 			c.notice(now)
 			c.flush()
-		case err != nil: // io.EOF, or the pool gave up on a process that holds the stream after the worker's end.
+		case err != nil: // io.EOF, or the pool closed a stream that a subprocess kept open after the worker exited.
 			c.finish(now)
 			c.mu.Unlock()
 			return
@@ -82,7 +83,7 @@ func (c *capture) run(r *os.File) {
 	}
 }
 
-// next waits for a chunk and hands it on.
+// next waits for a chunk and forwards it.
 func (c *capture) next(r *os.File, buf []byte) error {
 	raw, err := r.SyscallConn()
 	if err != nil {
@@ -96,7 +97,7 @@ func (c *capture) next(r *os.File, buf []byte) error {
 	return errors.Join(err, failed)
 }
 
-// read hands on what can be read without waiting, at most a buffer full.
+// read forwards the data that can be read without blocking, at most one buffer.
 func (c *capture) read(fd int, buf []byte) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -115,28 +116,28 @@ func (c *capture) read(fd int, buf []byte) (int, error) {
 	}
 }
 
-// pipeMax is what a pipe holds at most, unless somebody privileged made it larger.
+// pipeMax is the largest capacity of a pipe, unless a privileged process has raised it.
 const pipeMax = 1 << 20
 
-// catchUp hands on what the worker had written when it was called.
-func (c *capture) catchUp(r *os.File) {
+// readPending forwards everything that the worker had written at the time of the call.
+func (c *capture) readPending(r *os.File) {
 	raw, err := r.SyscallConn()
 	if err != nil {
-		return // closed: all was read
+		return // the pipe is closed, so everything was read
 	}
-	_ = raw.Control(func(fd uintptr) { // as above
+	_ = raw.Control(func(fd uintptr) { // fails only if the pipe is closed
 		buf := make([]byte, readBytes)
 		for had := 0; had < pipeMax; {
 			n, err := c.read(int(fd), buf)
 			if err != nil {
-				return // nothing is left, or the end, which run sees too
+				return // the pipe is empty or at its end, which run also detects
 			}
 			had += n
 		}
 	})
 }
 
-// feed takes the next bytes of the stream.
+// feed processes the next bytes of the stream.
 func (c *capture) feed(chunk []byte, now time.Time) {
 	if now.Before(c.mutedUntil) {
 		chunk = c.skip(chunk)
@@ -158,8 +159,8 @@ func (c *capture) feed(chunk []byte, now time.Time) {
 	c.flush()
 }
 
-// skip drops the lines of a chunk that nobody will see and returns the rest: the last lines, for the tail. Going through a gigabyte line by line would cost the
-// node a core.
+// skip drops the lines of a muted chunk in bulk, and returns only the last lines, which the tail needs. Processing a gigabyte line by
+// line would cost the node a core.
 func (c *capture) skip(chunk []byte) []byte {
 	keep := bytes.LastIndexByte(chunk, '\n')
 	for range tailLines {
@@ -173,7 +174,7 @@ func (c *capture) skip(chunk []byte) []byte {
 	}
 	gone := chunk[:keep+1]
 	c.tailCrash(gone)
-	if bytes.IndexByte(gone, sourceMark[0]) >= 0 { // which is quick
+	if bytes.IndexByte(gone, sourceMark[0]) >= 0 { // a fast check before the slower search
 		if i := bytes.LastIndex(gone, sourceMark); i >= 0 {
 			line, _, _ := bytes.Cut(gone[i:], []byte{'\n'})
 			c.source = sourceOf(line)
@@ -185,7 +186,7 @@ func (c *capture) skip(chunk []byte) []byte {
 	return chunk[keep+1:]
 }
 
-// tailCrash keeps a crash report from being lost among dropped lines.
+// tailCrash copies a crash report from dropped lines to the tail.
 func (c *capture) tailCrash(gone []byte) {
 	for _, head := range crashHeads {
 		i := bytes.Index(gone, append([]byte{'\n'}, head...))
@@ -205,29 +206,30 @@ func (c *capture) tailCrash(gone []byte) {
 	}
 }
 
-// extend adds to the line that has not ended.
+// extend appends to the incomplete line.
 func (c *capture) extend(b []byte) {
 	room := min(len(b), c.limits.LineBytesMax-len(c.partial))
 	c.partial = append(c.partial, b[:room]...)
 	c.cut += int64(len(b) - room)
 }
 
-// endLine hands on the line that was being put together.
+// endLine forwards the line that extend has assembled.
 func (c *capture) endLine(now time.Time) {
 	c.line(c.partial, c.cut, now)
 	c.partial, c.cut = c.partial[:0], 0
 }
 
-// sourceMark begins a line in which a worker says who writes what follows: its name, and after a separator the task's id. Such lines are not for people.
+// sourceMark starts a line in which a worker announces the source of the following output. The line holds the source's name, a separator
+// and the task's id. Such lines are not shown to users.
 var sourceMark = []byte("\x1e\x1emobula-source ")
 
-// source is who writes on a stream.
+// source identifies the code that writes to a stream.
 type source struct {
-	name string // a function, an actor class
-	task string // in hexadecimal; empty when the worker does not say
+	name string // a function or an actor class
+	task string // the task's id in hexadecimal; empty if the worker does not send it
 }
 
-// sourceOf reads a line that begins with sourceMark.
+// sourceOf parses a line that starts with sourceMark.
 func sourceOf(line []byte) source {
 	name, task, _ := strings.Cut(string(line[len(sourceMark):]), "\x1f")
 	if _, err := hex.DecodeString(task); err != nil {
@@ -236,7 +238,7 @@ func sourceOf(line []byte) source {
 	return source{name: name, task: task}
 }
 
-// line hands on one line, or drops it.
+// line forwards or drops one line.
 func (c *capture) line(b []byte, cut int64, now time.Time) {
 	if bytes.HasPrefix(b, sourceMark) && cut == 0 {
 		c.source = sourceOf(b)
@@ -258,7 +260,7 @@ func (c *capture) line(b []byte, cut int64, now time.Time) {
 	c.droppedBytes += size + 1
 }
 
-// wholeRunes takes the beginning of a character off the end of a line that was cut inside it.
+// wholeRunes removes an incomplete UTF-8 character from the end of a truncated line.
 func wholeRunes(b []byte) []byte {
 	for i := 1; i < utf8.UTFMax && i <= len(b); i++ {
 		if end := b[len(b)-i:]; utf8.RuneStart(end[0]) {
@@ -271,7 +273,7 @@ func wholeRunes(b []byte) []byte {
 	return b
 }
 
-// notice says what was dropped, if anything was. It is false while the stream is muted.
+// notice reports the dropped output, if there is any. It returns false while the stream is muted.
 func (c *capture) notice(now time.Time) bool {
 	if now.Before(c.mutedUntil) {
 		return false
@@ -279,7 +281,7 @@ func (c *capture) notice(now time.Time) bool {
 	if c.droppedLines == 0 {
 		return true
 	}
-	if c.bucket.dry(now) {
+	if c.bucket.empty(now) {
 		return false
 	}
 	c.putNotice()
@@ -293,22 +295,22 @@ func (c *capture) putNotice() {
 }
 
 func (c *capture) put(line []byte) {
-	if c.told != c.source.name {
-		c.told = c.source.name
-		c.emit(append(slices.Clone(sourceMark), c.told...))
+	if c.sinkSource != c.source.name {
+		c.sinkSource = c.source.name
+		c.emit(append(slices.Clone(sourceMark), c.sinkSource...))
 	}
 	c.emit(line)
 	if c.file == nil {
 		return
 	}
-	if c.noted != c.source {
-		c.noted = c.source
+	if c.fileSource != c.source {
+		c.fileSource = c.source
 		c.batch = append(c.batch, logdir.TaskMark(c.source.task, c.source.name)...)
 	}
 	c.batch = append(append(c.batch, line...), '\n')
 }
 
-// flush writes what a chunk has yielded to the file. A file that cannot be written is not worth stopping for: the disk may have room again later.
+// flush writes the batched lines to the file. A write error does not stop the capture, because the disk may have space again later.
 func (c *capture) flush() {
 	if len(c.batch) == 0 {
 		return
@@ -317,13 +319,13 @@ func (c *capture) flush() {
 		c.fileFailed = true
 		c.warn(err)
 	}
-	if c.noted != (source{}) {
-		c.file.SetMark(logdir.TaskMark(c.noted.task, c.noted.name))
+	if c.fileSource != (source{}) {
+		c.file.SetMark(logdir.TaskMark(c.fileSource.task, c.fileSource.name))
 	}
 	c.batch = c.batch[:0]
 }
 
-// finish hands on what is left at the end of the stream.
+// finish forwards the remaining output at the end of the stream, and closes the file.
 func (c *capture) finish(now time.Time) {
 	if len(c.partial) > 0 || c.cut > 0 {
 		c.endLine(now)

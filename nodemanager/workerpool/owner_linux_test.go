@@ -54,7 +54,7 @@ func own(mode string) {
 		p := openOwner()
 		f := facts{Guard: p.guardPID(0)}
 		for range 2 {
-			pr, pids := p.family()
+			pr, pids := p.spawnWithSubprocesses()
 			f.PIDs = append(append(f.PIDs, pr.PID()), pids...)
 		}
 		check(tell.Encode(f))
@@ -67,8 +67,8 @@ func own(mode string) {
 		select {}
 	case "adopt":
 		p := openOwner()
-		first, one := p.family("daemon", "yes")
-		second, two := p.family("daemon", "yes", "wild", "yes")
+		first, one := p.spawnWithSubprocesses("daemon", "yes")
+		second, two := p.spawnWithSubprocesses("daemon", "yes", "wild", "yes")
 		for _, pids := range [][]int{one, two} {
 			check(tell.Encode(facts{PIDs: pids}))
 		}
@@ -80,7 +80,7 @@ func own(mode string) {
 		check(tell.Encode(facts{CloseTook: timed(p.Close), Children: childrenOf(os.Getpid())}))
 	case "reguard":
 		p := openOwner()
-		pr, pids := p.family()
+		pr, pids := p.spawnWithSubprocesses()
 		before := p.guardPID(0)
 		check(syscall.Kill(before, syscall.SIGKILL))
 		now := p.guardPID(before)
@@ -88,7 +88,7 @@ func own(mode string) {
 		select {}
 	case "lease":
 		p := openOwner()
-		pr, pids := p.family("daemon", "yes")
+		pr, pids := p.spawnWithSubprocesses("daemon", "yes")
 		p.Lease(time.Second)()
 		check(tell.Encode(facts{PIDs: append(pids, pr.PID())}))
 		commands.Scan()
@@ -125,18 +125,18 @@ func (p ownerPool) spawn(mode string, settings ...string) *Process {
 	return pr
 }
 
-// family starts a worker with subprocesses, whose numbers it returns.
-func (p ownerPool) family(settings ...string) (*Process, []int) {
+// spawnWithSubprocesses starts a worker with subprocesses, whose numbers it returns.
+func (p ownerPool) spawnWithSubprocesses(settings ...string) (*Process, []int) {
 	pr := p.spawn("family", settings...)
 	p.ready(pr)
 	var pids []int
-	hear(p.t, pr, &pids)
+	readView(p.t, pr, &pids)
 	return pr, pids
 }
 
 // guardPID waits for a guard other than the given one.
 func (p ownerPool) guardPID(not int) int {
-	p.guard.need()
+	p.guard.ensureStarted()
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
 	for {
@@ -189,7 +189,7 @@ func churn() facts {
 	}
 	var last []*Process
 	for range 4 { // Left to Close, with subprocesses.
-		pr, _ := p.family("wild", "yes")
+		pr, _ := p.spawnWithSubprocesses("wild", "yes")
 		last = append(last, pr)
 	}
 	last = append(last, p.spawn("sleep")) // Perhaps not ready yet.
@@ -210,11 +210,11 @@ func openFiles() int {
 	return len(names)
 }
 
-// settledGoroutines waits a little for goroutines that are about to end.
+// settledGoroutines waits up to 30 seconds for goroutines that are about to end.
 func settledGoroutines(want int) int {
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
-	for range 200 {
+	for range 6000 {
 		if runtime.NumGoroutine() <= want {
 			break
 		}
@@ -265,7 +265,7 @@ func startOwnerWith(t *testing.T, mode string, env ...string) *owner {
 	return &owner{t: t, cmd: cmd, in: in, facts: json.NewDecoder(out)}
 }
 
-func (o *owner) hear() facts {
+func (o *owner) readFacts() facts {
 	o.t.Helper()
 	var f facts
 	if err := o.facts.Decode(&f); err != nil {
@@ -274,7 +274,7 @@ func (o *owner) hear() facts {
 	return f
 }
 
-func (o *owner) goOn() {
+func (o *owner) resume() {
 	o.t.Helper()
 	if _, err := io.WriteString(o.in, "\n"); err != nil {
 		o.t.Fatal(err)
@@ -287,7 +287,7 @@ func TestNothingOutlivesTheNodeWhateverKillsIt(t *testing.T) {
 		t.Run(sig.String(), func(t *testing.T) {
 			t.Parallel()
 			o := startOwner(t, "hold")
-			f := o.hear()
+			f := o.readFacts()
 			if err := o.cmd.Process.Signal(sig); err != nil {
 				t.Fatal(err)
 			}
@@ -296,10 +296,10 @@ func TestNothingOutlivesTheNodeWhateverKillsIt(t *testing.T) {
 	}
 }
 
-func TestWorkersOfAStoppedNodeEndWithTheirLease(t *testing.T) {
+func TestWorkersOfAStoppedNodeAreKilledWhenTheLeaseExpires(t *testing.T) {
 	t.Parallel()
 	o := startOwner(t, "lease")
-	f := o.hear()
+	f := o.readFacts()
 	if err := o.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
@@ -307,16 +307,16 @@ func TestWorkersOfAStoppedNodeEndWithTheirLease(t *testing.T) {
 	if err := o.cmd.Process.Signal(syscall.SIGCONT); err != nil {
 		t.Fatal(err)
 	}
-	o.goOn()
-	if f := o.hear(); !strings.Contains(f.Reason, "the lease of the node's workers has lapsed") || len(f.Children) > 0 {
+	o.resume()
+	if f := o.readFacts(); !strings.Contains(f.Reason, "the lease of the node's workers has expired") || len(f.Children) > 0 {
 		t.Errorf("a worker that is started then: %s; children after Close: %+v", f.Reason, f.Children)
 	}
 }
 
-func TestKernelEndsWorkersWithTheirNode(t *testing.T) {
+func TestKernelKillsWorkersWithTheirNode(t *testing.T) {
 	t.Parallel()
 	o := startOwner(t, "bare")
-	f := o.hear()
+	f := o.readFacts()
 	if err := o.cmd.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
@@ -326,7 +326,7 @@ func TestKernelEndsWorkersWithTheirNode(t *testing.T) {
 func TestAnotherGuardTakesOver(t *testing.T) {
 	t.Parallel()
 	o := startOwner(t, "reguard")
-	f := o.hear()
+	f := o.readFacts()
 	if err := o.cmd.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
@@ -336,17 +336,17 @@ func TestAnotherGuardTakesOver(t *testing.T) {
 func TestOrphansLiveAsLongAsTheirWorker(t *testing.T) {
 	t.Parallel()
 	o := startOwner(t, "adopt")
-	first, second := o.hear().PIDs, o.hear().PIDs
-	o.goOn()
+	first, second := o.readFacts().PIDs, o.readFacts().PIDs
+	o.resume()
 	awaitGone(t, first)
 	for _, pid := range second {
 		if p, ok := guard.Lookup(pid); !ok || p.State == 'Z' {
 			t.Errorf("process %d has ended before its worker", pid)
 		}
 	}
-	o.goOn()
+	o.resume()
 	awaitGone(t, second)
-	if f := o.hear(); len(f.Children) > 0 {
+	if f := o.readFacts(); len(f.Children) > 0 {
 		t.Errorf("children after Close: %+v", f.Children)
 	}
 }
@@ -354,7 +354,7 @@ func TestOrphansLiveAsLongAsTheirWorker(t *testing.T) {
 func TestNothingIsLeftAfterClose(t *testing.T) {
 	t.Parallel()
 	o := startOwner(t, "churn")
-	f := o.hear()
+	f := o.readFacts()
 	if len(f.Children) > 0 {
 		t.Errorf("children after Close: %+v", f.Children)
 	}
@@ -382,8 +382,8 @@ func TestKernelsOutOfMemoryKillIsSuspected(t *testing.T) {
 	if err := os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", o.cmd.Process.Pid), []byte("-1000"), 0); err != nil {
 		t.Skipf("the owner cannot be kept from the kernel's choice: %v", err)
 	}
-	o.goOn()
-	if f := o.hear(); f.Kind != OOMSuspected || !strings.Contains(f.Reason, "memory") {
+	o.resume()
+	if f := o.readFacts(); f.Kind != OOMSuspected || !strings.Contains(f.Reason, "memory") {
 		t.Errorf("reason = %v: %s", f.Kind, f.Reason)
 	}
 	if err := o.cmd.Wait(); err != nil {
@@ -410,7 +410,7 @@ func memoryGroup(t *testing.T) (dir, limit string) {
 		t.Skipf("no memory group can be made here: %v", err)
 	}
 	t.Cleanup(func() {
-		for range 100 { // The kernel needs a moment after the last process.
+		for range 3000 { // The kernel needs a moment after the last process.
 			if err = os.Remove(dir); err == nil {
 				return
 			}

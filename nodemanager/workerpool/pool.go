@@ -15,10 +15,10 @@ import (
 	"github.com/mobula-dev/mobula/internal/takeover/guard"
 )
 
-// Event reports a change in a process's life.
+// Event reports that a process has become ready (a Ready event) or has exited (an Exited event).
 type Event struct {
 	Process *Process
-	// Exit is why the process ended; nil when the event says that it is ready.
+	// Exit is the reason why the process exited. It is nil in a Ready event.
 	Exit *ExitReason
 }
 
@@ -31,27 +31,27 @@ type Pool struct {
 	children *children
 	oom      *oomCounter
 	guard    *guardLink // nil unless Config.OwnProcess
-	orphans  *orphans   // likewise
+	orphans  *orphans   // nil unless Config.OwnProcess
 	stopRun  context.CancelFunc
-	running  sync.WaitGroup // goroutines that end with the pool: notify, guard, orphans
-	follows  sync.WaitGroup // one for each process, from admit to its last event
+	running  sync.WaitGroup // goroutines that run until the pool closes: notify, guard and orphans
+	watchers sync.WaitGroup // one for each process, from admit to its last event
 
-	// events never blocks a sender: a process has its slot until its Exited event was taken from here, and sends two events.
+	// events never blocks a sender. A process sends at most two events, and keeps its slot until its Exited event has been received.
 	events chan Event
 
 	closeOnce sync.Once
 	closeErr  error
 
-	mu         sync.Mutex
-	closed     bool                   // guarded by mu
-	slots      int                    // processes whose last event was not taken; guarded by mu
-	procs      map[id.Worker]*Process // from the start, as nil until it is forked, to the reaping; guarded by mu
-	crashLoops map[id.Job]*crashLoop  // jobs whose last worker crashed; guarded by mu
-	nests      map[string]*nest       // of jobs that fork their workers; guarded by mu
-	zygotes    map[id.Worker]*zygote  // that have not ended, by their own ids; guarded by mu
+	mu          sync.Mutex
+	closed      bool                   // guarded by mu
+	slots       int                    // number of processes whose last event has not been received; guarded by mu
+	procs       map[id.Worker]*Process // workers that are not reaped yet; the value is nil until the fork; guarded by mu
+	crashLoops  map[id.Job]*crashLoop  // jobs whose last worker crashed; guarded by mu
+	zygoteSlots map[string]*zygoteSlot // by zygoteKey; guarded by mu
+	zygotes     map[id.Worker]*zygote  // zygotes that have not exited, by their own ids; guarded by mu
 }
 
-// Open makes a pool. There may be one with Config.OwnProcess in a process.
+// Open creates a pool. A process may have at most one pool with Config.OwnProcess.
 func Open(cfg Config) (*Pool, error) {
 	cfg, err := cfg.complete()
 	if err != nil {
@@ -67,13 +67,13 @@ func Open(cfg Config) (*Pool, error) {
 		children: &children{pids: make(map[int]bool)}, oom: newOOMCounter(),
 		events: make(chan Event, 2*cfg.ProcessesMax),
 		procs:  make(map[id.Worker]*Process), crashLoops: make(map[id.Job]*crashLoop),
-		nests: make(map[string]*nest), zygotes: make(map[id.Worker]*zygote),
+		zygoteSlots: make(map[string]*zygoteSlot), zygotes: make(map[id.Worker]*zygote),
 	}
 	p.forker = newForker()
 	ctx, cancel := context.WithCancel(context.Background())
 	p.stopRun = cancel
 	if cfg.OwnProcess {
-		if err := p.own(ctx); err != nil {
+		if err := p.initOwnProcess(ctx); err != nil {
 			cancel()
 			p.forker.stop()
 			return nil, errors.Join(fmt.Errorf("open worker pool: %w", err), null.Close())
@@ -83,13 +83,13 @@ func Open(cfg Config) (*Pool, error) {
 	return p, nil
 }
 
-// own sets up what a process of the pool's own allows.
-func (p *Pool) own(ctx context.Context) error {
+// initOwnProcess sets up the guard and the adoption of orphans, which require Config.OwnProcess.
+func (p *Pool) initOwnProcess(ctx context.Context) error {
 	g, err := newGuardLink(p)
 	if err != nil {
 		return err
 	}
-	if err := adopt(true); err != nil {
+	if err := setSubreaper(true); err != nil {
 		return err
 	}
 	p.guard = g
@@ -99,13 +99,14 @@ func (p *Pool) own(ctx context.Context) error {
 	return nil
 }
 
-// Start starts a worker. It returns once the process exists; the Ready event says when it has taken over its role, the Exited event when it has ended.
-// Its own errors mean that nothing was started: *LimitError, *BackoffError, ErrRunning, ErrClosed, and what the system said.
+// Start starts a worker and returns once its process exists. A Ready event follows when the worker has taken over its role, and an
+// Exited event when it has exited. An error means that no worker was started. It wraps *LimitError, *BackoffError, *ZygoteError,
+// ErrRunning, ErrClosed or an error of the system.
 func (p *Pool) Start(ctx context.Context, spec Spec) (*Process, error) {
 	if err := spec.validate(); err != nil {
 		return nil, fmt.Errorf("start worker %v: %w", spec.Worker, err)
 	}
-	if p.guard != nil { // which would end a worker that has no lease
+	if p.guard != nil { // the guard would kill a worker whose lease has expired
 		if err := p.guard.awaitLease(ctx); err != nil {
 			return nil, fmt.Errorf("start worker %v: %w", spec.Worker, err)
 		}
@@ -119,7 +120,7 @@ func (p *Pool) Start(ctx context.Context, spec Spec) (*Process, error) {
 		p.slots--
 		delete(p.procs, spec.Worker)
 		p.mu.Unlock()
-		p.follows.Done()
+		p.watchers.Done()
 		return nil, fmt.Errorf("start worker %v: %w", spec.Worker, err)
 	}
 	if p.guard != nil {
@@ -130,15 +131,17 @@ func (p *Pool) Start(ctx context.Context, spec Spec) (*Process, error) {
 	closed := p.closed
 	p.mu.Unlock()
 	if closed {
-		_ = pr.kill(CauseShutdown) // Not reaped yet, so there is someone to kill.
+		_ = pr.kill(CauseShutdown) // It is not reaped yet, so the PID is valid.
 	}
-	go p.follow(pr)
+	go p.watch(pr)
 	return pr, nil
 }
 
-// Lease has all workers end when d has passed, even if this process is stopped or hangs then, unless another lease is given before. The time counts from the call; the
-// lease is given when renew is called, so that it can depend on an answer that was asked for in between. While it has lapsed no worker runs, and Start waits. Only a
-// pool with Config.OwnProcess gives leases.
+// Lease prepares a lease for all workers that expires d after the call, and returns a function that grants it. The two steps let the
+// caller confirm the lease with a request in between.
+//
+// If the lease expires before a new one is granted, all workers are killed, even if this process is stopped or hangs. While the lease is
+// expired, no worker runs and Start waits. Leases have no effect without Config.OwnProcess.
 func (p *Pool) Lease(d time.Duration) (renew func()) {
 	until := guard.In(d)
 	return func() {
@@ -167,32 +170,35 @@ func (p *Pool) admit(spec Spec) error {
 		return &LimitError{Max: p.cfg.ProcessesMax}
 	}
 	p.slots++
-	p.follows.Add(1)
+	p.watchers.Add(1)
 	p.procs[spec.Worker] = nil
 	return nil
 }
 
-// follow is the goroutine of one process. What an Exited event lets the receiver expect, a free id and a wait after a crash, holds before it is sent.
-func (p *Pool) follow(pr *Process) {
-	defer p.follows.Done()
+// watch is the goroutine of one process. Before it sends the Exited event, it frees the worker's id and records any crash backoff, so
+// the receiver can rely on both.
+func (p *Pool) watch(pr *Process) {
+	defer p.watchers.Done()
+	backoff := p.cfg.startBackoff
 	reason := p.supervise(pr, func() {
+		backoff = p.cfg.Backoff
 		if p.guard != nil {
-			p.guard.need()
+			p.guard.ensureStarted()
 		}
 		p.events <- Event{Process: pr}
 	})
 	p.mu.Lock()
-	p.settle(pr, reason)
+	p.recordExit(pr, reason, backoff)
 	delete(p.procs, pr.worker)
 	p.mu.Unlock()
 	p.events <- Event{Process: pr, Exit: &reason}
 	if p.orphans != nil {
-		p.orphans.look()
+		p.orphans.requestSweep()
 	}
 }
 
-// settle accounts the end of a worker to its job; mu is held.
-func (p *Pool) settle(pr *Process, r ExitReason) {
+// recordExit updates the job's crash count after a worker has exited. mu must be held.
+func (p *Pool) recordExit(pr *Process, r ExitReason, backoff func(int) time.Duration) {
 	c := p.crashLoops[pr.job]
 	switch {
 	case r.crash() && !pr.served.Load():
@@ -200,28 +206,32 @@ func (p *Pool) settle(pr *Process, r ExitReason) {
 			c = new(crashLoop)
 			p.crashLoops[pr.job] = c
 		}
-		c.crashed(r.Ended, r.Ended.Sub(r.Started), p.cfg.HealthyAfter, p.cfg.Backoff)
+		c.crashed(r.Ended, r.Ended.Sub(r.Started), p.cfg.HealthyAfter, backoff)
 	case r.Kind == Clean || r.Ended.Sub(r.Started) >= p.cfg.HealthyAfter:
 		delete(p.crashLoops, pr.job)
 	}
 }
 
-// Served tells the pool that a worker has done what it was started for: its end is no sign that workers of its job cannot run.
+// Served records that a worker has done the work that it was started for. A later crash then does not count toward its job's backoff.
 func (pr *Process) Served() { pr.served.Store(true) }
 
-// Forget drops what the pool remembers of a job that has ended; its zygotes end with their last workers.
+// Orphaned reports whether the zygote that forked the process is lost. Such a process is about to die. When the exit of one worker is reported
+// with CauseZygote, Orphaned is true for all workers of that zygote.
+func (pr *Process) Orphaned() bool { return pr.forked.orphaned() }
+
+// Forget deletes the pool's state for a finished job. Each of the job's zygotes exits after its last worker.
 func (p *Pool) Forget(job id.Job) {
 	p.mu.Lock()
-	vain := p.forgetNests(job)
+	unneeded := p.retireZygotes(job)
 	delete(p.crashLoops, job)
 	p.mu.Unlock()
-	for _, pr := range vain {
-		_ = pr.kill(CauseIdle) // It may have ended.
+	for _, pr := range unneeded {
+		_ = pr.kill(CauseIdle) // It may have exited already.
 	}
 }
 
-// Stop asks a worker to end (SIGTERM, to it alone) and kills its process group when the grace is over. It does not wait: the Exited event
-// says when it has ended.
+// Stop sends SIGTERM to the worker process alone, and kills its process group after the grace period. It does not wait; the Exited event
+// reports the exit.
 func (p *Pool) Stop(worker id.Worker, grace time.Duration, cause Cause) error {
 	pr, err := p.process(worker)
 	if err != nil {
@@ -230,7 +240,7 @@ func (p *Pool) Stop(worker id.Worker, grace time.Duration, cause Cause) error {
 	return pr.stop(grace, cause)
 }
 
-// Kill kills a worker's process group at once. It does not wait either.
+// Kill kills a worker's process group at once. It does not wait for the exit.
 func (p *Pool) Kill(worker id.Worker, cause Cause) error {
 	pr, err := p.process(worker)
 	if err != nil {
@@ -239,14 +249,14 @@ func (p *Pool) Kill(worker id.Worker, cause Cause) error {
 	return pr.kill(cause)
 }
 
-// CatchUp returns when all that a worker has printed so far was handed to Config.Log.
-func (p *Pool) CatchUp(worker id.Worker) {
+// FlushOutput returns when everything that a worker has printed so far has been passed to Config.Log.
+func (p *Pool) FlushOutput(worker id.Worker) {
 	pr, err := p.process(worker)
 	if err != nil {
-		return // it has ended, and its output was read to the end
+		return // the worker has exited, and all of its output was read
 	}
 	for i, c := range pr.readers {
-		c.catchUp(pr.outputs[i])
+		c.readPending(pr.outputs[i])
 	}
 }
 
@@ -259,7 +269,7 @@ func (p *Pool) process(worker id.Worker) (*Process, error) {
 	return nil, fmt.Errorf("worker %v: %w", worker, ErrNotRunning)
 }
 
-// Len returns the number of processes that were started and have not ended.
+// Len returns the number of processes that were started and have not exited.
 func (p *Pool) Len() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -272,20 +282,20 @@ func (p *Pool) isClosed() bool {
 	return p.closed
 }
 
-// alive reports whether a worker has not ended; with "", whether any has not.
+// alive reports whether a worker or zygote is running. For "" it reports whether any worker is running.
 func (p *Pool) alive(worker string) bool {
 	if worker == "" {
 		p.mu.Lock()
 		procs := slices.Collect(maps.Values(p.procs))
 		p.mu.Unlock()
-		return slices.ContainsFunc(procs, (*Process).lives)
+		return slices.ContainsFunc(procs, (*Process).isRunning)
 	}
 	w, err := id.Parse[id.Worker](worker)
 	p.mu.Lock()
 	pr, ok := p.procs[w]
 	_, zygote := p.zygotes[w]
 	p.mu.Unlock()
-	return err == nil && (zygote || ok && pr.lives())
+	return err == nil && (zygote || ok && pr.isRunning())
 }
 
 // notify delivers the events, one at a time.
@@ -300,15 +310,15 @@ func (p *Pool) notify() {
 	}
 }
 
-// log hands a line to the sink.
+// log passes a line to the sink.
 func (p *Pool) log(worker id.Worker, stream Stream, line []byte) {
 	if p.cfg.Log != nil {
 		p.cfg.Log(worker, stream, line)
 	}
 }
 
-// Close kills all workers and waits until they and all that the pool has of its own have ended, their Exited events being delivered, or until
-// Config.CloseTimeout. It is idempotent. It must not be called from Notify.
+// Close kills all workers. It then waits, for at most Config.CloseTimeout, until the pool's processes and goroutines have exited and all
+// Exited events are delivered. It is idempotent. It must not be called from Notify.
 func (p *Pool) Close() error {
 	p.closeOnce.Do(func() { p.closeErr = p.shutdown(time.Now().Add(p.cfg.CloseTimeout)) })
 	return p.closeErr
@@ -324,18 +334,18 @@ func (p *Pool) shutdown(deadline time.Time) error {
 	p.mu.Unlock()
 	for _, pr := range procs {
 		if pr != nil {
-			_ = pr.kill(CauseShutdown) // It may have ended already.
+			_ = pr.kill(CauseShutdown) // It may have exited already.
 		}
 	}
-	if !waitUntil(&p.follows, deadline) { // The kernel cannot end one, in a hung system call. What watches it must stay.
-		return fmt.Errorf("close worker pool: %d worker processes have not ended", p.Len())
+	if !waitUntil(&p.watchers, deadline) { // A process is stuck in a system call. Its goroutines must keep running.
+		return fmt.Errorf("close worker pool: %d worker processes have not exited", p.Len())
 	}
 	p.stopRun()
 	var err error
 	if p.orphans != nil {
-		err = p.orphans.end(deadline)
+		err = p.orphans.sweepAll(deadline)
 		p.guard.close(deadline)
-		err = errors.Join(err, adopt(false))
+		err = errors.Join(err, setSubreaper(false))
 	}
 	close(p.events)
 	p.forker.stop()
@@ -348,7 +358,8 @@ func (p *Pool) shutdown(deadline time.Time) error {
 	return nil
 }
 
-// waitUntil waits for the group, false when the deadline comes first; the goroutine it leaves then ends with the group.
+// waitUntil waits for the group, and returns false if the deadline comes first. In that case it leaves a goroutine that exits when the
+// group is done.
 func waitUntil(wg *sync.WaitGroup, deadline time.Time) bool {
 	done := make(chan struct{})
 	go func() { wg.Wait(); close(done) }()

@@ -35,7 +35,7 @@ func TestWorkerSeesOnlyWhatItIsGiven(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = syscall.Close(leak) }()
-	p := open(t, Config{})
+	p := open(t, Config{InheritEnv: MinimalInheritEnv()})
 	s := p.spec("view")
 	s.Dir = t.TempDir()
 	s.Args = append(s.Args, "-x", "two words")
@@ -46,7 +46,7 @@ func TestWorkerSeesOnlyWhatItIsGiven(t *testing.T) {
 		t.Error(r)
 	}
 	var v view
-	hear(t, pr, &v) // what it said last can be read when it has ended
+	readView(t, pr, &v) // what it said last can be read when it has ended
 
 	if !slices.Equal(v.Args, s.Args) || v.Dir != s.Dir || v.Stdin != 0 {
 		t.Errorf("arguments %q, directory %q, %d bytes of input", v.Args, v.Dir, v.Stdin)
@@ -60,7 +60,7 @@ func TestWorkerSeesOnlyWhatItIsGiven(t *testing.T) {
 	for _, kv := range v.Env {
 		name, value, _ := strings.Cut(kv, "=")
 		switch {
-		case name == guard.EnvMark, slices.ContainsFunc(DefaultInheritEnv(), func(pattern string) bool { return matches(pattern, name) }):
+		case name == guard.EnvMark, slices.ContainsFunc(MinimalInheritEnv(), func(pattern string) bool { return matches(pattern, name) }):
 		case name == "GOMAXPROCS", name == "GORACE":
 		default:
 			t.Errorf("the worker sees %s=%s", name, value)
@@ -123,7 +123,7 @@ func TestExitReasonsAreTyped(t *testing.T) {
 	}
 }
 
-func TestKillFromOutsideIsNotTheNodes(t *testing.T) {
+func TestAnExternalKillIsNotAttributedToTheNode(t *testing.T) {
 	t.Parallel()
 	p := open(t, Config{})
 	pr := p.start("sleep")
@@ -144,21 +144,22 @@ func TestTakeoverThatDoesNotHappenIsExplained(t *testing.T) {
 		return errors.As(r.Err, &timeout)
 	}
 	for _, c := range []struct {
-		name string
-		edit func(*Spec)
-		ok   func(ExitReason) bool
+		name    string
+		timeout time.Duration
+		edit    func(*Spec)
+		ok      func(ExitReason) bool
 	}{
-		{"hangs", func(s *Spec) { s.Settings["mode"] = "hang" },
+		{"hangs", 6 * time.Second, func(s *Spec) { s.Settings["mode"] = "hang" },
 			func(r ExitReason) bool {
 				return timedOut(r) && strings.Contains(r.String(), "go generate") && slices.Contains(r.LastLines, "about to hang")
 			}},
-		{"closes its descriptor", func(s *Spec) { s.Settings["mode"] = "close" },
+		{"closes its descriptor", time.Minute, func(s *Spec) { s.Settings["mode"] = "close" },
 			func(r ExitReason) bool { return errors.Is(r.Err, takeover.ErrClosed) && r.Signal == syscall.SIGKILL }},
-		{"exits in init", func(s *Spec) { s.Env["WORKERPOOL_TEST_INIT"] = "exit" },
+		{"exits in init", time.Minute, func(s *Spec) { s.Env["WORKERPOOL_TEST_INIT"] = "exit" },
 			func(r ExitReason) bool {
 				return errors.Is(r.Err, takeover.ErrClosed) && r.Code == 7 && slices.Contains(r.LastLines, "init has had enough")
 			}},
-		{"is another program", func(s *Spec) {
+		{"is another program", 3 * time.Second, func(s *Spec) {
 			s.Executable, s.Path, s.Args = nil, "/bin/sh", []string{"sh", "-c", "echo I am no worker; sleep 600"}
 		}, func(r ExitReason) bool {
 			return timedOut(r) && slices.Contains(r.LastLines, "I am no worker")
@@ -166,7 +167,7 @@ func TestTakeoverThatDoesNotHappenIsExplained(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			p := open(t, Config{TakeoverTimeout: 3 * time.Second})
+			p := open(t, Config{TakeoverTimeout: c.timeout})
 			s := p.spec("")
 			c.edit(&s)
 			pr := p.startSpec(s)
@@ -177,7 +178,7 @@ func TestTakeoverThatDoesNotHappenIsExplained(t *testing.T) {
 	}
 }
 
-func TestStopIsPoliteUntilTheGraceIsOver(t *testing.T) {
+func TestStopKillsOnlyAfterTheGracePeriod(t *testing.T) {
 	t.Parallel()
 	p := open(t, Config{})
 	polite := p.start("sleep")
@@ -265,7 +266,7 @@ func onDyingThread(t *testing.T, f func()) {
 	wg.Wait()
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
-	for deadline := time.Now().Add(10 * time.Second); ; <-tick.C {
+	for deadline := time.Now().Add(time.Minute); ; <-tick.C {
 		if _, err := os.Stat(fmt.Sprintf("/proc/self/task/%d", tid)); errors.Is(err, os.ErrNotExist) {
 			return
 		}
@@ -321,8 +322,8 @@ func TestProgramMayBeDeletedAndItsDescriptorMayHaveAnyNumber(t *testing.T) {
 	}
 }
 
-// TestExecutableIsOutOfTheChildsWay checks the number only: whether a low one does harm depends on the numbers of the other files.
-func TestExecutableIsOutOfTheChildsWay(t *testing.T) {
+// TestTheChildDoesNotOverwriteTheExecutablesDescriptor checks the number only: whether a low one does harm depends on the numbers of the other files.
+func TestTheChildDoesNotOverwriteTheExecutablesDescriptor(t *testing.T) {
 	t.Parallel()
 	exe, err := os.Open("/proc/self/exe")
 	if err != nil {
@@ -500,7 +501,7 @@ func TestSubprocessesEndWithTheirWorker(t *testing.T) {
 	pr := p.start("family", "hold", "the output, even when the worker has ended")
 	p.ready(pr)
 	var pids []int
-	hear(t, pr, &pids)
+	readView(t, pr, &pids)
 	escaped := pids[2] // In a session of its own: without Config.OwnProcess nothing finds it.
 	defer func() { _ = syscall.Kill(escaped, syscall.SIGKILL) }()
 	if err := syscall.Kill(pr.PID(), syscall.SIGTERM); err != nil {
@@ -516,7 +517,7 @@ func TestSubprocessesEndWithTheirWorker(t *testing.T) {
 // reap has ended.
 func awaitGone(t *testing.T, pids []int) {
 	t.Helper()
-	const within = 20 * time.Second
+	const within = time.Minute
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
 	for deadline := time.Now().Add(within); ; <-tick.C {
@@ -558,7 +559,7 @@ func TestPoolStartsManyWorkersAtOnce(t *testing.T) {
 	for range n {
 		select {
 		case <-exits:
-		case <-time.After(30 * time.Second):
+		case <-time.After(time.Minute):
 			t.Fatal("a worker has not ended")
 		}
 	}

@@ -18,9 +18,9 @@ import (
 )
 
 const (
-	// endGrace is how long a worker that closed its role connection may take to end by itself.
-	endGrace = time.Second
-	// drainTimeout is how long output is awaited after a worker's end, from a process outside its group that holds the pipe.
+	// exitGrace is how long a worker that closed its role connection may take to exit on its own.
+	exitGrace = time.Second
+	// drainTimeout is how long to keep reading output after a worker has exited, if a process outside its group holds the pipe open.
 	drainTimeout = time.Second
 )
 
@@ -28,23 +28,23 @@ const (
 type Process struct {
 	job     id.Job
 	worker  id.Worker
-	pid     int     // also the number of its group
+	pid     int     // also the id of its process group
 	forked  *forked // set when a zygote is its parent
 	starter *takeover.Starter
 	started time.Time
 	outputs [2]*os.File // read ends of its standard output and error
-	readers [2]*capture // of outputs
+	readers [2]*capture // one for each of outputs
 	tail    *tail
-	// patience is how long it may take until it has taken over.
-	patience time.Duration
-	copying  sync.WaitGroup // the two goroutines that read outputs
+	// takeoverTimeout is how long the process may take to complete its takeover.
+	takeoverTimeout time.Duration
+	copying         sync.WaitGroup // the two goroutines that read outputs
 
 	served atomic.Bool
 
 	mu     sync.Mutex
-	cause  Cause       // why the pool ends it; the first cause stays; guarded by mu
-	force  *time.Timer // kills it when its grace is over; guarded by mu
-	ended  bool        // seen to have ended; guarded by mu
+	cause  Cause       // why the pool stops it; the first cause is kept; guarded by mu
+	force  *time.Timer // kills it after the grace period; guarded by mu
+	exited bool        // its exit has been observed; guarded by mu
 	reaped bool        // guarded by mu
 }
 
@@ -54,51 +54,51 @@ func (pr *Process) Job() id.Job { return pr.job }
 // Worker returns the worker's id.
 func (pr *Process) Worker() id.Worker { return pr.worker }
 
-// PID returns the number of the process. After its Exited event it may be another's.
+// PID returns the process id. After the Exited event, the id may be reused.
 func (pr *Process) PID() int { return pr.pid }
 
 // Started returns when the process was started.
 func (pr *Process) Started() time.Time { return pr.started }
 
-// Secret is what the worker presents when it opens its session.
+// Secret returns the secret that the worker presents when it opens its session.
 func (pr *Process) Secret() takeover.Secret { return pr.starter.Secret() }
 
-// Conn is the connection to the worker on its role descriptor. From the Ready event on it is its receiver's, who closes it: when the worker
-// has ended the pool only ends its reading side, so that what the worker sent last can be read. Closing it earlier tells the worker that its
-// node has gone.
+// Conn returns the connection to the worker's role descriptor. From the Ready event on, the receiver of that event owns the connection
+// and must close it. When the worker exits, the pool shuts down only the reading side, so that the worker's last messages can still be
+// read. Closing the connection earlier tells the worker that its node is gone.
 func (pr *Process) Conn() *net.UnixConn { return pr.starter.Conn() }
 
-// launch starts the process and begins to read its output.
+// launch starts the process, from a zygote if possible, and starts reading its output.
 func (p *Pool) launch(ctx context.Context, spec Spec) (*Process, error) {
 	if forksWorkers && spec.Fork {
-		z, err := p.nurse(ctx, spec)
+		z, err := p.awaitZygote(ctx, spec)
 		switch {
 		case err != nil && p.isClosed():
-			return nil, ErrClosed // which has ended the zygote
+			return nil, ErrClosed // Close killed the zygote
 		case err != nil:
 			return nil, err
 		}
-		pr, err := p.hatchling(ctx, z, spec)
+		pr, err := p.forkFromZygote(ctx, z, spec)
 		z.release()
 		if err != nil && p.isClosed() {
-			return nil, ErrClosed // which has ended the zygote
+			return nil, ErrClosed // Close killed the zygote
 		}
 		if !errors.Is(err, errThreads) {
 			return pr, err
 		}
-		p.cfg.Logger.Warn("a zygote has started threads, so that workers are not forked but started anew, which takes longer", "job", spec.Job)
+		p.cfg.Logger.Warn("a zygote has started threads, so workers are started by exec instead of fork, which takes longer", "job", spec.Job)
 	}
 	return p.exec(ctx, spec, takeover.KindWorker)
 }
 
 // exec forks and executes the program.
 func (p *Pool) exec(ctx context.Context, spec Spec, kind takeover.Kind) (*Process, error) {
-	return p.bear(spec, kind, func(pr *Process, writers [2]*os.File) error { return p.fork(ctx, pr, spec, writers) })
+	return p.spawn(spec, kind, func(pr *Process, writers [2]*os.File) error { return p.fork(ctx, pr, spec, writers) })
 }
 
-// hatchling has a zygote fork the process.
-func (p *Pool) hatchling(ctx context.Context, z *zygote, spec Spec) (*Process, error) {
-	return p.bear(spec, takeover.KindWorker, func(pr *Process, writers [2]*os.File) (err error) {
+// forkFromZygote asks a zygote to fork the process.
+func (p *Pool) forkFromZygote(ctx context.Context, z *zygote, spec Spec) (*Process, error) {
+	return p.spawn(spec, takeover.KindWorker, func(pr *Process, writers [2]*os.File) (err error) {
 		pr.started = time.Now()
 		files := [3]*os.File{pr.starter.File(), writers[0], writers[1]}
 		if pr.forked, err = z.fork(ctx, spec.Worker, pr.starter.Proof(), p.mark(spec.Worker), files); err == nil {
@@ -108,8 +108,8 @@ func (p *Pool) hatchling(ctx context.Context, z *zygote, spec Spec) (*Process, e
 	})
 }
 
-// bear makes what a process needs, has it started, and begins to read its output.
-func (p *Pool) bear(spec Spec, kind takeover.Kind, start func(*Process, [2]*os.File) error) (*Process, error) {
+// spawn creates the role connection and the pipes for a process, calls start, and starts reading the output.
+func (p *Pool) spawn(spec Spec, kind takeover.Kind, start func(*Process, [2]*os.File) error) (*Process, error) {
 	starter, err := takeover.New(takeover.Role{
 		Kind: kind, Node: spec.Node, Job: spec.Job, Worker: spec.Worker,
 		Socket: spec.Socket, Isolated: spec.Isolated, Settings: spec.Settings,
@@ -117,9 +117,9 @@ func (p *Pool) bear(spec Spec, kind takeover.Kind, start func(*Process, [2]*os.F
 	if err != nil {
 		return nil, err
 	}
-	pr := &Process{job: spec.Job, worker: spec.Worker, starter: starter, tail: new(tail), patience: p.cfg.TakeoverTimeout}
+	pr := &Process{job: spec.Job, worker: spec.Worker, starter: starter, tail: new(tail), takeoverTimeout: p.cfg.TakeoverTimeout}
 	if spec.TakeoverTimeout > 0 {
-		pr.patience = spec.TakeoverTimeout
+		pr.takeoverTimeout = spec.TakeoverTimeout
 	}
 	writers, err := pr.openOutputs()
 	if err == nil {
@@ -127,27 +127,27 @@ func (p *Pool) bear(spec Spec, kind takeover.Kind, start func(*Process, [2]*os.F
 	}
 	starter.Started()
 	err = errors.Join(err, closeAll(writers[:]))
-	if pr.pid == 0 { // Once the process exists, a descriptor that did not close well is no reason to end it.
+	if pr.pid == 0 { // If the process exists, an error from closing a descriptor is no reason to kill it.
 		return nil, errors.Join(err, closeAll(pr.outputs[:]), starter.Close())
 	}
 	p.capture(pr, spec.LogName, kind)
 	return pr, nil
 }
 
-// mark is what a worker and its subprocesses carry in their environment.
+// mark returns the value of guard.EnvMark for a worker and its subprocesses.
 func (p *Pool) mark(worker id.Worker) string { return p.name + "/" + worker.String() }
 
-// openOutputs makes the two pipes and returns their write ends.
+// openOutputs creates the two pipes and returns their write ends.
 func (pr *Process) openOutputs() (writers [2]*os.File, err error) {
 	for i := range writers {
 		if pr.outputs[i], writers[i], err = os.Pipe(); err != nil {
-			return writers, fmt.Errorf("make pipe for worker output: %w", err)
+			return writers, fmt.Errorf("create pipe for worker output: %w", err)
 		}
 	}
 	return writers, nil
 }
 
-// closeAll closes files, of which some may be nil.
+// closeAll closes the files that are not nil.
 func closeAll(files []*os.File) error {
 	var errs []error
 	for _, f := range files {
@@ -177,7 +177,7 @@ func (p *Pool) fork(ctx context.Context, pr *Process, spec Spec, writers [2]*os.
 	return err
 }
 
-// capture starts the goroutines that read the worker's output. They end with its end.
+// capture starts the goroutines that read the worker's output. They finish after the worker exits.
 func (p *Pool) capture(pr *Process, logName string, kind takeover.Kind) {
 	for i, stream := range []Stream{Stdout, Stderr} {
 		emit := func(line []byte) { p.log(pr.worker, stream, line) }
@@ -201,29 +201,29 @@ func (p *Pool) capture(pr *Process, logName string, kind takeover.Kind) {
 	}
 }
 
-// LogName returns the name of the file that has the output of a worker: kind is that of its Spec.
+// LogName returns the name of a worker's log file. kind is the worker's Spec.LogName.
 func LogName(kind string, worker id.Worker, pid int, stream Stream) string {
 	return fmt.Sprintf("%s-%v-%d.%v", kind, worker, pid, stream)
 }
 
-// supervise follows the process to its end and returns the reason. ready is called at most once, before it returns.
+// supervise waits for the process to exit and returns the reason. If the takeover succeeds, it calls ready once before it returns.
 func (p *Pool) supervise(pr *Process, ready func()) ExitReason {
 	ended := make(chan func() (unix.WaitStatus, error), 1)
-	go func() { ended <- pr.awaitEnd() }() // Ends before this function does, as does the next.
+	go func() { ended <- pr.awaitExit() }() // This goroutine and the next finish before supervise returns.
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	took := make(chan error, 1)
-	go func() { took <- pr.starter.Await(ctx, pr.patience) }()
+	go func() { took <- pr.starter.Await(ctx, pr.takeoverTimeout) }()
 
 	var reap func() (unix.WaitStatus, error)
-	var e ending
+	var e exitFacts
 	select {
 	case e.takeoverErr = <-took:
-	case reap = <-ended: // It may have taken over just before: then that is there to be read, and after it the end.
+	case reap = <-ended: // The takeover may have completed just before the exit, so read its result first.
 		pr.killGroup()
 		select {
 		case e.takeoverErr = <-took:
-		case <-time.After(endGrace): // A subprocess outside the group holds the descriptor.
+		case <-time.After(exitGrace): // A subprocess outside the group holds the descriptor.
 			cancel()
 			e.takeoverErr = <-took
 		}
@@ -231,43 +231,44 @@ func (p *Pool) supervise(pr *Process, ready func()) ExitReason {
 	if e.takeoverErr == nil {
 		ready()
 	} else if reap == nil {
-		reap, e.forced = pr.giveUp(e.takeoverErr, ended)
+		reap, e.forced = pr.abortStart(e.takeoverErr, ended)
 	}
 	if reap == nil {
 		reap = <-ended
 	}
-	return p.bury(pr, reap, e)
+	return p.cleanUp(pr, reap, e)
 }
 
-// awaitEnd returns when the process has ended, with the function that reaps it.
-func (pr *Process) awaitEnd() func() (unix.WaitStatus, error) {
+// awaitExit waits until the process has exited, and returns the function that reaps it.
+func (pr *Process) awaitExit() func() (unix.WaitStatus, error) {
 	if pr.forked != nil {
-		return pr.forked.awaitEnd()
+		return pr.forked.awaitExit()
 	}
-	return awaitEnd(pr.pid)
+	return awaitExit(pr.pid)
 }
 
-// giveUp ends a process that did not take over. One that said so, or closed the connection, is about to end by itself, with a code that tells more.
-func (pr *Process) giveUp(cause error, ended <-chan func() (unix.WaitStatus, error)) (reap func() (unix.WaitStatus, error), forced bool) {
+// abortStart kills a process whose takeover failed. A process that refused the role or closed the connection first gets exitGrace to
+// exit on its own, because its exit code is more informative.
+func (pr *Process) abortStart(cause error, ended <-chan func() (unix.WaitStatus, error)) (reap func() (unix.WaitStatus, error), forced bool) {
 	var refused *takeover.RefusedError
 	if errors.Is(cause, takeover.ErrClosed) || errors.As(cause, &refused) {
 		select {
 		case reap := <-ended:
 			return reap, false
-		case <-time.After(endGrace):
+		case <-time.After(exitGrace):
 		}
 	}
 	pr.killGroup()
 	return <-ended, true
 }
 
-// bury takes care of everything that a process leaves when it has ended.
-func (p *Pool) bury(pr *Process, reap func() (unix.WaitStatus, error), e ending) ExitReason {
+// cleanUp kills the subprocesses of an exited process, drains its output, reaps it, and returns the reason for its exit.
+func (p *Pool) cleanUp(pr *Process, reap func() (unix.WaitStatus, error), e exitFacts) ExitReason {
 	ended := time.Now()
-	e.cause = pr.noteEnd() // A cause that comes later is not why it ended.
-	pr.killGroup()         // Its subprocesses: the number of the group is still its own.
+	e.cause = pr.markExited() // A cause that is set later is not the reason for the exit.
+	pr.killGroup()            // Kill its subprocesses while the group's id cannot be reused.
 	if p.orphans != nil {
-		p.orphans.look() // They may hold the output that is drained now.
+		p.orphans.requestSweep() // Orphans may hold open the pipes that are drained next.
 	}
 	pr.drain()
 	if p.guard != nil {
@@ -287,10 +288,10 @@ func (p *Pool) bury(pr *Process, reap func() (unix.WaitStatus, error), e ending)
 	return r
 }
 
-// disconnect ends the connection of a process that has ended; one that took over left it to somebody else to close.
+// disconnect shuts down the connection of an exited process. After a successful takeover, the receiver of the Ready event closes it.
 func (pr *Process) disconnect(tookOver bool) {
 	if tookOver {
-		_ = pr.Conn().CloseRead() // it may be closed
+		_ = pr.Conn().CloseRead() // it may be closed already
 	} else {
 		_ = pr.starter.Close() // nothing was sent on it
 	}
@@ -302,13 +303,13 @@ func (pr *Process) drain() {
 	go func() { pr.copying.Wait(); close(done) }()
 	select {
 	case <-done:
-	case <-time.After(drainTimeout): // A process outside the group holds them; closing ends the reading.
+	case <-time.After(drainTimeout): // A process outside the group holds the pipes open. Closing them stops the readers.
 	}
 	_ = closeAll(pr.outputs[:]) // Only read from.
 	<-done
 }
 
-// reap frees the number of the process; no signal is sent to it from then on.
+// reap frees the PID. No signal is sent to the process afterwards.
 func (pr *Process) reap(c *children, reap func() (unix.WaitStatus, error)) (unix.WaitStatus, error) {
 	pr.mu.Lock()
 	defer pr.mu.Unlock()
@@ -319,39 +320,39 @@ func (pr *Process) reap(c *children, reap func() (unix.WaitStatus, error)) (unix
 	return c.reap(pr.pid, reap)
 }
 
-// noteEnd marks the process as ended and returns why the pool ended it, if it did.
-func (pr *Process) noteEnd() Cause {
+// markExited marks the process as exited and returns the reason why the pool stopped it, if it did.
+func (pr *Process) markExited() Cause {
 	pr.mu.Lock()
 	defer pr.mu.Unlock()
-	pr.ended = true
+	pr.exited = true
 	if pr.cause == "" && pr.forked.orphaned() {
 		pr.cause = CauseZygote
 	}
 	return pr.cause
 }
 
-// lives reports whether the process has not been seen to have ended. A nil process is about to be forked.
-func (pr *Process) lives() bool {
+// isRunning reports whether the process's exit has not been observed. A nil process is about to be forked and counts as running.
+func (pr *Process) isRunning() bool {
 	if pr == nil {
 		return true
 	}
 	pr.mu.Lock()
 	defer pr.mu.Unlock()
-	return !pr.ended
+	return !pr.exited
 }
 
-// Nudge tells a worker that there is something to read on its session while it runs user code (SIGURG, which is ignored by default).
-func (pr *Process) Nudge() {
+// Signal tells a worker that is running user code that its session has data to read. It sends SIGURG, which is ignored by default.
+func (pr *Process) Signal() {
 	pr.mu.Lock()
 	defer pr.mu.Unlock()
 	if !pr.reaped {
-		_ = unix.Kill(pr.pid, unix.SIGURG) // Fails when only the zombie is left (on some systems).
+		_ = unix.Kill(pr.pid, unix.SIGURG) // On some systems this fails if only the zombie remains.
 	}
 }
 
-// stop asks the worker to end and kills its group when the grace is over.
+// stop sends SIGTERM to the worker, and kills its group after the grace period.
 func (pr *Process) stop(grace time.Duration, cause Cause) error {
-	return pr.end(cause, func() error {
+	return pr.terminate(cause, func() error {
 		if pr.force == nil {
 			pr.force = time.AfterFunc(grace, pr.killGroup)
 		}
@@ -361,11 +362,11 @@ func (pr *Process) stop(grace time.Duration, cause Cause) error {
 
 // kill kills the worker's group at once.
 func (pr *Process) kill(cause Cause) error {
-	return pr.end(cause, func() error { return unix.Kill(-pr.pid, syscall.SIGKILL) })
+	return pr.terminate(cause, func() error { return unix.Kill(-pr.pid, syscall.SIGKILL) })
 }
 
-// end notes the cause and calls send, which may rely on mu and on the process's number.
-func (pr *Process) end(cause Cause, send func() error) error {
+// terminate records the cause and calls send. While send runs, mu is held and the PID is valid.
+func (pr *Process) terminate(cause Cause, send func() error) error {
 	pr.mu.Lock()
 	defer pr.mu.Unlock()
 	if pr.reaped {
@@ -375,16 +376,16 @@ func (pr *Process) end(cause Cause, send func() error) error {
 		pr.cause = cause
 	}
 	if err := send(); err != nil {
-		return fmt.Errorf("end worker %v: %w", pr.worker, err)
+		return fmt.Errorf("signal worker %v: %w", pr.worker, err)
 	}
 	return nil
 }
 
-// killGroup kills what lives of the group, without a cause of its own.
+// killGroup kills the remaining processes of the group without recording a cause.
 func (pr *Process) killGroup() {
 	pr.mu.Lock()
 	defer pr.mu.Unlock()
 	if !pr.reaped {
-		_ = unix.Kill(-pr.pid, syscall.SIGKILL) // Fails when only the zombie is left (on some systems).
+		_ = unix.Kill(-pr.pid, syscall.SIGKILL) // On some systems this fails if only the zombie remains.
 	}
 }

@@ -255,7 +255,7 @@ func openLogs(t *testing.T, limits logdir.Limits) *logdir.Dir {
 	return logs
 }
 
-func TestTheSinkHearsOfWritersAndTheFileOfTasks(t *testing.T) {
+func TestTheSinkGetsSourceNamesAndTheFileGetsTaskMarks(t *testing.T) {
 	t.Parallel()
 	logs := openLogs(t, logdir.Limits{})
 	var emitted []string
@@ -290,31 +290,31 @@ func TestALineIsNotCutInsideACharacter(t *testing.T) {
 	}
 }
 
-func TestClassifyTellsWhoEndedTheWorker(t *testing.T) {
+func TestClassifyReportsWhyTheWorkerExited(t *testing.T) {
 	t.Parallel()
 	exit := func(code int) unix.WaitStatus { return unix.WaitStatus(code << 8) }
 	signal := func(s syscall.Signal) unix.WaitStatus { return unix.WaitStatus(s) }
 	broken := errors.New("broken")
 	for name, c := range map[string]struct {
 		status unix.WaitStatus
-		e      ending
+		e      exitFacts
 		oom    bool
 		want   ExitKind
 		crash  bool
 	}{
-		"clean":                  {exit(0), ending{}, false, Clean, false},
-		"code":                   {exit(3), ending{}, false, UserExit, true},
-		"signal":                 {signal(syscall.SIGSEGV), ending{}, true, Signaled, true},
-		"killed by another":      {signal(syscall.SIGKILL), ending{}, false, Signaled, true},
-		"killed by the kernel":   {signal(syscall.SIGKILL), ending{}, true, OOMSuspected, true},
-		"killed by us":           {signal(syscall.SIGKILL), ending{cause: CauseIdle}, true, Killed, false},
-		"ended as asked":         {exit(0), ending{cause: CauseIdle}, false, Killed, false},
-		"ended otherwise":        {exit(1), ending{cause: CauseIdle}, false, Killed, false},
-		"crashed when asked":     {signal(syscall.SIGSEGV), ending{cause: CauseIdle}, false, Signaled, true},
-		"no takeover":            {exit(3), ending{takeoverErr: broken}, false, TakeoverFailed, true},
-		"no takeover, killed":    {signal(syscall.SIGKILL), ending{takeoverErr: broken, forced: true}, true, TakeoverFailed, true},
-		"no takeover, no memory": {signal(syscall.SIGKILL), ending{takeoverErr: broken}, true, OOMSuspected, true},
-		"stopped while starting": {signal(syscall.SIGTERM), ending{takeoverErr: broken, cause: CauseShutdown}, false, Killed, false},
+		"clean":                  {exit(0), exitFacts{}, false, Clean, false},
+		"code":                   {exit(3), exitFacts{}, false, UserExit, true},
+		"signal":                 {signal(syscall.SIGSEGV), exitFacts{}, true, Signaled, true},
+		"killed by another":      {signal(syscall.SIGKILL), exitFacts{}, false, Signaled, true},
+		"killed by the kernel":   {signal(syscall.SIGKILL), exitFacts{}, true, OOMSuspected, true},
+		"killed by us":           {signal(syscall.SIGKILL), exitFacts{cause: CauseIdle}, true, Killed, false},
+		"ended as asked":         {exit(0), exitFacts{cause: CauseIdle}, false, Killed, false},
+		"ended otherwise":        {exit(1), exitFacts{cause: CauseIdle}, false, Killed, false},
+		"crashed when asked":     {signal(syscall.SIGSEGV), exitFacts{cause: CauseIdle}, false, Signaled, true},
+		"no takeover":            {exit(3), exitFacts{takeoverErr: broken}, false, TakeoverFailed, true},
+		"no takeover, killed":    {signal(syscall.SIGKILL), exitFacts{takeoverErr: broken, forced: true}, true, TakeoverFailed, true},
+		"no takeover, no memory": {signal(syscall.SIGKILL), exitFacts{takeoverErr: broken}, true, OOMSuspected, true},
+		"stopped while starting": {signal(syscall.SIGTERM), exitFacts{takeoverErr: broken, cause: CauseShutdown}, false, Killed, false},
 	} {
 		c.e.oomCounted = func() bool { return c.oom }
 		r := classify(c.status, c.e)
@@ -359,6 +359,18 @@ func TestConfigIsValidated(t *testing.T) {
 	cfg, err := Config{Notify: notify}.complete()
 	if err != nil || cfg.ProcessesMax == 0 || cfg.TakeoverTimeout == 0 || cfg.Backoff(3) == 0 || cfg.Output.LineBytesMax == 0 {
 		t.Errorf("defaults = %+v, %v", cfg, err)
+	}
+}
+
+func TestTheBackoffAfterAFailedStartHasItsOwnLimit(t *testing.T) {
+	t.Parallel()
+	cfg := Config{Backoff: func(crashes int) time.Duration { return time.Duration(crashes) * time.Second }}
+	if got := cfg.startBackoff(9); got != 9*time.Second {
+		t.Errorf("without a limit the wait is %v", got)
+	}
+	cfg.StartBackoffMax = 2 * time.Second
+	if short, long := cfg.startBackoff(1), cfg.startBackoff(9); short != time.Second || long != 2*time.Second {
+		t.Errorf("the waits are %v and %v", short, long)
 	}
 }
 

@@ -67,7 +67,7 @@ func work(child *takeover.Child) {
 		check(child.Conn().Close())
 		select {}
 	case "view":
-		v := look()
+		v := describeSelf()
 		check(child.Ready())
 		check(json.NewEncoder(child.Conn()).Encode(v))
 		return
@@ -95,9 +95,9 @@ func work(child *takeover.Child) {
 	case "flood":
 		flood(child)
 	case "family":
-		family(child)
+		spawnSubprocesses(child)
 	case "eat":
-		eat()
+		exhaustMemory()
 	default:
 		check(fmt.Errorf("unknown mode %q", mode))
 	}
@@ -109,7 +109,7 @@ func say(child *takeover.Child, line string) {
 	check(err)
 }
 
-func look() view {
+func describeSelf() view {
 	in, err := io.ReadAll(os.Stdin)
 	check(err)
 	dir, err := os.Getwd()
@@ -148,8 +148,8 @@ func flood(child *takeover.Child) {
 	fmt.Println("the end of the flood")
 }
 
-// family starts subprocesses of all sorts and reports their numbers. The worker then lives on until it is told to end.
-func family(child *takeover.Child) {
+// spawnSubprocesses starts subprocesses of all sorts and reports their numbers. The worker then lives on until it is told to end.
+func spawnSubprocesses(child *takeover.Child) {
 	sleep, err := exec.LookPath("sleep")
 	check(err)
 	start := func(attr *syscall.SysProcAttr, env []string) int {
@@ -183,8 +183,8 @@ func daemon() int {
 	return pid
 }
 
-// eat takes memory until it is stopped.
-func eat() {
+// exhaustMemory takes memory until it is stopped.
+func exhaustMemory() {
 	var held [][]byte
 	for {
 		b := make([]byte, 8<<20)
@@ -292,8 +292,8 @@ func (p *pool) exit(pr *Process) ExitReason {
 	return *e.Exit
 }
 
-// hear decodes what the worker says.
-func hear(tb testing.TB, pr *Process, into any) {
+// readView decodes what the worker says.
+func readView(tb testing.TB, pr *Process, into any) {
 	tb.Helper()
 	if err := pr.Conn().SetReadDeadline(time.Now().Add(30 * time.Second)); err != nil {
 		tb.Fatal(err)

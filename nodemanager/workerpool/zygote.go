@@ -17,70 +17,66 @@ import (
 )
 
 const (
-	// forkTimeout is how long a zygote may take to answer: it forks in milliseconds and does nothing else.
+	// forkTimeout is how long a zygote may take to answer. It does nothing but fork, which takes milliseconds.
 	forkTimeout = 10 * time.Second
-	// zygoteIdle is how long a zygote without workers stays, and zygotesIdle how many of a job do: another one ends that which is idle longest.
+	// zygoteIdle is how long a zygote without workers is kept. zygotesIdle is how many idle zygotes a job keeps when it starts another
+	// zygote; those that have been idle longest are killed.
 	zygoteIdle  = time.Minute
 	zygotesIdle = 1
-	// preloadTimeout is how long a second zygote may take until it is ready: it has the CPU time that nobody else wants.
+	// preloadTimeout is how long a preloaded zygote may take to become ready. It is long because that zygote gets only idle CPU time.
 	preloadTimeout = 10 * time.Minute
 )
 
-// nest is the place of one zygote: what workers of a job with the same program and environment are forked from, through all its lives.
-type nest struct {
-	job    id.Job
-	key    string
-	loop   crashLoop // guarded by Pool.mu, as the next
-	zygote *zygote   // nil while there is none
-	heir   *zygote   // the one with Spec.Preload, from its start on: there is no other, whatever becomes of it
+// zygoteSlot tracks the successive zygotes for the workers of one job with the same program and environment.
+type zygoteSlot struct {
+	job       id.Job
+	key       string
+	loop      crashLoop // guarded by Pool.mu, like the fields below
+	zygote    *zygote   // the current zygote, or nil
+	preloaded *zygote   // the zygote with Spec.Preload; never reset, so that only one is started
 }
 
-// zygote is one life of a process that forks workers. See the package comment for what is said between the two.
+// zygote is a process that forks workers. The package comment describes its protocol.
 type zygote struct {
-	worker id.Worker // names it among the pool's processes
+	worker id.Worker // identifies the zygote among the pool's processes
 
-	up     chan struct{} // closed when it has taken over, or never will
-	proc   *Process      // set before up is closed, when it was started; before that guarded by Pool.mu
-	failed error         // why it did not come up; set before up is closed
-	lost   chan struct{} // closed when nothing more will be heard of it
-	gone   chan struct{} // closed when it has been reaped: its children have another parent by then
+	up     chan struct{} // closed when its takeover has succeeded or failed
+	proc   *Process      // set before up is closed, if the process started; guarded by Pool.mu until then
+	failed error         // why it did not start; set before up is closed
+	lost   chan struct{} // closed when no more messages will arrive from it
+	gone   chan struct{} // closed when it has been reaped, and its children have been reparented
+	exit   ExitReason    // set before gone is closed
 
-	writeMu sync.Mutex // orders requests; a short write to the zygote is made under it
+	writeMu sync.Mutex // orders requests; held during a short write to the zygote
 
-	mu       sync.Mutex
-	answers  map[id.Worker]chan forkAnswer // guarded by mu, as all below
-	children map[int]*forked
-	live     int // children that were not reaped
-	claims   int // workers that are to be forked; one is added with Pool.mu held, so that it finds a zygote that stays
-	retired  bool
-	idle     *time.Timer
-	since    time.Time // when it had nothing to do any more
-	expire   func()    // ends it unless it is busy; set before it is started
+	mu        sync.Mutex
+	answers   map[id.Worker]chan forkAnswer // guarded by mu, like the fields below
+	children  map[int]*forked
+	live      int // number of children that have not been reaped
+	claims    int // number of pending forks; incremented with Pool.mu held, so that expire cannot kill the zygote first
+	retired   bool
+	idle      *time.Timer
+	idleSince time.Time // when it last became idle
+	expire    func()    // kills the zygote unless it is busy; set before the zygote is started
 }
 
-// busy reports whether the zygote has workers, or is to have some; mu is held.
+// busy reports whether the zygote has workers or pending forks. mu must be held.
 func (z *zygote) busy() bool { return z.live > 0 || z.claims > 0 }
 
-// forked is a worker that a zygote has forked.
-type forked struct {
-	zygote *zygote
-	pid    int
-	pidfd  *os.File // nil where the kernel has none, or the process has gone already
-	exited chan unix.WaitStatus
-}
-
-// forkAnswer is what a zygote says to a request.
+// forkAnswer is a zygote's reply to a fork request.
 type forkAnswer struct {
 	child *forked
 	err   error
 }
 
-// errThreads says that a zygote cannot fork, since it is not single-threaded; workers are then started by exec.
+// errThreads means that a zygote cannot fork because it is not single-threaded. The worker is then started by exec.
 var errThreads = errors.New("the zygote has more than one thread")
 
-// ZygoteError says that the process from which workers are forked ended before it could do so; nothing was started.
+// ZygoteError means that the zygote exited before it could fork the worker. No worker was started.
 type ZygoteError struct {
 	Reason ExitReason
+	// Ready means that the zygote had started, and exited when it was asked for a worker.
+	Ready bool
 }
 
 func (e *ZygoteError) Error() string {
@@ -91,11 +87,14 @@ func (e *ZygoteError) Error() string {
 	if last := e.Reason.LastLine(); last != "" {
 		what += ": " + last
 	}
+	if e.Ready {
+		return "the process from which workers are forked exited before it forked the worker: " + what
+	}
 	return "the process from which workers are forked did not start: " + what
 }
 
-// nestKey tells zygotes apart: workers of one are alike but for what their role messages say.
-func nestKey(s Spec) string {
+// zygoteKey identifies the zygote for a spec. Workers with the same key differ only in their role messages.
+func zygoteKey(s Spec) string {
 	pairs := make([]string, 0, len(s.Env))
 	for name, value := range s.Env {
 		pairs = append(pairs, name+"="+value)
@@ -104,9 +103,9 @@ func nestKey(s Spec) string {
 	return strings.Join(append(append([]string{s.Job.String(), s.Path, s.Dir}, s.Args...), pairs...), "\x00")
 }
 
-// nurse returns the zygote for a worker when it is ready. It stays until release.
-func (p *Pool) nurse(ctx context.Context, spec Spec) (*zygote, error) {
-	z, err := p.hatch(spec)
+// awaitZygote waits until the zygote for a worker is ready, and returns it. The zygote is kept until the caller calls release.
+func (p *Pool) awaitZygote(ctx context.Context, spec Spec) (*zygote, error) {
+	z, err := p.startZygote(spec)
 	if err != nil {
 		return nil, err
 	}
@@ -123,30 +122,30 @@ func (p *Pool) nurse(ctx context.Context, spec Spec) (*zygote, error) {
 	return z, nil
 }
 
-// release ends the claim of a worker that was forked, or will not be.
+// release drops a claim after the worker was forked or the fork has failed.
 func (z *zygote) release() {
 	z.mu.Lock()
 	defer z.mu.Unlock()
 	z.claims--
-	z.rested()
+	z.onIdle()
 }
 
-// hatch returns the zygote for a worker, which may still be starting.
-func (p *Pool) hatch(spec Spec) (*zygote, error) {
+// startZygote claims the zygote for a worker, and starts one if there is none. The zygote may not be ready yet.
+func (p *Pool) startZygote(spec Spec) (*zygote, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {
 		return nil, ErrClosed
 	}
-	key := nestKey(spec)
-	n := p.nests[key]
+	key := zygoteKey(spec)
+	n := p.zygoteSlots[key]
 	if n == nil {
-		n = &nest{job: spec.Job, key: key}
-		p.nests[key] = n
+		n = &zygoteSlot{job: spec.Job, key: key}
+		p.zygoteSlots[key] = n
 	}
 	if n.zygote != nil {
 		n.zygote.claim()
-		p.begetHeir(n, spec)
+		p.startPreloadedZygote(n, spec)
 		return n.zygote, nil
 	}
 	if wait := n.loop.wait(time.Now()); wait > 0 {
@@ -154,15 +153,15 @@ func (p *Pool) hatch(spec Spec) (*zygote, error) {
 	}
 	z := p.newZygote(n)
 	z.claims = 1
-	p.thin(spec.Job)
+	p.trimIdleZygotes(spec.Job)
 	n.zygote = z
-	p.follows.Add(1)
-	go p.raise(n, z, spec)
+	p.watchers.Add(1)
+	go p.runZygote(n, z, spec)
 	return z, nil
 }
 
-// newZygote enters a zygote that is about to be started; mu is held.
-func (p *Pool) newZygote(n *nest) *zygote {
+// newZygote registers a zygote that is about to be started. mu must be held.
+func (p *Pool) newZygote(n *zygoteSlot) *zygote {
 	z := &zygote{
 		up: make(chan struct{}), lost: make(chan struct{}), gone: make(chan struct{}),
 		answers: make(map[id.Worker]chan forkAnswer), children: make(map[int]*forked),
@@ -174,7 +173,7 @@ func (p *Pool) newZygote(n *nest) *zygote {
 	return z
 }
 
-// claim has the zygote stay for one more worker.
+// claim keeps the zygote alive for one more fork.
 func (z *zygote) claim() {
 	z.mu.Lock()
 	defer z.mu.Unlock()
@@ -184,30 +183,30 @@ func (z *zygote) claim() {
 	}
 }
 
-// thin ends those of a job's zygotes that have been idle longest, if there are too many; mu is held.
-func (p *Pool) thin(job id.Job) {
+// trimIdleZygotes kills the job's longest-idle zygotes if more than zygotesIdle are idle. mu must be held.
+func (p *Pool) trimIdleZygotes(job id.Job) {
 	type rest struct {
 		zygote *zygote
 		since  time.Time
 	}
-	var idle []rest
-	for _, n := range p.nests {
+	var idle []*rest
+	for _, n := range p.zygoteSlots {
 		if z := n.zygote; n.job == job && z != nil {
 			z.mu.Lock()
 			if !z.busy() {
-				idle = append(idle, rest{z, z.since})
+				idle = append(idle, &rest{z, z.idleSince})
 			}
 			z.mu.Unlock()
 		}
 	}
-	slices.SortFunc(idle, func(a, b rest) int { return a.since.Compare(b.since) })
+	slices.SortFunc(idle, func(a, b *rest) int { return a.since.Compare(b.since) })
 	for _, r := range idle[:max(0, len(idle)-zygotesIdle)] {
-		p.follows.Go(r.zygote.expire)
+		p.watchers.Go(r.zygote.expire)
 	}
 }
 
-// expire ends a zygote, once it is up, unless it is busy. Nobody finds it any more then.
-func (p *Pool) expire(n *nest, z *zygote) {
+// expire waits for a zygote's start to finish. Unless the zygote is busy, it then removes the zygote from its slot and kills it.
+func (p *Pool) expire(n *zygoteSlot, z *zygote) {
 	<-z.up
 	p.mu.Lock()
 	z.mu.Lock()
@@ -218,25 +217,25 @@ func (p *Pool) expire(n *nest, z *zygote) {
 	}
 	p.mu.Unlock()
 	if !busy && z.proc != nil {
-		_ = z.proc.kill(CauseIdle) // It may have ended.
+		_ = z.proc.kill(CauseIdle) // It may have exited already.
 	}
 }
 
-// raise is the goroutine of one zygote, from its start to its end.
-func (p *Pool) raise(n *nest, z *zygote, spec Spec) {
-	defer p.follows.Done()
+// runZygote is the goroutine that starts a zygote and supervises it until it exits.
+func (p *Pool) runZygote(n *zygoteSlot, z *zygote, spec Spec) {
+	defer p.watchers.Done()
 	spec.Worker, spec.LogName = z.worker, ""
 	pr, err := p.exec(context.Background(), spec, takeover.KindZygote)
 	if err != nil {
-		p.fell(n, z, ExitReason{}, fmt.Errorf("start zygote: %w", err))
+		p.zygoteExited(n, z, ExitReason{}, fmt.Errorf("start zygote: %w", err))
 		return
 	}
 	p.mu.Lock()
 	z.proc = pr
-	vain := p.closed || n.heir == z && p.nests[n.key] != n // The job may have ended before there was someone to kill.
+	unneeded := p.closed || n.preloaded == z && p.zygoteSlots[n.key] != n // The job may have finished before the process existed.
 	p.mu.Unlock()
-	if vain {
-		_ = pr.kill(CauseShutdown) // It has not been reaped: there is someone to kill.
+	if unneeded {
+		_ = pr.kill(CauseShutdown) // It is not reaped yet, so the PID is valid.
 	}
 	if p.guard != nil {
 		p.guard.add(pr.pid)
@@ -247,33 +246,33 @@ func (p *Pool) raise(n *nest, z *zygote, spec Spec) {
 		up = true
 		reading.Go(func() { z.read(p) })
 		close(z.up)
-		p.succeed(n, z)
+		p.promotePreloaded(n, z)
 	})
-	reading.Wait()         // The reading side of its connection was ended.
-	_ = pr.starter.Close() // Its end is what counts.
+	reading.Wait()         // supervise has shut down the reading side of the connection.
+	_ = pr.starter.Close() // Only the exit reason matters.
 	var failed error
 	if !up {
 		failed = &ZygoteError{Reason: reason}
 	} else if reason.crash() {
-		p.cfg.Logger.Warn("a zygote has ended, and with it its workers; the next worker gets a new one", "job", spec.Job, "reason", reason.String(), "last", reason.LastLine())
+		p.cfg.Logger.Warn("a zygote died and its workers died with it; the next worker gets a new zygote", "job", spec.Job, "reason", reason.String(), "last", reason.LastLine())
 	}
-	p.fell(n, z, reason, failed)
+	p.zygoteExited(n, z, reason, failed)
 }
 
-// fell takes a zygote that has ended out of the tables. Whoever waits for it is told why it did not come up.
-func (p *Pool) fell(n *nest, z *zygote, reason ExitReason, failed error) {
+// zygoteExited removes an exited zygote from the pool's tables. If the zygote failed to start, callers that wait for it get the error.
+func (p *Pool) zygoteExited(n *zygoteSlot, z *zygote, reason ExitReason, failed error) {
 	p.mu.Lock()
 	if n.zygote == z {
 		n.zygote = nil
 	}
 	delete(p.zygotes, z.worker)
 	switch {
-	case n.heir == z && failed != nil:
-		p.cfg.Logger.Info("workers load large packages themselves: the zygote that was to do it did not come up", "job", n.job, "error", failed)
+	case n.preloaded == z && failed != nil:
+		p.cfg.Logger.Info("the preloaded zygote did not start, so workers import large packages themselves", "job", n.job, "error", failed)
 	case failed != nil || reason.crash():
-		n.loop.crashed(time.Now(), reason.Ended.Sub(reason.Started), p.cfg.HealthyAfter, p.cfg.Backoff)
-	case n.zygote == nil && p.nests[n.key] == n:
-		delete(p.nests, n.key)
+		n.loop.crashed(time.Now(), reason.Ended.Sub(reason.Started), p.cfg.HealthyAfter, p.cfg.startBackoff)
+	case n.zygote == nil && p.zygoteSlots[n.key] == n:
+		delete(p.zygoteSlots, n.key)
 	}
 	p.mu.Unlock()
 	if failed != nil {
@@ -286,40 +285,42 @@ func (p *Pool) fell(n *nest, z *zygote, reason ExitReason, failed error) {
 		z.idle.Stop()
 	}
 	z.mu.Unlock()
+	z.exit = reason
 	close(z.gone)
 }
 
-// forgetNests ends the zygotes of a job, each with its last worker, and returns those that are to be killed, since they load for nobody; mu is held.
-func (p *Pool) forgetNests(job id.Job) (vain []*Process) {
-	for key, n := range p.nests {
+// retireZygotes retires the zygotes of a job. It returns the zygotes that are still preloading, which the caller must kill. mu must be
+// held.
+func (p *Pool) retireZygotes(job id.Job) (unneeded []*Process) {
+	for key, n := range p.zygoteSlots {
 		if n.job != job {
 			continue
 		}
-		delete(p.nests, key)
+		delete(p.zygoteSlots, key)
 		if n.zygote != nil {
 			n.zygote.retire()
 		}
-		if h := n.heir; h != nil && h != n.zygote && h.proc != nil {
-			vain = append(vain, h.proc)
+		if h := n.preloaded; h != nil && h != n.zygote && h.proc != nil {
+			unneeded = append(unneeded, h.proc)
 		}
 	}
-	return vain
+	return unneeded
 }
 
-// retire ends the zygote with its last worker.
+// retire arranges for the zygote to be killed after its last worker exits.
 func (z *zygote) retire() {
 	z.mu.Lock()
 	defer z.mu.Unlock()
 	z.retired = true
-	z.rested()
+	z.onIdle()
 }
 
-// rested arms the timer of an idle zygote, or ends a retired one; mu is held.
-func (z *zygote) rested() {
+// onIdle starts the expiry timer if the zygote is idle. A retired zygote expires at once. mu must be held.
+func (z *zygote) onIdle() {
 	if z.busy() {
 		return
 	}
-	z.since = time.Now()
+	z.idleSince = time.Now()
 	wait := zygoteIdle
 	if z.retired {
 		wait = 0
@@ -342,7 +343,7 @@ func (z *zygote) fork(ctx context.Context, worker id.Worker, proof, mark string,
 		z.mu.Unlock()
 	}()
 	if err := z.write(zygoteMessage{Op: opFork, Worker: worker.String(), Proof: proof, Mark: mark}, files[:]); err != nil {
-		return nil, fmt.Errorf("ask zygote for a worker: %w", err)
+		return nil, z.explain(ctx, fmt.Errorf("ask zygote for a worker: %w", err))
 	}
 	late := time.NewTimer(forkTimeout)
 	defer late.Stop()
@@ -354,23 +355,37 @@ func (z *zygote) fork(ctx context.Context, worker id.Worker, proof, mark string,
 		case a := <-answer:
 			return a.child, a.err
 		default:
-			return nil, errors.New("the zygote ended before it forked the worker")
+			return nil, z.explain(ctx, errors.New("the zygote closed its connection before it forked the worker"))
 		}
 	case <-late.C:
-		_ = z.proc.kill(CauseRetired) // It hangs; its workers go with it.
+		_ = z.proc.kill(CauseRetired) // The zygote hangs. Its workers die with it.
 		return nil, fmt.Errorf("the zygote has not forked the worker within %v", forkTimeout)
 	case <-ctx.Done():
-		return nil, context.Cause(ctx) // A worker that is forked after that finds its connection closed.
+		return nil, context.Cause(ctx) // A worker that is forked later finds its connection closed.
 	}
 }
 
-// read follows what the zygote says until its connection ends.
+// explain is called when the connection to the zygote has failed. If the zygote exits, it returns an error with the zygote's last output. Otherwise
+// it returns err.
+func (z *zygote) explain(ctx context.Context, err error) error {
+	select {
+	case <-z.gone:
+		return &ZygoteError{Reason: z.exit, Ready: true}
+	case <-time.After(forkTimeout):
+		_ = z.proc.kill(CauseRetired) // Without a connection the zygote is useless.
+		return err
+	case <-ctx.Done():
+		return err
+	}
+}
+
+// read handles the zygote's messages until its connection closes.
 func (z *zygote) read(p *Pool) {
 	defer close(z.lost)
 	for {
 		m, err := readZygoteMessage(z.proc.Conn())
 		if err != nil {
-			return // Its end says why, or the pool's.
+			return // The zygote has exited or the pool is closing; supervise reports the reason.
 		}
 		switch m.Op {
 		case opForked:
@@ -387,13 +402,13 @@ func (z *zygote) read(p *Pool) {
 			delete(z.children, m.PID)
 			z.mu.Unlock()
 			if c != nil {
-				c.exited <- unix.WaitStatus(m.Status) // It has room for the one that is sent.
+				c.exited <- unix.WaitStatus(m.Status) // The channel has space for its only value.
 			}
 		}
 	}
 }
 
-// forked enters a new worker.
+// forked registers a new worker.
 func (z *zygote) forked(p *Pool, m zygoteMessage) {
 	c := &forked{zygote: z, pid: m.PID, exited: make(chan unix.WaitStatus, 1)}
 	pidfd, err := p.children.adopt(m.PID, z.proc.pid)
@@ -401,22 +416,22 @@ func (z *zygote) forked(p *Pool, m zygoteMessage) {
 		z.answer(m.Worker, forkAnswer{err: err})
 		return
 	}
-	raiseOOMScore(m.PID) // Inherited already where the zygote's could be raised.
+	raiseOOMScore(m.PID) // The worker has already inherited the score, if the zygote's score could be raised.
 	c.pidfd = pidfd
 	z.mu.Lock()
 	z.children[m.PID] = c
 	z.live++
 	z.mu.Unlock()
-	if !z.answer(m.Worker, forkAnswer{child: c}) { // Nobody waits for it any more, so nobody will reap it.
-		p.follows.Go(func() {
-			_ = unix.Kill(-c.pid, unix.SIGKILL) // It cannot have been reaped.
-			reap := c.awaitEnd()
+	if !z.answer(m.Worker, forkAnswer{child: c}) { // The requester has given up, so kill and reap the worker here.
+		p.watchers.Go(func() {
+			_ = unix.Kill(-c.pid, unix.SIGKILL) // It is not reaped yet, so the PID is valid.
+			reap := c.awaitExit()
 			_, _ = p.children.reap(c.pid, reap)
 		})
 	}
 }
 
-// answer hands an answer to who asked, false when nobody waits.
+// answer passes a reply to the goroutine that requested the fork. It returns false if none is waiting.
 func (z *zygote) answer(worker string, a forkAnswer) bool {
 	w, err := id.Parse[id.Worker](worker)
 	z.mu.Lock()
@@ -428,66 +443,4 @@ func (z *zygote) answer(worker string, a forkAnswer) bool {
 	}
 	ch <- a
 	return true
-}
-
-// awaitEnd returns when the worker has ended, with the function that has it reaped: until then its number cannot be another's.
-func (c *forked) awaitEnd() (reap func() (unix.WaitStatus, error)) {
-	z := c.zygote
-	select {
-	case status := <-c.exited:
-		return c.reaper(status)
-	case <-z.lost:
-	}
-	select {
-	case status := <-c.exited:
-		return c.reaper(status)
-	default:
-	}
-	awaitPidfd(c.pidfd) // Its parent-death signal is on the way.
-	<-z.gone
-	return func() (unix.WaitStatus, error) {
-		defer c.buried()
-		var status unix.WaitStatus
-		if _, err := wait4(c.pid, &status); err != nil {
-			return unix.WaitStatus(unix.SIGKILL), nil // Another process inherited it: the signal is all that can have happened.
-		}
-		return status, nil
-	}
-}
-
-// reaper is the end of a worker whose status the zygote has told.
-func (c *forked) reaper(status unix.WaitStatus) func() (unix.WaitStatus, error) {
-	return func() (unix.WaitStatus, error) {
-		defer c.buried()
-		if err := c.zygote.write(zygoteMessage{Op: opReap, PID: c.pid}, nil); err != nil {
-			_, _ = wait4(c.pid, nil) // It is this process's child now; or will be, and is reaped as an orphan.
-		}
-		return status, nil
-	}
-}
-
-// buried forgets a worker that was reaped.
-func (c *forked) buried() {
-	if c.pidfd != nil {
-		_ = c.pidfd.Close() // Nothing was written.
-	}
-	z := c.zygote
-	z.mu.Lock()
-	defer z.mu.Unlock()
-	delete(z.children, c.pid)
-	z.live--
-	z.rested()
-}
-
-// orphaned reports whether the zygote of a forked worker has ended.
-func (c *forked) orphaned() bool {
-	if c == nil {
-		return false
-	}
-	select {
-	case <-c.zygote.lost:
-		return true
-	default:
-		return false
-	}
 }

@@ -10,27 +10,28 @@ import (
 	"github.com/mobula-dev/mobula/internal/takeover/guard"
 )
 
-// forksWorkers says that zygotes are used on this system: it needs a parent-death signal and descriptors of processes.
+// forksWorkers is true because this system has the parent-death signal, which zygotes need.
 const forksWorkers = true
 
-// adopt enters a process that a zygote has forked. It makes sure that the number is still that of a child of the zygote, or of this process, which inherits
-// a dead zygote's: a dead child's number is free only after its parent has reaped it, which neither does by itself while children.mu is held.
+// adopt adds a process that a zygote has forked to the set. It checks that the PID still belongs to a child of the zygote, or of this
+// process, which inherits the children of a dead zygote. A PID becomes free only when the parent reaps the child, and neither parent
+// does that while children.mu is held.
+//
+// The pidfd is nil if pidfd_open is missing (before Linux 5.3) or a seccomp filter forbids it.
 func (c *children) adopt(pid, zygote int) (pidfd *os.File, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	fd, err := openPidfd(pid, unix.PidfdOpen)
-	if err != nil {
-		return nil, fmt.Errorf("open forked process %d: %w", pid, err)
+	if fd, err := openPidfd(pid, unix.PidfdOpen); err == nil {
+		pidfd = os.NewFile(uintptr(fd), "pidfd")
 	}
-	pidfd = os.NewFile(uintptr(fd), "pidfd")
 	if p, ok := guard.Lookup(pid); !ok || p.Parent != zygote && p.Parent != os.Getpid() {
-		return nil, errors.Join(fmt.Errorf("process %d is not the zygote's child (parent %d)", pid, p.Parent), pidfd.Close())
+		return nil, errors.Join(fmt.Errorf("process %d is not the zygote's child (parent %d)", pid, p.Parent), closeAll([]*os.File{pidfd}))
 	}
 	c.pids[pid] = true
 	return pidfd, nil
 }
 
-// openPidfd returns a non-blocking descriptor of a process. open is the system's call, which knows its flag from Linux 5.10 on.
+// openPidfd returns a non-blocking pidfd for a process. open is the system call, which accepts PIDFD_NONBLOCK only since Linux 5.10.
 func openPidfd(pid int, open func(pid, flags int) (int, error)) (int, error) {
 	fd, err := open(pid, unix.PIDFD_NONBLOCK)
 	if !errors.Is(err, unix.EINVAL) {
@@ -45,7 +46,7 @@ func openPidfd(pid int, open func(pid, flags int) (int, error)) (int, error) {
 	return fd, nil
 }
 
-// awaitPidfd waits until the process has ended.
+// awaitPidfd waits until the process has exited.
 func awaitPidfd(f *os.File) {
 	conn, err := f.SyscallConn()
 	if err != nil {

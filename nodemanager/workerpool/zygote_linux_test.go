@@ -101,7 +101,7 @@ func pythonHome(t *testing.T) (python, home string) {
 	}
 	write("mobula/_worker_process.py", fakeWorker)
 	write("mobula/__init__.py", "import os, threading, time\nif 'TEST_THREAD' in os.environ:\n    threading.Thread(target=time.sleep, args=(600,), daemon=True).start()\n")
-	for _, name := range []string{"mobula/_values/errors.py", "mobula/_session/__init__.py", "mobula/_session/session.py", "mobula/_gen/__init__.py", "mobula/_gen/session_pb2.py", "cloudpickle.py"} {
+	for _, name := range []string{"mobula/_values/errors.py", "mobula/_session/__init__.py", "mobula/_session/session.py", "mobula/_gen/__init__.py", "mobula/_gen/session_pb2.py", "mobula/_cloudpickle.py"} {
 		write(name, "")
 	}
 	return python, home
@@ -136,7 +136,7 @@ func TestForkedWorkersAreLikeOthers(t *testing.T) {
 		pr := p.startSpec(s)
 		p.ready(pr)
 		var v pythonView
-		hear(t, pr, &v)
+		readView(t, pr, &v)
 		if r := p.exit(pr); r.Kind != Clean {
 			t.Error(r, r.LastLines)
 		}
@@ -163,7 +163,7 @@ func TestForkedWorkersAreLikeOthers(t *testing.T) {
 	}
 }
 
-func TestASecondZygoteThatHasLoadedMoreTakesThePlaceOfTheFirst(t *testing.T) {
+func TestAPreloadedZygoteReplacesTheFirst(t *testing.T) {
 	t.Parallel()
 	python, home := pythonHome(t)
 	p := open(t, Config{})
@@ -182,7 +182,7 @@ func TestASecondZygoteThatHasLoadedMoreTakesThePlaceOfTheFirst(t *testing.T) {
 		pr := p.startSpec(spec("view"))
 		p.ready(pr)
 		var v pythonView
-		hear(t, pr, &v)
+		readView(t, pr, &v)
 		p.exit(pr)
 		if v.PPID != first.Parent {
 			break
@@ -191,7 +191,7 @@ func TestASecondZygoteThatHasLoadedMoreTakesThePlaceOfTheFirst(t *testing.T) {
 			t.Fatal("workers are still forked from the first zygote")
 		}
 	}
-	if !old.lives() {
+	if !old.isRunning() {
 		t.Error("the worker of the first zygote has ended with it")
 	}
 	if err := p.Kill(old.Worker(), CauseCancelled); err != nil {
@@ -201,7 +201,7 @@ func TestASecondZygoteThatHasLoadedMoreTakesThePlaceOfTheFirst(t *testing.T) {
 	awaitGone(t, []int{first.Parent})
 }
 
-func TestTheEndsOfForkedWorkersAreTyped(t *testing.T) {
+func TestExitReasonsOfForkedWorkersAreTyped(t *testing.T) {
 	t.Parallel()
 	python, home := pythonHome(t)
 	p := open(t, Config{})
@@ -235,7 +235,7 @@ func TestTheEndsOfForkedWorkersAreTyped(t *testing.T) {
 	}
 }
 
-func TestAZygoteThatDoesNotComeUpSaysWhy(t *testing.T) {
+func TestAZygoteThatDoesNotStartReportsWhy(t *testing.T) {
 	t.Parallel()
 	python, _ := pythonHome(t)
 	p := open(t, Config{})
@@ -270,14 +270,14 @@ func TestAZygoteWithThreadsDoesNotFork(t *testing.T) {
 	pr := p.startSpec(s)
 	p.ready(pr)
 	var v pythonView
-	hear(t, pr, &v)
+	readView(t, pr, &v)
 	p.exit(pr)
 	if v.PPID != os.Getpid() || pr.forked != nil {
 		t.Errorf("the worker was forked by %d", v.PPID)
 	}
 }
 
-func TestWorkersEndWithTheirZygoteAndTheNextHasANewOne(t *testing.T) {
+func TestWorkersDieWithTheirZygoteAndTheNextGetsANewOne(t *testing.T) {
 	t.Parallel()
 	python, home := pythonHome(t)
 	p := open(t, Config{})
@@ -297,7 +297,7 @@ func TestWorkersEndWithTheirZygoteAndTheNextHasANewOne(t *testing.T) {
 	}
 }
 
-func TestTheZygoteOfAJobThatHasEndedEndsWithItsLastWorker(t *testing.T) {
+func TestTheZygoteOfAFinishedJobExitsWithItsLastWorker(t *testing.T) {
 	t.Parallel()
 	python, home := pythonHome(t)
 	p := open(t, Config{})
@@ -356,7 +356,7 @@ func TestManyWorkersAreForkedAtOnce(t *testing.T) {
 	t.Parallel()
 	python, home := pythonHome(t)
 	p := open(t, Config{})
-	if _, err := p.nurse(t.Context(), p.forkedSpec(python, home, "serve")); err != nil {
+	if _, err := p.awaitZygote(t.Context(), p.forkedSpec(python, home, "serve")); err != nil {
 		t.Fatal(err)
 	}
 	const count = 20
@@ -392,7 +392,7 @@ func TestNothingOutlivesAForkedWorkersNode(t *testing.T) {
 		t.Run(mode, func(t *testing.T) {
 			t.Parallel()
 			o := startOwnerWith(t, mode, envPython+"="+home)
-			f := o.hear()
+			f := o.readFacts()
 			if len(f.PIDs) < 6 {
 				t.Fatalf("processes %v", f.PIDs)
 			}
@@ -401,8 +401,8 @@ func TestNothingOutlivesAForkedWorkersNode(t *testing.T) {
 					t.Fatal(err)
 				}
 			} else {
-				o.goOn()
-				if end := o.hear(); len(end.Children) > 0 {
+				o.resume()
+				if end := o.readFacts(); len(end.Children) > 0 {
 					t.Errorf("children after Close: %+v", end.Children)
 				}
 			}
@@ -413,12 +413,13 @@ func TestNothingOutlivesAForkedWorkersNode(t *testing.T) {
 
 // ownForked is an owner process with forked workers that have subprocesses of all sorts.
 func ownForked(tell func(facts), goOn func()) {
-	p := openOwner()
+	// This command must run before the pool opens. A pool that owns its process reaps every child that it did not start.
 	python, err := exec.LookPath("python3")
 	check(err)
 	out, err := exec.Command(python, "-c", "import sys; print(sys.executable)").Output()
 	check(err)
 	python = strings.TrimSpace(string(out))
+	p := openOwner()
 	f := facts{Guard: p.guardPID(0)}
 	f.PIDs = append(f.PIDs, f.Guard)
 	for range 2 {
@@ -426,7 +427,7 @@ func ownForked(tell func(facts), goOn func()) {
 		check(err)
 		p.ready(pr)
 		var pids []int
-		hear(p.t, pr, &pids)
+		readView(p.t, pr, &pids)
 		f.PIDs = append(append(f.PIDs, pr.PID()), pids...)
 	}
 	all, err := guard.Scan()

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/mobula-dev/mobula/internal/descriptor"
 )
 
 const (
@@ -17,7 +19,7 @@ const (
 	zygoteWriteLimit = 5 * time.Second
 )
 
-// What is said between the pool and a zygote.
+// The operations of the protocol between the pool and a zygote.
 const (
 	opFork   = "fork"
 	opReap   = "reap"
@@ -26,22 +28,22 @@ const (
 	opExited = "exited"
 )
 
-// zygoteMessage is one message between the pool and a zygote, as JSON behind four bytes of length, big-endian.
+// zygoteMessage is one message between the pool and a zygote. It is sent as JSON, preceded by its length as four big-endian bytes.
 type zygoteMessage struct {
 	Op string `json:"op"`
-	// Worker is the id, in hexadecimal: of fork, forked, failed.
+	// Worker is the worker's id in hexadecimal. It is set in fork, forked and failed.
 	Worker string `json:"worker,omitempty"`
-	// Proof is what the worker checks its role message's secret against: of fork.
+	// Proof is the value against which the worker checks the secret in its role message. It is set in fork.
 	Proof string `json:"proof,omitempty"`
-	// Mark is the value of guard.EnvMark for the worker and its subprocesses: of fork.
+	// Mark is the value of guard.EnvMark for the worker and its subprocesses. It is set in fork.
 	Mark string `json:"mark,omitempty"`
-	// PID is the worker's process: of forked, exited, reap.
+	// PID is the worker's process id. It is set in forked, exited and reap.
 	PID int `json:"pid,omitempty"`
-	// Status is how it ended, as wait(2) has it: of exited.
+	// Status is the wait(2) status. It is set in exited.
 	Status uint32 `json:"status,omitempty"`
-	// Error says why nothing was forked: of failed.
+	// Error is the reason why the fork failed. It is set in failed.
 	Error string `json:"error,omitempty"`
-	// Threads is how many threads the zygote has, when that is why: of failed.
+	// Threads is the zygote's number of threads. It is set in failed, if threads are the reason.
 	Threads int `json:"threads,omitempty"`
 }
 
@@ -69,7 +71,7 @@ func readZygoteMessage(r io.Reader) (zygoteMessage, error) {
 	return m, nil
 }
 
-// encodeZygoteMessage returns a message with its length before it.
+// encodeZygoteMessage returns a message with its length prefix.
 func encodeZygoteMessage(m zygoteMessage) ([]byte, error) {
 	body, err := json.Marshal(m)
 	if err != nil {
@@ -78,7 +80,7 @@ func encodeZygoteMessage(m zygoteMessage) ([]byte, error) {
 	return append(binary.BigEndian.AppendUint32(nil, uint32(len(body))), body...), nil
 }
 
-// write sends a message, with descriptors beside its first byte.
+// write sends a message. The descriptors of files are attached to its first byte.
 func (z *zygote) write(m zygoteMessage, files []*os.File) error {
 	b, err := encodeZygoteMessage(m)
 	if err != nil {
@@ -91,11 +93,11 @@ func (z *zygote) write(m zygoteMessage, files []*os.File) error {
 		return fmt.Errorf("set deadline: %w", err)
 	}
 	if len(files) > 0 {
-		fds := make([]int, len(files))
-		for i, f := range files {
-			fds[i] = int(f.Fd())
-		}
-		n, _, err := conn.WriteMsgUnix(b, unix.UnixRights(fds...), nil)
+		var n int
+		err := descriptor.UseAll(files, func(fds []int) (err error) {
+			n, _, err = conn.WriteMsgUnix(b, unix.UnixRights(fds...), nil)
+			return err
+		})
 		if err != nil {
 			return fmt.Errorf("write to zygote: %w", err)
 		}

@@ -55,7 +55,7 @@ func Record(op byte, what int) [RecordSize]byte {
 	return r
 }
 
-// Serve is the guard's life: it follows the records until they end, whatever signal comes, and then sweeps.
+// Serve runs the guard: it follows the records until they end, whatever signal comes, and then sweeps.
 func Serve(records io.Reader, pool string) {
 	signal.Ignore(syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM)
 	end := func(groups map[int]bool) { sweep(groups, pool, time.Now().Add(BoundSweep)) }

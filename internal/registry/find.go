@@ -1,0 +1,146 @@
+package registry
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// Auto is the address that stands for the only cluster of which this machine has a node.
+const Auto = "auto"
+
+// lookupTimeout bounds the resolution of one host name.
+const lookupTimeout = 5 * time.Second
+
+// Node is a node that Find has found.
+type Node struct {
+	// Dir is the node's directory.
+	Dir string
+	// Indirect says that the node does not listen at the address. It is that of a server of its cluster, or another address of this machine.
+	Indirect bool
+}
+
+// NeedsLookup reports whether an address is for Find: "auto" or HOST:PORT. Other addresses are paths, and so is the name of a file that exists.
+func NeedsLookup(address string) bool {
+	if _, err := os.Stat(address); err == nil || strings.HasPrefix(address, "unix:") {
+		return false
+	}
+	_, port, err := net.SplitHostPort(address)
+	_, notNumber := strconv.ParseUint(port, 10, 16)
+	return address == Auto || strings.Contains(address, "://") || err == nil && notNumber == nil && !strings.Contains(address, "/")
+}
+
+// Find returns this machine's node for an address that NeedsLookup accepts. Its errors tell the user what to do.
+func Find(ctx context.Context, address string) (Node, error) {
+	if scheme, _, ok := strings.Cut(address, "://"); ok {
+		return Node{}, fmt.Errorf("the address %s cannot be used: Mobula has no remote client for %s://. Run the program on a machine of the cluster, "+
+			"and give it the HOST:PORT of the cluster's head, or %q", address, scheme, Auto)
+	}
+	if dir, err := DefaultDir(); address == Auto && err == nil && listens(ctx, dir) {
+		return Node{Dir: dir}, nil
+	}
+	var nodes []*entry
+	for _, place := range places() {
+		running, _ := read(ctx, place)
+		nodes = append(nodes, running...)
+	}
+	slices.SortFunc(nodes, func(a, b *entry) int { return a.Started.Compare(b.Started) })
+	if address == Auto {
+		return only(nodes)
+	}
+	return match(ctx, nodes, address)
+}
+
+// only returns the oldest node, if all nodes belong to its cluster.
+func only(nodes []*entry) (Node, error) {
+	if len(nodes) == 0 {
+		return Node{}, fmt.Errorf("could not find any running Mobula node of this user on this machine: start one with `mobula up` or `mobula join`, "+
+			"or give the directory of a node in place of %q", Auto)
+	}
+	first := slices.Concat(nodes[0].Own, nodes[0].Servers)
+	for _, other := range nodes[1:] {
+		if !slices.ContainsFunc(other.Servers, func(server string) bool { return slices.Contains(first, server) }) {
+			return Node{}, fmt.Errorf("the address %q is ambiguous, because this machine has nodes of several clusters: give the address or the "+
+				"directory of one of them%s", Auto, describe(nodes))
+		}
+	}
+	return Node{Dir: nodes[0].Dir}, nil
+}
+
+// match returns the node that has an address, or else a node whose cluster has a server there.
+func match(ctx context.Context, nodes []*entry, address string) (Node, error) {
+	host, port, _ := net.SplitHostPort(address) // NeedsLookup has checked it.
+	ips := resolve(ctx, host)
+	same := func(other string) bool {
+		h, p, _ := net.SplitHostPort(other) // A malformed one has no port.
+		return p == port && (strings.EqualFold(h, host) || overlap(ips, resolve(ctx, h)))
+	}
+	if i := slices.IndexFunc(nodes, func(e *entry) bool { return slices.ContainsFunc(e.Own, same) }); i >= 0 {
+		return Node{Dir: nodes[i].Dir}, nil
+	}
+	if i := slices.IndexFunc(nodes, func(e *entry) bool { return slices.ContainsFunc(e.Servers, same) }); i >= 0 {
+		return Node{Dir: nodes[i].Dir, Indirect: true}, nil
+	}
+	// Scripts say localhost:6380, or the machine's name, whichever of the machine's addresses the node listens on.
+	hasPort := func(own string) bool { return strings.HasSuffix(own, ":"+port) }
+	if i := slices.IndexFunc(nodes, func(e *entry) bool { return slices.ContainsFunc(e.Own, hasPort) }); i >= 0 && isLocal(ips) {
+		return Node{Dir: nodes[i].Dir, Indirect: !slices.ContainsFunc(nodes[i].Own, isWildcard)}, nil
+	}
+	return Node{}, fmt.Errorf("no Mobula node runs at %s: start one with `mobula up` and `--listen %[1]s`, or, if that cluster runs on other "+
+		"machines, add this one with `mobula join %[1]s --token TOKEN`. A program needs a node of its own user on its own machine%s", address, describe(nodes))
+}
+
+// isWildcard reports whether a listener's HOST:PORT stands for all addresses of the machine.
+func isWildcard(address string) bool {
+	at, err := netip.ParseAddrPort(address)
+	return err == nil && at.Addr().IsUnspecified()
+}
+
+// describe lists nodes at the end of an error message.
+func describe(nodes []*entry) string {
+	if len(nodes) == 0 {
+		return ""
+	}
+	var b strings.Builder
+	b.WriteString(". These nodes run here:")
+	for _, e := range nodes {
+		b.WriteString("\n  " + e.Dir)
+		if len(e.Servers) > 0 {
+			b.WriteString(", in the cluster at " + e.Servers[0])
+		}
+	}
+	return b.String()
+}
+
+// resolve returns the IP addresses of a host. A name that cannot be resolved has none, and matches only the same name.
+func resolve(ctx context.Context, host string) []netip.Addr {
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	ips, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+	for i, ip := range ips {
+		ips[i] = ip.Unmap()
+	}
+	return ips
+}
+
+func overlap(a, b []netip.Addr) bool {
+	return slices.ContainsFunc(a, func(ip netip.Addr) bool { return slices.Contains(b, ip) })
+}
+
+// isLocal reports whether one of the addresses is this machine's.
+func isLocal(ips []netip.Addr) bool {
+	var local []netip.Addr
+	addresses, _ := net.InterfaceAddrs() // Without them only loopback addresses count.
+	for _, a := range addresses {
+		if prefix, err := netip.ParsePrefix(a.String()); err == nil {
+			local = append(local, prefix.Addr())
+		}
+	}
+	return slices.ContainsFunc(ips, netip.Addr.IsLoopback) || overlap(ips, local)
+}

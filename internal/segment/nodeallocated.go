@@ -1,0 +1,41 @@
+package segment
+
+import (
+	"errors"
+	"fmt"
+	"os"
+)
+
+// NodeAllocated is a segment that a node creates for a process that can write files but has no way to make or map one. It holds a single object. Until Finish
+// its length can change and its writer alone knows of it; from then on it is as safe to read as any other.
+type NodeAllocated struct {
+	file   *os.File
+	length uint64
+}
+
+// AllocateForWriter creates a segment of a length in whole pages. It takes no memory before it is written.
+func AllocateForWriter(name string, length uint64) (NodeAllocated, error) {
+	if length == 0 || length > LengthMax || length != RoundUp(length) {
+		return NodeAllocated{}, fmt.Errorf("allocate segment %s: length %d is not in whole pages, or more than %d", name, length, uint64(LengthMax))
+	}
+	f, err := createFile(name)
+	if err != nil {
+		return NodeAllocated{}, fmt.Errorf("allocate segment %s: %w", name, err)
+	}
+	if err := f.Truncate(int64(length)); err != nil {
+		return NodeAllocated{}, errors.Join(fmt.Errorf("allocate segment %s: %w", name, err), f.Close())
+	}
+	return NodeAllocated{file: f, length: length}, nil
+}
+
+// File returns the segment's descriptor. Closing it releases the segment.
+func (l NodeAllocated) File() *os.File { return l.file }
+
+// Finish ends the writing: from now on nobody can change the segment, its writer included. The error wraps ErrUntrusted when it has not the length that
+// it was made with.
+func (l NodeAllocated) Finish() error {
+	if err := finish(l.file); err != nil {
+		return fmt.Errorf("finish a node-allocated segment: %w", err)
+	}
+	return Check(l.file, l.length)
+}

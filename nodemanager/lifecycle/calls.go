@@ -1,0 +1,287 @@
+package lifecycle
+
+import (
+	"slices"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+)
+
+// Window is the most calls of one actor that its executor has at a time, unless the actor's Capacity is larger. Further calls stay
+// queued on the node, where they can be cancelled or moved.
+const Window = 1024
+
+// Caller identifies a session that calls actors. Node is 0 for a session of this node.
+type Caller struct{ Node, Session uint32 }
+
+// calls holds the pending calls of an actor. Each caller has one queue, in which its calls wait in order until their arguments are
+// ready.
+type calls struct {
+	front    queue    // calls to retry, in their original order; they are sent before all others
+	queues   []*queue // one per caller, in the order of the callers' first calls
+	byCaller map[Caller]*queue
+	waiting  int     // number of calls in all queues
+	inFlight []*Task // calls at the executor, oldest first
+	next     int     // position of the round robin in queues
+}
+
+// Waiting returns the number of queued calls.
+func (c *calls) Waiting() int { return c.waiting }
+
+// InFlight returns the calls that the executor has, oldest first. Only the first Class.Capacity of them may have started.
+func (c *calls) InFlight() []*Task { return c.inFlight }
+
+// Running returns the calls that may have started.
+func (a *Actor) Running() []*Task { return a.inFlight[:min(len(a.inFlight), a.class.Capacity)] }
+
+// queue holds the waiting calls of one caller, in order. A call that is taken out of order leaves a nil entry.
+type queue struct {
+	caller Caller
+	tasks  []*Task
+	head   int
+}
+
+func (q *queue) empty() bool { return q.head == len(q.tasks) }
+
+func (q *queue) push(t *Task) {
+	if q.head > 64 && q.head*2 > len(q.tasks) {
+		n := copy(q.tasks, q.tasks[q.head:])
+		clear(q.tasks[n:])
+		q.tasks, q.head = q.tasks[:n], 0
+	}
+	q.tasks = append(q.tasks, t)
+}
+
+// ready returns the index of the call that may run next, or -1. That is the first call if its arguments are ready. With outOfOrder it is
+// the first of the calls whose arguments are ready.
+func (q *queue) ready(outOfOrder bool) int {
+	for i := q.head; i < len(q.tasks); i++ {
+		t := q.tasks[i]
+		if t != nil && (t.missing == 0 || t.phase == done || t.ArgFailed) {
+			return i
+		}
+		if t != nil && !outOfOrder {
+			break
+		}
+	}
+	return -1
+}
+
+// take removes and returns the call at an index.
+func (q *queue) take(at int) *Task {
+	t := q.tasks[at]
+	q.tasks[at] = nil
+	for q.head < len(q.tasks) && q.tasks[q.head] == nil {
+		q.head++
+	}
+	if q.empty() {
+		q.tasks, q.head = q.tasks[:0], 0
+	}
+	return t
+}
+
+func (c *calls) of(caller Caller) *queue {
+	q := c.byCaller[caller]
+	if q == nil {
+		if c.byCaller == nil {
+			c.byCaller = make(map[Caller]*queue)
+		}
+		q = &queue{caller: caller}
+		c.byCaller[caller] = q
+		c.queues = append(c.queues, q)
+	}
+	return q
+}
+
+// CallerGone deletes the queue of a caller that has disconnected, if the queue is empty.
+func (c *calls) CallerGone(caller Caller) {
+	q := c.byCaller[caller]
+	if q == nil || !q.empty() {
+		return
+	}
+	delete(c.byCaller, caller)
+	c.queues = slices.DeleteFunc(c.queues, func(o *queue) bool { return o == q })
+}
+
+// Call queues a call and reports whether the actor accepted it. A call that is not accepted has failed.
+func (l *Machine) Call(a *Actor, caller Caller, t *Task, now int64) bool {
+	l.now = now
+	if a.state == Dead {
+		l.fail(t, a.DeathError(mobulav1.Execution_EXECUTION_NOT_EXECUTED))
+		return false
+	}
+	if a.class.Limited && a.waiting+len(a.inFlight) >= int(a.class.PendingMax) {
+		l.fail(t, a.pendingLimitError())
+		return false
+	}
+	t.actor = a
+	t.retries = t.MaxRetries()
+	a.of(caller).push(t)
+	a.waiting++
+	if t.missing == 0 {
+		t.Ready = now
+	}
+	l.sendCalls(a)
+	return true
+}
+
+// ResubmitCalls queues calls again whose results were lost. They had finished before all queued calls, so they are sent first if their
+// arguments are ready. The actor must not be dead.
+func (l *Machine) ResubmitCalls(a *Actor, again []*Task, now int64) {
+	l.now = now
+	for _, t := range again {
+		t.actor = a
+		t.retries = t.MaxRetries()
+		if t.missing == 0 {
+			t.Ready = now
+		}
+	}
+	a.waiting += len(again)
+	a.front = queue{tasks: append(again, a.front.tasks[a.front.head:]...)}
+	l.sendCalls(a)
+}
+
+// RedirectCalls moves the calls of actor a to another actor that turned out to have its name, and returns them. It marks a as dead.
+func (l *Machine) RedirectCalls(a, to *Actor, death *mobulav1.ErrorValue, now int64) []*Task {
+	l.now = now
+	a.state, a.death = Dead, death
+	var moved []*Task
+	for _, q := range a.queues {
+		moved = append(moved, q.moveTo(to)...)
+	}
+	a.calls = calls{}
+	l.sendCalls(to)
+	l.detachedActorDied(a)
+	return moved
+}
+
+func (q *queue) moveTo(a *Actor) []*Task {
+	moved, to := []*Task(nil), a.of(q.caller)
+	for _, t := range q.tasks[q.head:] {
+		if t != nil && t.phase != done {
+			t.actor = a
+			to.push(t)
+			a.waiting++
+			moved = append(moved, t)
+		}
+	}
+	return moved
+}
+
+// sendCalls sends the calls that may run to the actor's executor. It keeps each caller's order and serves the callers round-robin.
+func (l *Machine) sendCalls(a *Actor) {
+	if a.state != Alive || a.executor.disconnected || a.executor.onlyCallsLeft && (a.Movable() || a.Remote()) {
+		return
+	}
+	window := max(Window, a.class.Capacity)
+	for progress := true; progress && a.waiting > 0 && len(a.inFlight) < window; {
+		progress = l.sendFromQueue(a, &a.front, window)
+		for range a.queues {
+			if len(a.inFlight) >= window {
+				return
+			}
+			a.next = (a.next + 1) % len(a.queues)
+			if l.sendFromQueue(a, a.queues[a.next], window) {
+				progress = true
+			}
+		}
+	}
+}
+
+// callsPerTurn is the most calls of one caller that are sent before the next caller's turn.
+const callsPerTurn = 64
+
+// sendFromQueue sends the ready calls of one queue until the executor has window calls. It reports whether it took any call from the
+// queue.
+func (l *Machine) sendFromQueue(a *Actor, q *queue, window int) bool {
+	progress := false
+	for range callsPerTurn {
+		at := q.ready(a.class.OutOfOrder)
+		if at < 0 || len(a.inFlight) >= window {
+			return progress
+		}
+		progress = true
+		t := q.take(at)
+		a.waiting--
+		switch {
+		case t.phase == done: // stopped while it was queued
+		case t.ArgFailed:
+			l.fail(t, nil)
+		default:
+			a.inFlight = append(a.inFlight, t)
+			t.executor, t.phase = a.executor, sent
+			a.executor.tasks++
+			l.emit(Effect{Kind: Send, Task: t, Actor: a, Executor: a.executor})
+		}
+	}
+	return progress
+}
+
+// updateActorCPU releases the actor's CPUs while all of its running calls are blocked, and reacquires them otherwise.
+func (l *Machine) updateActorCPU(a *Actor) {
+	if a.state != Alive || a.lane == nil {
+		return
+	}
+	if a.blocked > 0 && a.blocked >= len(a.Running()) {
+		l.sched.ActorBlocked(a.lane, l.now)
+	} else {
+		l.sched.ActorUnblocked(a.lane)
+	}
+}
+
+// failCalls fails every call of a dead actor.
+func (l *Machine) failCalls(a *Actor) {
+	c := a.calls
+	a.calls = calls{}
+	for _, t := range c.inFlight {
+		execution := mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED
+		if l.unassign(t) {
+			execution = mobulav1.Execution_EXECUTION_NOT_EXECUTED
+		}
+		l.fail(t, a.DeathError(execution))
+	}
+	for _, q := range append([]*queue{&c.front}, c.queues...) {
+		for _, t := range q.tasks[q.head:] {
+			if t != nil && t.phase != done {
+				l.fail(t, a.DeathError(mobulav1.Execution_EXECUTION_NOT_EXECUTED))
+			}
+		}
+	}
+}
+
+// interruptCalls handles the calls that a dead executor had. Calls that never reached it or have retries left return to the front of the
+// queue. The others fail with an unknown outcome.
+func (l *Machine) interruptCalls(a *Actor, cause *mobulav1.ErrorValue) {
+	inFlight := a.inFlight
+	a.inFlight = nil
+	var again []*Task
+	for _, t := range inFlight {
+		neverSent := l.unassign(t)
+		switch stopped := t.Stopped(); {
+		case neverSent && stopped != nil:
+			l.fail(t, stopped)
+			continue
+		case !neverSent && t.retries == 0:
+			l.fail(t, a.Record.Identity().Restarting(cause))
+			continue
+		}
+		if !neverSent {
+			if t.retries > 0 {
+				t.retries--
+			}
+			t.attempt++
+		}
+		again = append(again, t)
+	}
+	a.waiting += len(again)
+	a.front = queue{tasks: append(again, a.front.tasks[a.front.head:]...)}
+}
+
+// without removes v from a list. It is fastest when v is the first element, which is the usual case.
+func without[T comparable](list []T, v T) []T {
+	if len(list) > 0 && list[0] == v {
+		var none T
+		list[0] = none
+		return list[1:]
+	}
+	return slices.DeleteFunc(list, func(x T) bool { return x == v })
+}

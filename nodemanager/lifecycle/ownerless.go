@@ -1,0 +1,62 @@
+package lifecycle
+
+import (
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+)
+
+// Suspend records that the node of a remote actor is lost and that this node may become the actor's owner. The actor's calls wait for
+// TransferCalls or Unclaimed.
+func (l *Machine) Suspend(a *Actor, now int64) {
+	l.now = now
+	if a.state != Alive {
+		return
+	}
+	a.executor.actors = without(a.executor.actors, a)
+	a.state, a.executor = Restarting, nil
+	inFlight := a.inFlight
+	a.inFlight = nil
+	for _, t := range inFlight {
+		l.unassign(t)
+		l.extra(t).begun = true
+		if stopped := t.Stopped(); stopped != nil {
+			l.fail(t, stopped)
+			continue
+		}
+		a.front.push(t)
+		a.waiting++
+	}
+}
+
+// TransferCalls moves the calls of the suspended actor a to its next incarnation, which has no calls yet. Calls that the lost node had
+// are retried if they have retries left. A call with Spec.InheritRetries gets the given number of retries.
+func (l *Machine) TransferCalls(a, next *Actor, retries int32, cause *mobulav1.ErrorValue, now int64) {
+	l.now = now
+	a.state, a.death = Dead, cause
+	next.calls, a.calls = a.calls, calls{}
+	for _, q := range append([]*queue{&next.front}, next.queues...) {
+		for _, t := range q.tasks[q.head:] {
+			if t != nil && t.phase != done {
+				if t.actor = next; t.Spec.InheritRetries {
+					t.retries = retries
+				}
+			}
+		}
+	}
+	for !next.front.empty() {
+		next.waiting--
+		if t := next.front.take(next.front.head); t.phase != done {
+			next.inFlight = append(next.inFlight, t)
+		}
+	}
+	if next.state == Dead {
+		l.failCalls(next)
+		return
+	}
+	l.interruptCalls(next, cause)
+	l.sendCalls(next)
+}
+
+// Unclaimed records that no node takes over a suspended actor. The actor dies permanently.
+func (l *Machine) Unclaimed(a *Actor, cause *mobulav1.ErrorValue, now int64) {
+	l.TerminateActor(a, a.diedOf(cause), false, now)
+}

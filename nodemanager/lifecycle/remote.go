@@ -1,0 +1,135 @@
+package lifecycle
+
+import (
+	"slices"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+)
+
+// A remote node is an executor that the scheduler does not know. The scheduler gives up the tasks that are forwarded, and gets back
+// those that did not run remotely. The remote node tracks each task in its own Machine, with its own retries, and reports the outcome.
+
+// InitRemote initializes an executor that is a remote node.
+func (x *Executor) InitRemote() { x.remote = true }
+
+// SetShutDown records that a remote node has announced its orderly shutdown. The event RemoteGone follows.
+func (x *Executor) SetShutDown() { x.shutDown = true }
+
+// Spares reports whether the loss of a remote node uses none of an actor's restarts.
+func (x *Executor) Spares(a *Actor) bool { return x.draining || x.shutDown && a.class.Detached }
+
+// Forwarded records that a function or creation task, which the scheduler has released, is forwarded to a remote node.
+func (l *Machine) Forwarded(t *Task, x *Executor, now int64) {
+	l.now = now
+	t.executor, t.phase = x, sent
+	x.tasks++
+}
+
+// ForwardedDirectly records that a function task is forwarded without being queued locally first. The task was just submitted, or its
+// last missing argument has just been resolved.
+func (l *Machine) ForwardedDirectly(t *Task, x *Executor, now int64) {
+	l.now, t.missing, t.Ready = now, 0, now
+	l.sched.Cancel(&t.Sched, now)
+	t.Sched.Class = t.Spec.Queue // needed if the task comes back
+	l.Forwarded(t, x, now)
+}
+
+// Draining records that a remote node is about to leave the cluster. last means that the node waits only for the calls of its actors.
+// Its restartable actors, and the actors that it owns, are then sent no more calls until the node has left or Draining is called without last.
+func (l *Machine) Draining(x *Executor, last bool, now int64) {
+	l.now, x.draining, x.onlyCallsLeft = now, true, last
+	for _, a := range slices.Clone(x.actors) {
+		l.sendCalls(a)
+	}
+}
+
+// Declined records that a remote node has not started a task and will not run it. The task is queued locally again, and Declined returns
+// true. If the task was stopped in the meantime, it fails instead.
+func (l *Machine) Declined(t *Task, now int64) (queued bool) {
+	l.now = now
+	l.takeBack(t)
+	if stopped := t.Stopped(); stopped != nil {
+		l.fail(t, stopped)
+		return false
+	}
+	l.sched.Requeue(&t.Sched, true, false, now)
+	return true
+}
+
+// RemoteGone records that a remote node is unreachable. tasks are the tasks that it had, in order. A task that is queued again uses up
+// one retry, because it may have run on that node.
+func (l *Machine) RemoteGone(x *Executor, tasks []*Task, cause *mobulav1.ErrorValue, now int64) {
+	l.now, x.gone = now, true
+	for _, t := range slices.Backward(tasks) { // backward, because each is queued at the front
+		if t.phase == done || t.Spec.Kind == Call { // calls are handled with their actors
+			continue
+		}
+		l.unassign(t)
+		switch {
+		case t.Spec.Kind == Creation: // it uses the actor's restarts instead of retries
+			l.markDone(t)
+			l.emitOutcome(Effect{Kind: Drop, Task: t})
+			l.actorNodeLost(x, t.actor, cause)
+		case t.Stopped() != nil:
+			l.fail(t, t.Stopped())
+		case t.retries == 0:
+			l.fail(t, t.crashError(cause, true))
+		default:
+			if t.retries > 0 {
+				t.retries--
+			}
+			t.attempt++
+			l.sched.Requeue(&t.Sched, true, false, now)
+		}
+	}
+	actors := x.actors
+	x.actors = nil
+	for _, a := range actors {
+		l.actorNodeLost(x, a, cause)
+	}
+}
+
+// actorNodeLost handles the loss of the remote node that hosted an actor or ran its constructor.
+func (l *Machine) actorNodeLost(x *Executor, a *Actor, cause *mobulav1.ErrorValue) {
+	if x.Spares(a) && a.state != Dead {
+		a.addUncountedRestarts(1)
+	}
+	l.crashed(a, cause)
+}
+
+// FailForwarded fails forwarded tasks because their job has finished.
+func (l *Machine) FailForwarded(j *Job, tasks []*Task, now int64) {
+	l.now = now
+	for _, t := range tasks {
+		if t.phase != done && t.Spec.Kind != Call {
+			e := t.stoppedError(j.endError())
+			l.unassign(t)
+			l.fail(t, e)
+		}
+	}
+}
+
+// remoteClass is the class of every actor that another node owns. The owner applies the actor's real options.
+var remoteClass = Class{Capacity: Window}
+
+// InitRemote initializes the local record of an actor that another node owns, for callers on this node. If x is nil, the actor starts
+// out suspended.
+func (a *Actor) InitRemote(x *Executor, record ActorRecord) {
+	a.Record, a.class, a.state, a.incarnation, a.executor = record, &remoteClass, Alive, 1, x
+	if x == nil {
+		a.state = Restarting
+		return
+	}
+	x.actors = append(x.actors, a)
+}
+
+// Remote reports whether another node owns the actor and decides about its restarts and death.
+func (a *Actor) Remote() bool { return a.class == &remoteClass }
+
+// RemoteActorReleased records that no caller on this node can call a remote actor any more. The actor must have no calls.
+func (l *Machine) RemoteActorReleased(a *Actor) {
+	if a.state == Alive {
+		a.executor.actors = without(a.executor.actors, a)
+	}
+	a.state, a.executor = Dead, nil
+}

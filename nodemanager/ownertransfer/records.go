@@ -1,0 +1,174 @@
+package ownertransfer
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+)
+
+const (
+	// DepthMax is the length of the longest chain of records that depend on each other.
+	DepthMax = 64
+	// recordOverhead is what a record costs in the job's lineage budget, in addition to its encoded bytes.
+	recordOverhead = 256
+)
+
+// Records holds the lineage records of one job on the node that owns their objects. The zero value is empty.
+//
+// Records are reference counted. A record is kept while its object exists or another record depends on it. It holds no object, so it can
+// outlive the object that it describes.
+type Records struct {
+	byID  map[id.Object]*Record // without revoked records
+	bytes int                   // the cost of all records, including revoked ones on which others still depend
+}
+
+// Record is one lineage record.
+type Record struct {
+	id      id.Object
+	encoded []byte
+	needs   []*Record
+	depth   int  // the length of the longest chain of dependencies
+	refs    int  // one for each dependent record, and the creator's
+	held    bool // the creator's reference has not been released
+	written bool // the record has been given to the Store
+}
+
+// Store is where records are written. Its methods queue the change and do not block.
+type Store interface {
+	// Available reports whether the store accepts another record now.
+	Available() bool
+	// Put stores the encoded record of an object.
+	Put(oid id.Object, encoded []byte)
+	// Delete deletes a record that Put has stored.
+	Delete(oid id.Object, encoded []byte)
+}
+
+// Len returns the number of records.
+func (rs *Records) Len() int { return len(rs.byID) }
+
+// Bytes returns what the records cost in the job's lineage budget.
+func (rs *Records) Bytes() int { return rs.bytes }
+
+// Get returns the record of an object or a template, or nil.
+func (rs *Records) Get(oid id.Object) *Record { return rs.byID[oid] }
+
+// Add adds a record that depends on needs. The record starts with its creator's reference, which Release drops. Add returns nil if the
+// record is too long, if fits rejects its cost, or if its chain of dependencies is too deep.
+func (rs *Records) Add(oid id.Object, m *mobulav1.Will, needs []*Record, fits func(cost int) bool) *Record {
+	r := &Record{id: oid, encoded: Encode(m), needs: needs, refs: 1, held: true}
+	for _, need := range needs {
+		r.depth = max(r.depth, need.depth+1)
+	}
+	if len(r.encoded) > encodedMax || !fits(r.cost()) || r.depth > DepthMax {
+		return nil
+	}
+	for _, need := range needs {
+		need.refs++
+	}
+	if rs.byID == nil {
+		rs.byID = make(map[id.Object]*Record)
+	}
+	rs.byID[oid] = r
+	rs.bytes += r.cost()
+	return r
+}
+
+// Write puts a record and its dependencies into the store, dependencies first, and reports whether the record is new there. It skips
+// revoked records, and writes nothing while the store is unavailable.
+func (rs *Records) Write(s Store, r *Record) bool {
+	if r.written || rs.byID[r.id] != r || !s.Available() {
+		return false
+	}
+	r.written = true
+	for _, need := range r.needs {
+		rs.Write(s, need)
+	}
+	s.Put(r.id, r.encoded)
+	return true
+}
+
+// MarkUnwritten makes Write treat all records as new. Call it when the records get another Key.
+func (rs *Records) MarkUnwritten() {
+	for _, r := range rs.byID {
+		r.written = false
+	}
+}
+
+// Release drops the creator's reference to a record, if there is a record and it still has that reference. Call it when the object is
+// freed. For a template, call it once the record of the first task has been added or rejected.
+func (rs *Records) Release(s Store, oid id.Object) {
+	if r := rs.byID[oid]; r != nil && r.held {
+		r.held = false
+		rs.unref(s, r)
+	}
+}
+
+// Revoke removes the record of an object even if other records depend on it, so that the object is never replayed.
+func (rs *Records) Revoke(s Store, oid id.Object) {
+	if r := rs.byID[oid]; r != nil {
+		rs.Release(s, oid)
+		rs.remove(s, r)
+	}
+}
+
+func (rs *Records) unref(s Store, r *Record) {
+	if r.refs--; r.refs > 0 {
+		return
+	}
+	rs.remove(s, r)
+	rs.bytes -= r.cost()
+	for _, need := range r.needs {
+		rs.unref(s, need)
+	}
+}
+
+// remove takes a record out of the index and out of the store, unless it has been revoked before.
+func (rs *Records) remove(s Store, r *Record) {
+	if rs.byID[r.id] != r {
+		return
+	}
+	delete(rs.byID, r.id)
+	if r.written {
+		s.Delete(r.id, r.encoded)
+	}
+}
+
+func (r *Record) cost() int { return len(r.encoded) + recordOverhead }
+
+// Check counts the references and the bytes again, and returns an error if a stored count differs.
+func (rs *Records) Check() error {
+	var all []*Record
+	refs := make(map[*Record]int)
+	visit := func(r *Record, references int) {
+		if _, seen := refs[r]; !seen {
+			all = append(all, r)
+		}
+		refs[r] += references
+	}
+	for _, oid := range slices.SortedFunc(maps.Keys(rs.byID), compareIDs) {
+		visit(rs.byID[oid], 0)
+	}
+	bytes := 0
+	for i := 0; i < len(all); i++ { //nolint:intrange // The list grows by the revoked records that are found.
+		r := all[i]
+		bytes += r.cost()
+		if r.held {
+			refs[r]++
+		}
+		for _, need := range r.needs {
+			visit(need, 1)
+		}
+	}
+	for _, r := range all {
+		if r.refs == 0 || r.refs != refs[r] {
+			return fmt.Errorf("the lineage record of %v counts %d references and has %d", r.id, r.refs, refs[r])
+		}
+	}
+	if bytes != rs.bytes {
+		return fmt.Errorf("the lineage records count %d bytes and have %d", rs.bytes, bytes)
+	}
+	return nil
+}

@@ -1,0 +1,135 @@
+package recorder
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+)
+
+// fakeLoop is an event loop that has no effects to apply.
+type fakeLoop struct{ sync.Mutex }
+
+func (l *fakeLoop) Event(f func()) {
+	l.Lock()
+	defer l.Unlock()
+	f()
+}
+
+// fakeControlPlane fails its first calls with errs, and then accepts every command.
+type fakeControlPlane struct {
+	mobulav1.ControlPlaneServiceClient
+	errs     []error
+	attempts [][]uint64 // the sequence numbers of each call
+}
+
+func (c *fakeControlPlane) ApplyCommands(_ context.Context, r *mobulav1.ApplyCommandsRequest, _ ...grpc.CallOption) (*mobulav1.ApplyCommandsResponse, error) {
+	var sequences []uint64
+	result := new(mobulav1.BatchResult)
+	for _, command := range r.GetBatch().GetCommands() {
+		sequences = append(sequences, command.GetSequence())
+		result.Results = append(result.Results, &mobulav1.CommandResult{Code: mobulav1.ResultCode_RESULT_CODE_OK})
+	}
+	c.attempts = append(c.attempts, sequences)
+	if i := len(c.attempts) - 1; i < len(c.errs) {
+		return nil, c.errs[i]
+	}
+	return &mobulav1.ApplyCommandsResponse{Result: result}, nil
+}
+
+func newRecorder(t *testing.T, errs ...error) (*Recorder, *fakeControlPlane) {
+	t.Helper()
+	c := &fakeControlPlane{errs: errs}
+	return New(t.Context(), c, new(fakeLoop), slog.New(slog.DiscardHandler)), c
+}
+
+func TestABatchIsRetriedWithTheSameSequenceNumbers(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r, c := newRecorder(t, status.Error(codes.Unavailable, "no leader"))
+		r.Record(new(mobulav1.Command), nil)
+		r.Record(new(mobulav1.Command), nil)
+		go r.Run()
+		synctest.Wait()
+		r.loop.Event(func() {
+			if r.Available() || r.Committed() != 0 {
+				t.Errorf("after a failed attempt: available %v, committed %d", r.Available(), r.Committed())
+			}
+			r.Record(new(mobulav1.Command), nil)
+		})
+		if err := r.Flush(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		if want := [][]uint64{{1, 2}, {1, 2}, {3}}; !slices.EqualFunc(c.attempts, want, slices.Equal) {
+			t.Errorf("the attempts are %v, want %v", c.attempts, want)
+		}
+		if !r.Available() || r.Committed() != 3 {
+			t.Errorf("after the flush: available %v, committed %d", r.Available(), r.Committed())
+		}
+	})
+}
+
+func TestApplyReportsWhyTheControlPlaneDidNotAnswer(t *testing.T) {
+	t.Parallel()
+	for code, want := range map[codes.Code]mobulav1.ErrorKind{
+		codes.Unavailable:      mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE, // retried until the deadline
+		codes.PermissionDenied: mobulav1.ErrorKind_ERROR_KIND_INTERNAL,    // not retried
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			r, _ := newRecorder(t, status.Error(code, "the reason"))
+			go r.Run()
+			ctx, cancel := context.WithTimeout(t.Context(), time.Microsecond)
+			defer cancel()
+			reply := new(mobulav1.Reply)
+			r.Apply(ctx, new(mobulav1.Command), reply)
+			e := reply.GetError()
+			if e.GetKind() != want || !strings.Contains(e.GetMessage(), "the reason") || e.GetExecution() != mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED {
+				t.Errorf("%v: the error is %v", code, e)
+			}
+		})
+	}
+}
+
+func TestAFullQueueDropsOnlyNotes(t *testing.T) {
+	t.Parallel()
+	r, _ := newRecorder(t)
+	for range queueMax + 1 {
+		r.Note(new(mobulav1.Command))
+	}
+	if r.Queued() != queueMax || r.Available() {
+		t.Errorf("%d commands are queued, want %d; available %v", r.Queued(), queueMax, r.Available())
+	}
+	c := new(mobulav1.Command)
+	if r.Record(c, nil); r.Last() != c {
+		t.Error("Record dropped its command")
+	}
+}
+
+// The control plane accepts 3 MiB in one call, and would refuse a longer batch forever.
+func TestLongCommandsAreSplitIntoSeveralBatches(t *testing.T) {
+	t.Parallel()
+	r, _ := newRecorder(t)
+	for range 10 {
+		r.Record(&mobulav1.Command{Kind: &mobulav1.Command_PutKey{PutKey: &mobulav1.PutKey{Value: make([]byte, 900<<10)}}}, nil)
+	}
+	for r.Last() != nil {
+		size := 0
+		for _, e := range r.takeBatch() {
+			size += e.command.SizeVT()
+		}
+		if size == 0 || size > 3<<20 {
+			t.Fatalf("a batch has %d bytes", size)
+		}
+	}
+}

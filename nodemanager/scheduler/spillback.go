@@ -1,0 +1,263 @@
+package scheduler
+
+import (
+	"math"
+	"slices"
+
+	"github.com/mobula-dev/mobula/nodemanager/resource"
+)
+
+// Spillback is based on one estimate: how many tasks of a class this node will have started within SpillbackAfterNs. Queued tasks beyond
+// that number are the Backlog, and may be forwarded. If fewer tasks are queued, the difference is the Capacity for tasks of other nodes.
+//
+// While spillback is enabled, each class with queued tasks is watched. Its backlog is checked when watching starts and then periodically
+// in Tick. The cost of an event therefore does not depend on the queue length, and a single node does no extra work.
+
+// SetSpillback records whether other nodes may take tasks. While it is off, the scheduler emits no Spillback effects and sets no timers
+// for them.
+func (s *Scheduler) SetSpillback(on bool) {
+	if s.spillback == on {
+		return
+	}
+	s.spillback = on
+	for _, c := range s.watched {
+		c.watched = false
+	}
+	clear(s.watched)
+	s.watched = s.watched[:0]
+	if !on {
+		return
+	}
+	for _, j := range s.jobs {
+		for _, c := range j.ordered {
+			if c.queue.n > 0 && c.forwardable() {
+				c.watched, c.checkAt = true, 0
+				s.watched = append(s.watched, c)
+			}
+		}
+	}
+	if len(s.watched) > 0 {
+		s.wakeAt(0) // at once
+	}
+}
+
+// Backlog returns how many queued tasks of a class would wait on this node for longer than SpillbackAfterNs.
+//
+// If the node cannot run the class, that is all of them. Otherwise it is those that the class's lanes will not have started by then,
+// judging by the mean run time. A class may have no mean yet, or no unblocked lane. Once such a class has gone unserved for
+// SpillbackAfterNs, its backlog is all tasks for which no worker is starting.
+func (s *Scheduler) Backlog(c *Class, now int64) int {
+	switch {
+	case !c.forwardable():
+		return 0
+	case c.infeasible:
+		return c.queue.n
+	default:
+		return s.excess(c, now)
+	}
+}
+
+// excess computes the backlog of a class that this node can run.
+func (s *Scheduler) excess(c *Class, now int64) int {
+	if c.queue.n == 0 {
+		return 0
+	}
+	soon := s.awaitingWorkers(c)
+	if c.runs > 0 && c.running > 0 && !c.spec.Actor {
+		soon += s.upcomingStarts(c, now)
+	} else if now-min(c.since, now) < s.cfg.SpillbackAfterNs {
+		return 0
+	}
+	return max(0, c.queue.n-soon)
+}
+
+// skippedMax bounds how many tasks TakeBacklog leaves at the front of a queue, because it steps over them one by one under the node's
+// lock.
+const skippedMax = 256
+
+// TakeBacklog removes up to n queued tasks of a class for forwarding, but never more than its Backlog. The tasks are Idle and in queue
+// order. If their node is lost or sends them back, Requeue returns them to the front of the queue.
+//
+// It takes the oldest tasks of the backlog, and leaves those that will start locally soon (up to skippedMax) at the front. Tasks thus
+// start roughly in order across nodes. If it took the newest tasks, a program that reads results in order would wait for this node while
+// later results pile up in memory.
+func (s *Scheduler) TakeBacklog(c *Class, n int, now int64) []*Task {
+	backlog := s.Backlog(c, now)
+	if n = min(n, backlog); n <= 0 {
+		return nil
+	}
+	t := c.queue.first
+	for range min(c.queue.n-backlog, skippedMax) {
+		t = t.next
+	}
+	tasks := make([]*Task, n)
+	for i := range tasks {
+		next := t.next
+		s.dequeue(t)
+		t.state = Idle
+		tasks[i], t = t, next
+	}
+	s.dispatchIfReleased(now)
+	return tasks
+}
+
+// Capacity returns how many more tasks of a class could start on this node now, using free resources that no queued task will get. For
+// short tasks it is enough to keep the node busy for SpillbackAfterNs, so that more can be in flight while these run. It does not
+// account for tasks that other nodes were invited to send and that have not arrived.
+func (s *Scheduler) Capacity(c *Class, now int64) int {
+	if c.infeasible || c.job.gone || s.reserve.forbids(s.ledger, c) || s.excess(c, now) > 0 {
+		return 0
+	}
+	lanes, contested := s.openableLanes(c, now)
+	room := lanes * s.startsPerLane(c, 0)
+	if c.runs > 0 && !c.spec.Actor && c.nsPerTask() <= s.cfg.SpillbackAfterNs && !contested {
+		room += s.upcomingStarts(c, now)
+	}
+	return max(0, room-c.queue.n)
+}
+
+// Observe records that a task of a class ran on another node for runNs nanoseconds.
+func (s *Scheduler) Observe(c *Class, runNs int64) { c.observe(clampRunTime(runNs), &s.cfg) }
+
+// Suspect reports whether the tasks of a class run alone in a process because they may have caused a crash. They are forwarded only if
+// this node cannot run them, and must run alone on the other node too.
+func (c *Class) Suspect() bool { return c.isolated == c }
+
+// UnservedFor returns for how many nanoseconds a class has had queued tasks without dispatching one.
+func (c *Class) UnservedFor(now int64) int64 {
+	if c.queue.n == 0 {
+		return 0
+	}
+	return now - min(c.since, now)
+}
+
+// forwardable reports whether tasks of a class may be forwarded to other nodes.
+func (c *Class) forwardable() bool {
+	return !c.spec.LocalOnly && (!c.Suspect() || c.infeasible)
+}
+
+// watch starts watching a class that has queued tasks, and checks its backlog.
+func (s *Scheduler) watch(c *Class, now int64) {
+	if c.forwardable() {
+		c.watched = true
+		s.watched = append(s.watched, c)
+		s.checkClassBacklog(c, now)
+	}
+}
+
+// checkClassBacklog emits Spillback if a class has a backlog, and schedules the next check.
+func (s *Scheduler) checkClassBacklog(c *Class, now int64) {
+	c.since = min(c.since, now)
+	if s.Backlog(c, now) > 0 {
+		s.emit(Effect{Kind: Spillback, Class: c})
+		c.checkAt = now + s.cfg.SpillbackEveryNs
+	} else if c.checkAt = c.since + s.cfg.SpillbackAfterNs; c.checkAt <= now {
+		c.checkAt = now + s.cfg.SpillbackAfterNs
+	}
+	s.wakeAt(c.checkAt)
+}
+
+// checkBacklog checks the watched classes that are due, and stops watching those with empty queues.
+func (s *Scheduler) checkBacklog(now int64) {
+	s.watched = slices.DeleteFunc(s.watched, func(c *Class) bool {
+		switch {
+		case c.checkAt > now:
+			s.wakeAt(c.checkAt)
+		case c.queue.n == 0:
+			c.watched = false
+		default:
+			s.checkClassBacklog(c, now)
+		}
+		return !c.watched
+	})
+}
+
+// startsPerLane returns how many tasks of a class a lane will have started within SpillbackAfterNs, if the lane becomes free in freeIn
+// nanoseconds.
+func (s *Scheduler) startsPerLane(c *Class, freeIn int64) int {
+	left := s.cfg.SpillbackAfterNs - freeIn
+	switch {
+	case left < 0:
+		return 0
+	case c.runs == 0 || c.spec.Actor: // an actor keeps its lane
+		return 1
+	default:
+		return int(left/c.nsPerTask()) + 1
+	}
+}
+
+// nsPerTask returns how long a lane needs for one task of the class. It is the mean run time, but at least a microsecond, because
+// sending a task costs more than that.
+func (c *Class) nsPerTask() int64 { return max(millisecond/1000, c.MeanRunNs()) }
+
+// upcomingStarts returns how many more tasks the lanes of a class will have started within SpillbackAfterNs. A head that has exceeded
+// the mean run time is assumed to keep running for as long as it is already late.
+func (s *Scheduler) upcomingStarts(c *Class, now int64) int {
+	n, nsPerTask := 0, c.nsPerTask()
+	for _, l := range c.lanes.lanes {
+		if l.cpuReleased || l.worker.state != workerReady {
+			continue
+		}
+		left := nsPerTask - (now - l.headSince)
+		n += s.startsPerLane(c, max(left, -left)+int64(l.tasks.n-1)*nsPerTask)
+	}
+	return n
+}
+
+// awaitingWorkers returns how many queued tasks of a class lack only workers that are being started.
+func (s *Scheduler) awaitingWorkers(c *Class) int {
+	g := c.group
+	if g.starting == 0 || !s.fits(c) || s.reserve.forbids(s.ledger, c) {
+		return 0
+	}
+	lanes := c.countFitting(c.queue.n)
+	if g.kind == Isolated {
+		lanes = min(lanes, g.starting)
+	}
+	return lanes * s.startsPerLane(c, 0)
+}
+
+// openableLanes returns how many lanes of a class could be opened after all queued tasks of other classes that fit have got their lanes.
+// It also reports whether other classes wait for resources that the class uses.
+func (s *Scheduler) openableLanes(c *Class, now int64) (lanes int, contested bool) {
+	if s.fits(c) {
+		lanes = min(c.countFitting(math.MaxInt32), s.laneCapacity(c.group, now))
+		if c.spec.Shape.Empty() {
+			lanes = min(lanes, s.cfg.MaxZeroResourceLanes-c.running)
+		}
+	}
+	for j := s.ring.first; j != nil; j = j.ringLinks.next {
+		for d := j.ring.first; d != nil; d = d.ringLinks.next {
+			switch {
+			case d == c || d.spec.Pool != c.spec.Pool:
+			case s.fits(d):
+				lanes -= displaced(c.spec.Shape, d.spec.Shape, int64(d.countFitting(d.queue.n)))
+			default:
+				contested = contested || competes(s.ledger, d, c)
+			}
+		}
+	}
+	return max(0, lanes), contested
+}
+
+// displaced returns how many lanes of one shape no longer fit when n more lanes of another shape are opened.
+func displaced(shape, other *resource.Shape, n int64) int {
+	lost := int64(0)
+	for i := range shape.Len() {
+		column, amount := shape.At(i)
+		lost = max(lost, (n*other.Need(column)+amount-1)/amount)
+	}
+	return int(lost)
+}
+
+// laneCapacity returns how many more lanes the workers of a group could run, including workers that may still be started.
+func (s *Scheduler) laneCapacity(g *group, now int64) int {
+	if g.pick() == nil && now < g.retryAt {
+		return 0
+	}
+	n := s.idle.n + g.starting + max(0, s.cfg.MaxWorkers-(s.workers-s.blockedWorkers))
+	if g.kind == Shared && (g.shared != nil || n > 0) {
+		return math.MaxInt32
+	}
+	return n
+}

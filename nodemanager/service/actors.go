@@ -1,0 +1,387 @@
+package service
+
+import (
+	"fmt"
+	"iter"
+	"maps"
+	"time"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/errorvalue"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/wire"
+	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
+	"github.com/mobula-dev/mobula/nodemanager/ownership"
+	"github.com/mobula-dev/mobula/nodemanager/ownertransfer"
+	"github.com/mobula-dev/mobula/nodemanager/recorder"
+)
+
+// actorTable holds the actors that this node owns, hosts or can call. It creates actors, routes calls to them, restarts them, and frees what
+// they hold when they die. It also claims their names, keeps their checkpoints, and records their states in the control plane. The lifecycle
+// machine decides when an actor restarts and when it gets which call.
+//
+// Invariants:
+//   - An actor's handle is held by every unfinished call, and by the node while the actor is detached. When the last hold is dropped, the
+//     actor dies.
+//   - An entry whose key differs from its actor's id is an alias: the id of a creation that found its name taken.
+type actorTable struct {
+	*shared
+	loop      *eventLoop
+	recorder  *recorder.Recorder
+	jobs      *jobTable
+	objects   *objectTable
+	templates *templateTable
+	tasks     *taskTable
+
+	remote         checkpointPuller
+	remoteActors   actorPeers
+	lineageRecords recordRevoker
+	durable        actorPersister
+	fencer         ownerWaiter
+	resolver       holderFinder
+
+	byID map[id.Actor]*actor
+	dead []*actor // recently dead actors for listings, the newest last
+
+	created chan struct{} // has room for one signal; see creations
+}
+
+// checkpointPuller fetches the checkpoints of an actor that runs on a peer.
+type checkpointPuller interface {
+	encodeFor(l *link, o *ownership.Object) []byte
+	onOwnerResult(s *session, m *mobulav1.Result) error
+	pull(o *ownership.Object, then func()) bool
+	pullError(o *ownership.Object) *mobulav1.ErrorValue
+}
+
+// actorPeers handles actors that a peer owns or hosts.
+type actorPeers interface {
+	add(aid id.Actor, handle *ownership.Object, class string) *actor
+	forwardKill(s *session, m *mobulav1.KillActor, aid id.Actor) bool
+	queueDeathNotice(a *actor, death *mobulav1.ErrorValue)
+}
+
+// recordRevoker deletes the lineage record of an actor that a new owner must not create again.
+type recordRevoker interface {
+	revoke(j *job, oid id.Object)
+}
+
+// actorPersister stores the spec of a durable actor once its constructor has returned, and deletes the spec when no node must restart the
+// actor.
+type actorPersister interface {
+	persist(a *actor)
+	forget(aid id.Actor)
+}
+
+// ownerWaiter delays the record of an actor's death while its owner may still restart the actor.
+type ownerWaiter interface {
+	afterOwnerIsGone(a *actor, record func()) bool
+}
+
+// holderFinder finds an actor of another node that has a name for which a new actor has asked.
+type holderFinder interface {
+	findHolder(j *job, q *mobulav1.GetActor, then func())
+}
+
+// all yields every entry, including aliases, in no particular order.
+func (ab *actorTable) all() iter.Seq2[id.Actor, *actor] { return maps.All(ab.byID) }
+
+// get returns the actor with that id or alias, or nil.
+func (ab *actorTable) get(key id.Actor) *actor { return ab.byID[key] }
+
+// set makes calls for that id go to v.
+func (ab *actorTable) set(key id.Actor, v *actor) { ab.byID[key] = v }
+
+// sortedIDs returns the keys of all entries in order.
+func (ab *actorTable) sortedIDs() []id.Actor { return sortedIDs(ab.byID) }
+
+// unset removes the entry with that id.
+func (ab *actorTable) unset(key id.Actor) { delete(ab.byID, key) }
+
+// values yields the actor of every entry in no particular order. An actor with aliases is yielded more than once.
+func (ab *actorTable) values() iter.Seq[*actor] { return maps.Values(ab.byID) }
+
+// empty reports whether the table has no actors.
+func (ab *actorTable) empty() bool { return len(ab.byID) == 0 }
+
+// creations signals that an actor was created. It has one receiver, and needs no lock.
+func (ab *actorTable) creations() <-chan struct{} { return ab.created }
+
+// create adds an actor to the table and schedules its constructor.
+func (ab *actorTable) create(t *task) {
+	before := ab.byID[t.id()]
+	if before != nil && before.State() != lifecycle.Dead && (t.from.link == nil || !before.Remote()) {
+		ab.tasks.fail(t, t.invalid("a living actor has the same id as the task"))
+		return
+	}
+	o := t.tmpl.options
+	a := &actor{
+		id: t.id(), tmpl: t.tmpl, job: t.tmpl.job, creation: t, handle: t.object(), name: o.GetName(), namespace: o.GetNamespace(),
+	}
+	a.Init(&t.Task, a)
+	select {
+	case ab.created <- struct{}{}:
+	default:
+	}
+	if before != nil && before.State() != lifecycle.Dead {
+		a.route.previous = before
+	}
+	a.tmpl.uses++
+	if a.namespace == "" {
+		a.namespace = a.job.namespace
+	}
+	ab.byID[a.id] = a
+	if a.detached() {
+		a.retained = true
+		ab.dir.Retain(a.handle)
+	}
+	if a.Movable() { // Even without a restart left, the actor is restarted if its node is drained.
+		a.spec.raw, a.spec.refs, a.spec.args = t.raw, append([]*ownership.Object(nil), t.refs...), t.Args
+		for _, r := range a.spec.refs {
+			ab.dir.Retain(r)
+		}
+		a.takeCheckpoint()
+	}
+	switch {
+	case t.from.link != nil || t.HasRun(): // The actor's owner, or its previous owner, has recorded it and claimed its name.
+		ab.tasks.schedule(t)
+	case a.name != "":
+		ab.claimName(a)
+	default:
+		ab.recordCreation(a, nil)
+		ab.tasks.schedule(t)
+	}
+}
+
+// call queues a call at its actor, or fails the call if the actor does not exist.
+func (ab *actorTable) call(s *session, t *task, actorID []byte) {
+	aid, err := id.FromBytes[id.Actor](actorID)
+	if err != nil {
+		ab.tasks.fail(t, t.invalid(err.Error()))
+		return
+	}
+	a, handle := ab.byID[aid], ab.objects.lookup(s, aid.Object(0))
+	if a == nil && handle != nil {
+		a = ab.remoteActors.add(aid, handle, t.tmpl.frame.GetClass())
+	} else if a != nil && a.route.previous != nil && s.link == nil {
+		a = ab.callTarget(a)
+	}
+	switch {
+	case handle == nil:
+		ab.tasks.fail(t, unknownActor(aid))
+		return
+	case a == nil && handle.Value() != nil && handle.Value().Failed: // The actor was never added, because its options were refused.
+		cause := errorvalue.Decode(handle.Value().Encoded)
+		ab.tasks.fail(t, &mobulav1.ErrorValue{
+			Kind: mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED, Message: "the actor was not created: " + cause.GetMessage(), Cause: cause,
+			Reason: mobulav1.ErrorReason_ERROR_REASON_ACTOR_CREATION_FAILED, ActorId: aid[:], Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
+		})
+		return
+	case a == nil:
+		ab.tasks.fail(t, unknownActor(aid))
+		return
+	}
+	if ab.lifecycle.Call(&a.Actor, s.caller(), &t.Task, ab.loop.now()) {
+		ab.dir.Retain(a.handle) // A call holds the actor until the call has finished.
+	}
+	ab.loop.applyLifecycleEffects()
+}
+
+// callTarget returns the record on which to queue a call of an actor that its owner has forwarded to this node. Calls that began through the
+// owner's node keep that route until all of them have finished, to preserve their order.
+func (ab *actorTable) callTarget(a *actor) *actor {
+	if a.route.previous.Waiting()+len(a.route.previous.InFlight()) > 0 {
+		return a.route.previous
+	}
+	ab.lifecycle.RemoteActorReleased(&a.route.previous.Actor)
+	a.route.previous = nil
+	return a
+}
+
+// releaseHandle drops the node's hold on a detached actor.
+func (ab *actorTable) releaseHandle(a *actor) {
+	if a.retained {
+		a.retained = false
+		ab.dir.Drop(a.handle)
+	}
+}
+
+// onCreated is called when an actor's constructor has returned in a worker.
+func (ab *actorTable) onCreated(a *actor, w *worker) {
+	a.lastWorker = w
+	a.Lane().Record = a
+	ab.recordAlive(a)
+	ab.durable.persist(a)
+}
+
+// remove takes an actor out of the table, unless its id belongs to another actor by now.
+func (ab *actorTable) remove(aid id.Actor, a *actor) {
+	if ab.byID[aid] == a {
+		delete(ab.byID, aid)
+	}
+}
+
+// handleDropped is called when no handle of an actor and no call to it is left.
+func (ab *actorTable) handleDropped(a *actor) {
+	if a != nil && a.route.previous != nil {
+		ab.lifecycle.RemoteActorReleased(&a.route.previous.Actor)
+		a.route.previous = nil
+	}
+	switch {
+	case a == nil:
+		return
+	case a.route.alias != nil:
+		ab.remove(a.id, a.route.alias)
+		a.route.alias.route.aliases = without(a.route.alias.route.aliases, a)
+		ab.dir.Drop(a.route.alias.handle)
+		return
+	case a.State() == lifecycle.Dead:
+		ab.remove(a.id, a)
+		return
+	}
+	ab.lifecycle.Unreachable(&a.Actor, ab.loop.now())
+	ab.loop.applyLifecycleEffects()
+}
+
+// end makes an actor permanently dead. If kill is set and the actor has a process to itself, that process is killed.
+func (ab *actorTable) end(a *actor, death *mobulav1.ErrorValue, kill bool) {
+	ab.lifecycle.TerminateActor(&a.Actor, death, kill, ab.loop.now())
+	ab.loop.applyLifecycleEffects()
+}
+
+// onDead frees what a permanently dead actor held, and reports its death.
+func (ab *actorTable) onDead(a *actor, death *mobulav1.ErrorValue) {
+	if a.Remote() {
+		return // The actor's owner reports its death.
+	}
+	if o := a.creation.object(); o.Value() == nil {
+		ab.objects.resolve(o, failedValue(ab.tasks.encodeError(a.creation, a.DeathError(mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED))))
+	}
+	ab.lineageRecords.revoke(a.job, a.handle.ID)
+	ab.reportDeath(a, death)
+	ab.dropCheckpoint(&a.checkpoint.next)
+	ab.dropSpec(a)
+	if a.Unreachable() {
+		ab.remove(a.id, a)
+	}
+	ab.releaseHandle(a)
+	if a.creation.from.link != nil {
+		ab.remoteActors.queueDeathNotice(a, death)
+	}
+}
+
+// restart runs the constructor of an actor's next incarnation.
+func (ab *actorTable) restart(a *actor) {
+	if a.State() == lifecycle.Dead {
+		return
+	}
+	t := &task{
+		first: ownership.Object{ID: a.id.Object(0), CallSite: a.creation.first.CallSite}, tmpl: a.tmpl, from: a.creation.from,
+		submitted: ab.loop.now(), parent: a.creation.parent,
+	}
+	t.Init(&a.tmpl.lifecycle)
+	t.Sched.Record = t
+	t.raw, t.refs, t.Args = a.restartSpec()
+	for _, r := range t.refs {
+		ab.dir.Retain(r)
+	}
+	a.job.charge(len(t.raw))
+	a.job.count(t, 1)
+	a.tmpl.uses++
+	if l := t.from.link; l != nil {
+		l.take(a.tmpl)
+	}
+	if f := a.route.fence; f != nil {
+		t.Await()
+		f.restarts = append(f.restarts, t)
+	}
+	ab.lifecycle.ScheduleRestart(&a.Actor, &t.Task, ab.loop.now())
+}
+
+// unknownActor returns the error of a call to an actor that the node does not know.
+func unknownActor(aid id.Actor) *mobulav1.ErrorValue {
+	return &mobulav1.ErrorValue{
+		Kind: mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED, Message: fmt.Sprintf("actor %s is not known to this node", aid),
+		ActorId: aid[:], Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
+	}
+}
+
+// recentlyDead returns a copy of the list of actors that have died, the newest last.
+func (ab *actorTable) recentlyDead() []*actor { return append([]*actor(nil), ab.dead...) }
+
+// onKillActor kills an actor, or passes the request on to the peer that owns or hosts the actor.
+func (ab *actorTable) onKillActor(s *session, m *mobulav1.KillActor) error {
+	aid, err := id.FromBytes[id.Actor](m.GetActorId())
+	if err != nil {
+		return &wire.ProtocolError{Reason: err.Error()}
+	}
+	a, handle := ab.byID[aid], ab.objects.lookup(s, aid.Object(0))
+	if handle != nil && a != nil && a.id != aid { // Only this node knows the alias.
+		aid, handle, m.ActorId = a.id, a.handle, a.id[:]
+	}
+	if handle == nil || ownerLost(handle) && !m.GetNoRestart() {
+		return nil
+	}
+	if f, ok := handle.Producer.(*borrowedObject); ok && m.GetNoRestart() {
+		f.state.Apply(ownertransfer.Stop)
+		if f.name != nil { // The actor's node may be lost already, so no other node must restart the actor.
+			ab.durable.forget(aid)
+		}
+	} else if a != nil && m.GetNoRestart() {
+		a.killed = true
+	}
+	if ab.remoteActors.forwardKill(s, m, aid) || a == nil || a.State() == lifecycle.Dead {
+		return nil
+	}
+	ab.lifecycle.KillActor(&a.Actor, a.Identity().Killed(), !m.GetNoRestart(), ab.loop.now())
+	ab.loop.applyLifecycleEffects()
+	return nil
+}
+
+// dropFromWorker tells a worker to drop a dead actor, which cancels the contexts of the actor's running calls. If those calls do not return in
+// time, the worker gets no new work, and exits when its other work has finished.
+func (ab *actorTable) dropFromWorker(a *actor, e lifecycle.Effect) {
+	ab.loop.sendAndSignal(workerBehind(e.Executor), mobulav1.FrameKind_FRAME_KIND_ACTOR_GONE, &mobulav1.ActorGone{ActorId: a.id[:]})
+	if !e.StillRunning {
+		return
+	}
+	time.AfterFunc(time.Duration(e.Delay), func() {
+		ab.loop.locked(func() {
+			ab.lifecycle.LeftoverGraceExpired(e.Executor, e.Actor, e.LeftoverRuns, ab.loop.now())
+			ab.loop.applyLifecycleEffects()
+		})
+	})
+}
+
+// dropSpec frees the constructor's spec of a dead actor, unless a replacement actor may need the spec.
+func (ab *actorTable) dropSpec(a *actor) {
+	if a.job.lineage.RetainSpec(&a.lineage.Actor, a.reconstructible()) {
+		return
+	}
+	for _, r := range a.spec.refs {
+		ab.dir.Drop(r)
+	}
+	a.spec.raw, a.spec.refs = nil, nil
+	ab.dropCheckpoint(&a.checkpoint.saved)
+	ab.templates.release(a.tmpl)
+}
+
+// ofJob returns the actors of a job, in the order of their ids.
+func (ab *actorTable) ofJob(j *job) []*lifecycle.Actor {
+	var actors []*lifecycle.Actor
+	for _, aid := range sortedIDs(ab.byID) {
+		if a := ab.byID[aid]; a.job == j && a.id == aid { // Otherwise the entry is an alias.
+			actors = append(actors, &a.Actor)
+		}
+	}
+	return actors
+}
+
+// failBeforeStart adds an actor whose runtime environment cannot be set up, and fails its constructor. Its calls then report that cause.
+func (ab *actorTable) failBeforeStart(t *task, e *mobulav1.ErrorValue) {
+	t.Await() // The constructor must not be dispatched.
+	ab.create(t)
+	if !t.Done() {
+		ab.tasks.fail(t, e)
+	}
+}

@@ -1,0 +1,158 @@
+package service
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
+	"github.com/mobula-dev/mobula/nodemanager/ownership"
+)
+
+// nameRetry is the pause before the control plane is asked again for a name whose actor is about to die.
+const nameRetry = 10 * time.Millisecond
+
+// listNames answers with the living named actors of the cluster, ordered by namespace and name.
+func (ab *actorTable) listNames(ctx context.Context, s *session, q *mobulav1.ListNamedActors, r *mobulav1.Reply) error {
+	if err := ab.recorder.Flush(ctx); err != nil {
+		return err
+	}
+	prefix := &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NAMES}
+	if !q.GetAllNamespaces() {
+		prefix.Namespace = s.job.namespace
+	}
+	return ab.recorder.List(ctx, prefix, nil, func(records []*mobulav1.Record) {
+		for _, record := range records {
+			if a := record.GetName(); a.GetActor().GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_DEAD {
+				r.NamedActors = append(r.NamedActors, &mobulav1.NamedActor{Name: a.GetName(), Namespace: a.GetNamespace()})
+			}
+		}
+	})
+}
+
+// claimName asks the control plane for an actor's name before the constructor runs. If no answer comes in time, the actor fails. Its death is
+// recorded after its claim, so a late grant of the name is released again.
+func (ab *actorTable) claimName(a *actor) {
+	late := time.AfterFunc(ab.limits.claim, func() {
+		ab.loop.locked(func() {
+			if !ab.loop.closing() {
+				ab.lifecycle.NameTimedOut(&a.Actor, ab.recorder.TimeoutError(), ab.loop.now())
+				ab.loop.applyLifecycleEffects()
+			}
+		})
+	})
+	ab.claim(a, late, false)
+}
+
+// claim sends one claim for a name. If the name's holder is on another node, this node first gets a handle of it. If the holder is dead or
+// about to die, claim tries again after nameRetry. searched says that an earlier claim has looked for a holder.
+func (ab *actorTable) claim(a *actor, late *time.Timer, searched bool) {
+	ab.recordCreation(a, func(r *mobulav1.CommandResult, failed *mobulav1.ErrorValue) {
+		decide := func() bool {
+			if !ab.lifecycle.NameDecided(&a.Actor, ab.claimResult(a, r, failed), ab.loop.now()) {
+				return false
+			}
+			late.Stop()
+			ab.loop.applyLifecycleEffects()
+			return true
+		}
+		if decide() {
+			return
+		}
+		if ab.cfg.Network == nil || len(r.GetActorId()) != id.TaskSize {
+			ab.claimAgain(a, late, searched)
+			return
+		}
+		if !searched { // The holder's node may be lost, and then the search takes longer than a claim.
+			late.Reset(ab.limits.claim + lookupTimeout(ab.shared))
+		}
+		ab.resolver.findHolder(a.job, &mobulav1.GetActor{Name: a.name, Namespace: a.namespace, ActorId: r.GetActorId()}, func() {
+			if !decide() {
+				ab.claimAgain(a, late, true)
+			}
+		})
+	})
+}
+
+// claimAgain calls claim after nameRetry.
+func (ab *actorTable) claimAgain(a *actor, late *time.Timer, searched bool) {
+	time.AfterFunc(nameRetry, func() {
+		ab.loop.locked(func() {
+			if !ab.loop.closing() && !a.creation.Done() {
+				ab.claim(a, late, searched)
+			}
+		})
+	})
+}
+
+// claimResult translates the control plane's answer to a claim for the lifecycle machine.
+func (ab *actorTable) claimResult(a *actor, r *mobulav1.CommandResult, failed *mobulav1.ErrorValue) lifecycle.NameClaim {
+	taken := r.GetCode() == mobulav1.ResultCode_RESULT_CODE_ALREADY_EXISTS
+	switch {
+	case failed != nil:
+		return lifecycle.NameClaim{Error: failed}
+	case taken:
+		return lifecycle.NameClaim{Error: a.nameTaken(), Taken: true, Holder: ab.nameHolder(r.GetActorId())}
+	case r.GetCode() != mobulav1.ResultCode_RESULT_CODE_OK:
+		return lifecycle.NameClaim{Error: a.creation.invalid(r.GetMessage())}
+	default:
+		return lifecycle.NameClaim{Taken: r.GetExisted(), Holder: ab.nameHolder(r.GetActorId())}
+	}
+}
+
+// nameHolder returns the actor that has a name. It returns nil if that actor is dead or about to die, which the control plane learns soon.
+func (ab *actorTable) nameHolder(actorID []byte) *lifecycle.Actor {
+	aid, err := id.FromBytes[id.Actor](actorID)
+	if err != nil {
+		return nil
+	}
+	a := ab.byID[aid]
+	if a == nil || a.ending() {
+		return nil
+	}
+	return &a.Actor
+}
+
+// ending reports whether an actor is permanently dead or about to be: nobody can reach it, or its node has been told to kill it.
+func (a *actor) ending() bool {
+	f, ok := a.handle.Producer.(*borrowedObject)
+	return a.State() == lifecycle.Dead || !a.handle.Live() || ok && f.state.Stopped()
+}
+
+// nameTaken returns the error of a creation whose name belongs to another actor.
+func (a *actor) nameTaken() *mobulav1.ErrorValue {
+	return &mobulav1.ErrorValue{
+		Kind:      mobulav1.ErrorKind_ERROR_KIND_ALREADY_EXISTS,
+		Message:   fmt.Sprintf("an actor with the name %q exists in namespace %q", a.name, a.namespace),
+		Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
+		Hint:      "get it by its name, or use the option GetIfExists",
+	}
+}
+
+// aliasTo handles get_if_exists when the name is taken: the handle of a becomes a handle of target.
+func (ab *actorTable) aliasTo(a, target *actor) {
+	t := a.creation
+	if target.tmpl.frame.GetClass() != a.tmpl.frame.GetClass() {
+		ab.tasks.fail(t, t.invalid(fmt.Sprintf("the actor %q is a %s, not a %s", a.name, target.tmpl.frame.GetClass(), a.tmpl.frame.GetClass())))
+		return
+	}
+	a.route.alias = target
+	markShared(jobOf(target.handle), a.job, []*ownership.Object{target.handle})
+	if target.Remote() {
+		target.route.aliases = append(target.route.aliases, a)
+	}
+	ab.templates.release(a.tmpl)
+	ab.dir.Retain(target.handle)
+	ab.releaseHandle(a)
+	ab.byID[a.id] = target
+	for range ab.lifecycle.RedirectCalls(&a.Actor, &target.Actor, &mobulav1.ErrorValue{Message: "another actor of that name is used"}, ab.loop.now()) {
+		ab.dir.Retain(target.handle) // Each redirected call now holds the target.
+		ab.dir.Drop(a.handle)
+	}
+	ab.objects.resolve(t.object(), emptyValue())
+	ab.lifecycle.Finished(&t.Task, nil, ab.loop.now())
+	ab.tasks.finish(t, nil, 0)
+	ab.loop.applyLifecycleEffects()
+}

@@ -1,0 +1,118 @@
+package service
+
+import (
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
+)
+
+// isDurable reports whether an actor must survive the loss of its owner's node and of its own node.
+func (ab *actorTable) isDurable(a *actor) bool {
+	return keepsDetached(ab.shared) && a.detached() && a.Movable()
+}
+
+// fenceDurable kills an actor whose constructor returned after the control plane had marked the actor dead together with its owner. Another
+// node may have restarted the actor.
+func (ab *actorTable) fenceDurable(a *actor, r *mobulav1.CommandResult) {
+	code, l := r.GetCode(), a.creation.from.link
+	if l != nil && l.session == nil && a.State() != lifecycle.Dead && (code == mobulav1.ResultCode_RESULT_CODE_ENDED || code == mobulav1.ResultCode_RESULT_CODE_STALE) {
+		a.deathRecordedByPeer = true
+		ab.end(a, a.Identity().OwnerDied(), true)
+	}
+}
+
+// reportDeath tells the control plane that an actor is permanently dead, unless another node decides that.
+func (ab *actorTable) reportDeath(a *actor, death *mobulav1.ErrorValue) {
+	if a.declined(death) {
+		a.deathRecordedByPeer = true
+	}
+	if a.deathRecordedByPeer {
+		return
+	}
+	if !a.LivesRemotely() {
+		ab.dead = appendBounded(ab.dead, a)
+	}
+	record := func() {
+		if ab.isDurable(a) && (!ab.loop.closing() || a.killed) {
+			ab.durable.forget(a.id)
+		}
+		if !a.LivesRemotely() {
+			ab.recordDeath(a, death, true)
+		}
+	}
+	if !a.lostItsOwner(death) || !ab.fencer.afterOwnerIsGone(a, record) {
+		record()
+	}
+}
+
+// declined reports whether an actor has died on this node only because the node could not start it. Its owner then creates it elsewhere.
+func (a *actor) declined(death *mobulav1.ErrorValue) bool {
+	l := a.creation.from.link
+	return l != nil && l.session != nil && a.lastWorker == nil && a.CreationTask() == &a.creation.Task && a.creation.Stopped() == nil && declines(death)
+}
+
+// lostItsOwner reports whether an actor was stopped because the link to its owner broke. If the owner is alive, it restarts the actor.
+func (a *actor) lostItsOwner(death *mobulav1.ErrorValue) bool {
+	l, kind := a.creation.from.link, death.GetKind()
+	return l != nil && l.session == nil && !l.saidGoodbye && a.MayRestart() && (kind == mobulav1.ErrorKind_ERROR_KIND_SESSION_CLOSED ||
+		kind == mobulav1.ErrorKind_ERROR_KIND_NODE_LOST || a.tmpl.group != nil && a.tmpl.group.removed)
+}
+
+// disown leaves an actor's record to its owner, which has replaced the actor or recorded its death. This node no longer lists the actor.
+func (ab *actorTable) disown(a *actor) {
+	a.deathRecordedByPeer = true
+	ab.dead = without(ab.dead, a)
+}
+
+// recordCreation records that an actor is being created. If done is not nil, it gets the control plane's answer.
+func (ab *actorTable) recordCreation(a *actor, done func(*mobulav1.CommandResult, *mobulav1.ErrorValue)) {
+	o := a.tmpl.options
+	m := &mobulav1.CreateActor{
+		ActorId: a.id[:], JobId: a.job.id[:], Class: a.tmpl.frame.GetClass(), MaxRestarts: o.GetMaxRestarts(), Node: ab.nodeRef(),
+		Detached: a.OutlivesDriver(),
+	}
+	if a.name != "" {
+		m.Name, m.Namespace, m.GetIfExists = a.name, a.namespace, o.GetGetIfExists()
+	}
+	c := &mobulav1.Command{Kind: &mobulav1.Command_CreateActor{CreateActor: m}}
+	if done == nil {
+		ab.recorder.Note(c)
+		return
+	}
+	ab.recorder.Record(c, done)
+}
+
+// recordAlive records the node and the worker in which an actor runs.
+func (ab *actorTable) recordAlive(a *actor) {
+	c := &mobulav1.Command{Kind: &mobulav1.Command_MarkActorAlive{MarkActorAlive: &mobulav1.MarkActorAlive{
+		ActorId: a.id[:], Incarnation: a.Incarnation(), Node: ab.nodeRef(), WorkerId: a.lastWorker.id[:], Pid: a.lastWorker.pid(),
+	}}}
+	if !ab.isDurable(a) {
+		ab.recorder.Note(c)
+		return
+	}
+	ab.recorder.Record(c, func(r *mobulav1.CommandResult, _ *mobulav1.ErrorValue) { ab.fenceDurable(a, r) })
+}
+
+// recordDeath records the end of an actor's incarnation. final says that no restart follows.
+func (ab *actorTable) recordDeath(a *actor, cause *mobulav1.ErrorValue, final bool) {
+	if a.job.Ended() && !a.OutlivesDriver() {
+		return // The control plane marked the actor dead when the job ended.
+	}
+	if a.lineage.hasRecord && ab.jobs.presumedDead(a.job) || ab.loop.closing() && keepsDetached(ab.shared) && a.detached() {
+		return // A new owner or the actor's node takes over. Otherwise the actor is marked dead together with this node.
+	}
+	kind := mobulav1.CauseKind_CAUSE_KIND_CRASHED
+	if a.drained && !final {
+		kind = mobulav1.CauseKind_CAUSE_KIND_DRAINED
+	}
+	a.drained = false
+	c := &mobulav1.Command{Kind: &mobulav1.Command_MarkActorDead{MarkActorDead: &mobulav1.MarkActorDead{
+		ActorId: a.id[:], Incarnation: a.Incarnation(), NoRestart: final,
+		Cause: &mobulav1.Cause{Kind: kind, Message: cause.GetMessage(), Node: ab.nodeRef()},
+	}}}
+	if a.name == "" && !a.OutlivesDriver() {
+		ab.recorder.Note(c)
+		return
+	}
+	ab.recorder.Record(c, nil) // This record must not be dropped: it frees a name, or ends an actor that outlives its job.
+}

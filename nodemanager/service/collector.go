@@ -1,0 +1,96 @@
+package service
+
+import (
+	"slices"
+	"time"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
+	"github.com/mobula-dev/mobula/nodemanager/scheduler"
+)
+
+const (
+	// collectorTick is how often the collector looks for waiting work while the node knows any actor.
+	collectorTick = 100 * time.Millisecond
+	// collectorPauseMax is the most ticks between two requests. The pause doubles while work keeps waiting, because its cause is then usually not a dropped actor.
+	collectorPauseMax = 32
+)
+
+// handleCollector frees the resources of actors that a Go program has dropped. Such a program releases a handle only when its garbage collector
+// runs, and an idle program collects only every two minutes. So while work waits, the node asks the Go programs whose actors hold resources to collect.
+//
+// Only the goroutine of run uses the fields that are not components.
+type handleCollector struct {
+	*shared
+	loop   *eventLoop
+	actors *actorTable
+	groups *placementGroups
+
+	waited int // ticks for which work has waited since the last request
+	pause  int // ticks between the last request and the next
+}
+
+// run runs until the node closes. The caller must not hold the lock.
+func (hc *handleCollector) run() {
+	var tick <-chan time.Time // nil while there are no actors
+	for {
+		select {
+		case <-hc.ctx.Done():
+			return
+		case <-hc.actors.creations():
+			hc.pause = 0 // A new actor often replaces a dropped one.
+			if tick == nil {
+				tick = time.After(collectorTick)
+			}
+		case <-tick:
+			tick = nil
+			hc.loop.locked(func() {
+				if hc.check(); !hc.actors.empty() {
+					tick = time.After(collectorTick)
+				}
+			})
+		}
+	}
+}
+
+// check sends the requests if they are due.
+func (hc *handleCollector) check() {
+	if !hc.workWaits() {
+		hc.waited, hc.pause = 0, 0
+		return
+	}
+	if hc.waited++; hc.waited < max(2, hc.pause) {
+		return
+	}
+	hc.waited, hc.pause = 0, min(max(2, 2*hc.pause), collectorPauseMax)
+	jobs := make(map[*job]bool)
+	for a := range hc.actors.values() {
+		if a.State() == lifecycle.Alive && !a.retained && a.job.language == mobulav1.Language_LANGUAGE_GO && a.tmpl.reservesResources() {
+			jobs[a.job] = true
+		}
+	}
+	for _, s := range hc.loop.allSessions() {
+		if jobs[s.job] && (s.worker == nil || s.worker.language == mobulav1.Language_LANGUAGE_GO) {
+			hc.loop.send(s, mobulav1.FrameKind_FRAME_KIND_COLLECT, new(mobulav1.Collect)) // A peer passes it on to its clients of the job.
+		}
+	}
+}
+
+// workWaits reports whether a task, an actor or a placement group is queued.
+func (hc *handleCollector) workWaits() bool {
+	if slices.ContainsFunc(hc.sched.Stats().Classes, func(c scheduler.ClassStats) bool { return c.Queued > 0 }) {
+		return true
+	}
+	for p := range hc.groups.values() {
+		if p.info.GetState() == mobulav1.PlacementGroupInfo_STATE_PENDING {
+			return true
+		}
+	}
+	return false
+}
+
+// reservesResources reports whether the actors of a template hold resources while they live.
+func (t *template) reservesResources() bool {
+	o := t.options
+	return o.GetNumCpus() > 0 || o.GetNumGpus() > 0 || o.GetMemory() > 0 || len(o.GetResources()) > 0
+}

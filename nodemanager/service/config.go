@@ -1,0 +1,81 @@
+package service
+
+import (
+	"io"
+	"log/slog"
+	"time"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/logdir"
+	"github.com/mobula-dev/mobula/internal/telemetry"
+	"github.com/mobula-dev/mobula/nodemanager/oom"
+	"github.com/mobula-dev/mobula/nodemanager/resource"
+	"github.com/mobula-dev/mobula/nodemanager/scheduler"
+)
+
+// Config configures a Node. NodeID, Epoch, Resources, ControlPlane and Logger are required.
+type Config struct {
+	// NodeID identifies the node.
+	NodeID id.Node
+	// Epoch counts how often the node has started in its directory, from 1.
+	Epoch uint64
+	// Hostname and PID are for state listings.
+	Hostname string
+	PID      int
+	// Build is the version that clients see.
+	Build string
+	// Address is how clients reach the node, for state listings.
+	Address string
+	// Network connects to other nodes, and NetworkAddress is where they connect to this node. Network is nil outside a cluster.
+	Network        Network
+	NetworkAddress string
+	// HeartbeatInterval is the time between the heartbeats of the cluster's nodes. If it is 0, nodes send none, and this node restarts the
+	// actors of a lost peer without fencing that peer.
+	HeartbeatInterval time.Duration
+	// Persistent says that the node's directory, and the control plane's data if this node has it, are used again after a restart.
+	Persistent bool
+	// ClusterID is the same on all nodes of a cluster. It is nil outside a cluster.
+	ClusterID []byte
+	// Secret is what a driver on the socket must present. If it is empty, only the driver of ServeOwner is admitted.
+	Secret []byte
+	// CPUs is the number of CPUs that shared Go workers use.
+	CPUs int
+	// Resources is what the node has.
+	Resources resource.Request
+	// Scheduler holds the scheduler's limits; zero fields have defaults.
+	Scheduler scheduler.Config
+	// Labels are what label selectors match.
+	Labels map[string]string
+	// Logs stores the output of workers. If it is nil, no output is stored. The caller closes it.
+	Logs *logdir.Dir
+	// JobBytes bounds the specs and inline values of a job; 0 is 512 MiB.
+	JobBytes uint64
+	// JobTasks bounds the unfinished tasks of a job; 0 is 4 million.
+	JobTasks int
+	// StoreBytes is the capacity of the object store; 0 is 30 % of the memory.
+	StoreBytes uint64
+	// SpillDir is where values are spilled when the store is full; "" disables spilling. SpillBytes limits the spilled bytes; 0 means no limit.
+	SpillDir   string
+	SpillBytes uint64
+	// Logger receives the node's log.
+	Logger *slog.Logger
+	// Tracer receives the node's spans; nil disables tracing.
+	Tracer *telemetry.Tracer
+	// OwnerGone is called when the driver that owns the node has exited.
+	OwnerGone func()
+	// Shutdown is called when a drained node can leave. It starts to stop the process, and returns at once. It may be nil.
+	Shutdown func(reason string)
+	// FinalOutput receives the output of workers whose driver exited before reading it; nil drops that output.
+	FinalOutput io.Writer
+	// ControlPlane is where jobs, actors, names and keys are recorded.
+	ControlPlane mobulav1.ControlPlaneServiceClient
+	// Memory says when workers are killed because memory is short.
+	Memory oom.Config
+	// OwnProcess says that this process starts no children but workers: see workerpool.Config.
+	OwnProcess bool
+	// MinimalWorkerEnv makes workers inherit only workerpool.MinimalInheritEnv, instead of this process's whole environment.
+	MinimalWorkerEnv bool
+	// CollectHandles makes the node ask Go programs to collect garbage while work waits, so that the actors that they have dropped stop.
+	CollectHandles bool
+}

@@ -1,0 +1,116 @@
+package service
+
+import (
+	"fmt"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/errorvalue"
+	"github.com/mobula-dev/mobula/internal/wire"
+)
+
+// onDone handles the outcome of a task that a worker reports.
+func (dp *dispatcher) onDone(s *session, payload []byte) error {
+	if s.worker == nil {
+		return &wire.ProtocolError{Reason: "frame that only a worker sends"}
+	}
+	m := &dp.scratchDone
+	results := m.Results[:0]
+	*m = mobulav1.Done{Results: results}
+	if err := m.UnmarshalVT(payload); err != nil {
+		return err
+	}
+	t := dp.running.get(m.GetHandle())
+	if t == nil { // The task was abandoned, and its results are resolved already.
+		dp.onAbandonedDone(s.worker, m.GetHandle(), m.GetRunNs())
+		for _, encoded := range m.Results {
+			dp.storage.discardValue(s, encoded)
+		}
+		return nil
+	}
+	if t.worker() != s.worker {
+		return &wire.ProtocolError{Reason: "outcome of a task that another worker has"}
+	}
+	w := t.worker()
+	w.process.Served()
+	dp.takeBack(t)
+	if m.GetExitWorker() {
+		dp.workers.onLeaving(w)
+	}
+	dp.lifecycle.Returned(&t.Task, m.GetRunNs(), dp.loop.now())
+	err := dp.outcome(t, w, m)
+	if err != nil {
+		dp.malformed(t, err)
+	}
+	dp.lifecycle.KillIfRetired(&w.Executor)
+	dp.loop.applyLifecycleEffects()
+	return err
+}
+
+// malformed fails a task whose outcome violates the protocol. The task has no handle any more, so nothing else would fail it.
+func (dp *dispatcher) malformed(t *task, err error) {
+	if !t.Done() {
+		dp.tasks.fail(t, &mobulav1.ErrorValue{
+			Kind: mobulav1.ErrorKind_ERROR_KIND_INTERNAL, Message: fmt.Sprintf("the outcome of %s cannot be read: %v", t.tmpl.name, err),
+			Execution: mobulav1.Execution_EXECUTION_FAILED,
+		})
+	}
+}
+
+// outcome resolves the results of a task that succeeded. For a task that failed, the lifecycle machine decides on a retry.
+func (dp *dispatcher) outcome(t *task, w *worker, m *mobulav1.Done) error {
+	if m.GetFailed() {
+		var e *mobulav1.ErrorValue
+		if len(m.Results) == 1 {
+			e = errorvalue.Decode(m.Results[0])
+		}
+		if !dp.lifecycle.Failed(&t.Task, e, t.tmpl.retriable(m.GetErrorNames()), dp.loop.now()) {
+			return &wire.ProtocolError{Reason: fmt.Sprintf("failure with %d values", len(m.Results))}
+		}
+	} else if err := dp.succeeded(t, w, m); err != nil {
+		return err
+	}
+	if m.GetExitActor() && t.Actor() != nil {
+		a := t.actor()
+		if a.tmpl.language != mobulav1.Language_LANGUAGE_GO && a.tmpl.capacity() > 1 { // The actor has waited for its running calls, and starts no others.
+			for _, call := range a.InFlight() {
+				call.MarkUnsent()
+			}
+		}
+		dp.actors.end(a, a.Identity().Exited(), false)
+	}
+	return nil
+}
+
+// succeeded resolves the results of a task and finishes the task.
+func (dp *dispatcher) succeeded(t *task, w *worker, m *mobulav1.Done) error {
+	if len(m.Results) != int(t.tmpl.returns) {
+		return &wire.ProtocolError{Reason: fmt.Sprintf("%s has %d results, got %d", t.tmpl.name, t.tmpl.returns, len(m.Results))}
+	}
+	if t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR && hasRefs(m.Results[0]) { // The result is the actor's handle. A ref in it could form a cycle through an alias.
+		return &wire.ProtocolError{Reason: "the result of a constructor has refs"}
+	}
+	dp.workers.preload(w.job)
+	i := 0
+	for o := range t.results {
+		if err := dp.objects.resolveEncoded(w.session, o, m.Results[i]); err != nil {
+			return err
+		}
+		i++
+	}
+	if t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR {
+		if first := t.actor().creation.object(); first.Value() == nil { // The first run of the constructor crashed.
+			if err := dp.objects.resolveEncoded(w.session, first, m.Results[0]); err != nil {
+				return err
+			}
+		}
+	}
+	dp.lifecycle.Finished(&t.Task, &w.Executor, dp.loop.now())
+	dp.tasks.finish(t, &w.Executor, max(1, m.GetRunNs()))
+	dp.loop.applyLifecycleEffects()
+	return nil
+}
+
+func hasRefs(encoded []byte) bool {
+	var v mobulav1.Value
+	return v.UnmarshalVT(encoded) == nil && len(v.GetRefs()) > 0
+}

@@ -1,0 +1,265 @@
+package service
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
+	"github.com/mobula-dev/mobula/nodemanager/ownership"
+	"github.com/mobula-dev/mobula/nodemanager/recorder"
+)
+
+const (
+	// drainCheckInterval is how often a draining node checks its blockers. drainAnnounceInterval is how often it repeats its notice to its
+	// peers.
+	drainCheckInterval, drainAnnounceInterval = 100 * time.Millisecond, time.Second
+	// drainCallPause is how long new actor calls are held back while the running calls finish. If they do not finish, new calls are allowed
+	// for drainCallWindow.
+	drainCallPause, drainCallWindow = 3 * time.Second, 10 * time.Second
+	// drainPullsMax is how many values a node pulls from a draining peer at a time.
+	drainPullsMax = 64
+	// blockingActorsMax is how many blocking actors are listed by name.
+	blockingActorsMax = 5
+)
+
+// drainer takes this node out of its cluster gracefully, and cooperates when a peer is draining.
+//
+// A draining node accepts no new work, and its tasks run to completion. Its peers pull the values that they need from it. When only
+// restartable actors are left, the peers pause their calls to these actors. The node then shuts down, and the peers restart the actors
+// elsewhere.
+//
+// Invariants:
+//   - A drain begins at most once, and is never cancelled.
+//   - The node shuts down only if it has no blockers and no unfinished calls, no frame waits behind a commit barrier,
+//     and every peer has confirmed that it sends nothing more.
+type drainer struct {
+	*shared
+	loop     *eventLoop
+	recorder *recorder.Recorder
+	jobs     *jobTable
+	actors   *actorTable
+	remote   *remoteObjects
+	durable  *durableActors
+
+	reason   string // why the node is draining; empty if it is not
+	progress drainProgress
+}
+
+// drainProgress is the result of a draining node's latest check.
+type drainProgress struct {
+	checked     chan struct{} // closed after the first check
+	blockers    []string      // descriptions of what keeps the node from leaving
+	announced   int64         // when the peers were last notified
+	callsPaused bool          // only restartable actors are left, and the peers are asked not to call them
+	nextToggle  int64         // when callsPaused changes next, as long as calls are unfinished
+}
+
+// drain starts to drain the node, unless it is draining already, and returns the current blockers. It is called without the node's lock.
+func (dn *drainer) drain(ctx context.Context, reason string) (*mobulav1.DrainResponse, error) {
+	recorded := make(chan error, 1)
+	dn.loop.locked(func() {
+		if dn.reason != "" {
+			recorded <- nil
+			return
+		}
+		dn.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_DrainNode{DrainNode: &mobulav1.DrainNode{Ref: dn.nodeRef(), Reason: reason}}},
+			func(result *mobulav1.CommandResult, failed *mobulav1.ErrorValue) {
+				switch {
+				case dn.reason != "": // the Drain effect has arrived before this answer, and an idle node may be shutting down already
+					recorded <- nil
+				case failed != nil:
+					recorded <- status.Error(codes.Unavailable, failed.GetMessage())
+				case result.GetCode() != mobulav1.ResultCode_RESULT_CODE_OK:
+					recorded <- status.Error(codes.FailedPrecondition, result.GetMessage())
+				default:
+					dn.begin(reason)
+					recorded <- nil
+				}
+			})
+	})
+	select {
+	case err := <-recorded:
+		if err != nil {
+			return nil, err
+		}
+	case <-ctx.Done():
+		return nil, status.FromContextError(ctx.Err()).Err()
+	}
+	select {
+	case <-dn.progress.checked:
+	case <-ctx.Done():
+		return nil, status.FromContextError(ctx.Err()).Err()
+	}
+	dn.loop.lock()
+	defer dn.loop.unlock()
+	return &mobulav1.DrainResponse{Held: slices.Clone(dn.progress.blockers)}, nil
+}
+
+// begin starts the drain, after the control plane has recorded it.
+func (dn *drainer) begin(reason string) {
+	if dn.reason != "" {
+		return
+	}
+	dn.reason = cmp.Or(reason, "it is drained")
+	dn.progress.checked = make(chan struct{})
+	dn.log.Info("draining the node: it accepts no new work, and shuts down when nothing depends on it", "reason", dn.reason)
+	dn.loop.goBackground(dn.leaveWhenIdle)
+}
+
+// leaveWhenIdle calls mayLeave periodically, and shuts the node down when that returns true. It runs without the node's lock.
+func (dn *drainer) leaveWhenIdle() {
+	tick := time.NewTicker(drainCheckInterval)
+	defer tick.Stop()
+	for first := true; ; first = false {
+		values, size, err := dn.neededByPeers()
+		if err != nil {
+			return // the node is closing
+		}
+		dn.durable.prepareDrain(dn.ctx)
+		idle := false
+		dn.loop.locked(func() { idle = dn.mayLeave(values, size) })
+		if first {
+			close(dn.progress.checked)
+		}
+		if idle && dn.cfg.Shutdown != nil {
+			dn.log.Info("the drain is complete; shutting down")
+			dn.cfg.Shutdown("it was drained: " + dn.reason)
+			return
+		}
+		select {
+		case <-tick.C:
+		case <-dn.ctx.Done():
+			return
+		}
+	}
+}
+
+// neededByPeers counts the values in this node's store that peers hold. It is called without the node's lock.
+func (dn *drainer) neededByPeers() (count int, size uint64, err error) {
+	err = scan(dn.ctx, dn.loop, dn.dir.All(), scanPiece, func(o *ownership.Object) {
+		v := o.Value()
+		if v == nil || !v.Stored || dn.remote.get(o.ID) != nil {
+			return
+		}
+		holders, _ := o.Holders()
+		if slices.ContainsFunc(holders, func(s ownership.Session) bool { h := dn.loop.session(s); return h != nil && h.link != nil }) {
+			count, size = count+1, size+v.Size
+		}
+	}, nil)
+	return count, size, err
+}
+
+// mayLeave reports whether the node can shut down. It also records the blockers, and notifies the peers of the drain's progress.
+func (dn *drainer) mayLeave(values int, size uint64) bool {
+	blockers, calls := dn.blockers(values, size)
+	was := dn.progress.callsPaused
+	switch {
+	case len(blockers) > 0:
+		dn.progress.callsPaused = false
+	case calls == 0:
+		dn.progress.callsPaused = true
+	case dn.loop.now() < dn.progress.nextToggle: // keep the current phase
+	case was: // a long call must not block the other calls for its whole duration
+		dn.progress.callsPaused, dn.progress.nextToggle = false, dn.loop.now()+int64(drainCallWindow)
+	default:
+		dn.progress.callsPaused, dn.progress.nextToggle = true, dn.loop.now()+int64(drainCallPause)
+	}
+	if was != dn.progress.callsPaused || dn.progress.announced == 0 || dn.loop.now()-dn.progress.announced >= int64(drainAnnounceInterval) {
+		dn.progress.announced = dn.loop.now()
+		dn.announce()
+	}
+	if calls > 0 {
+		blockers = append(blockers, plural(calls, "actor call", "actor calls"))
+	}
+	dn.progress.blockers = blockers
+	quiet := true
+	for _, s := range dn.loop.allSessions() {
+		quiet = quiet && (s.link == nil || s.link.quiet && s.held == nil)
+	}
+	return dn.progress.callsPaused && quiet && len(blockers) == 0
+}
+
+// blockers describes what keeps the node from leaving. Unfinished calls of restartable actors are not included, but are counted in calls.
+func (dn *drainer) blockers(values int, size uint64) (blockers []string, calls int) {
+	tasks, drivers := 0, 0
+	for _, j := range dn.jobs.all() {
+		tasks += j.budget.tasks
+	}
+	var actors []string
+	for _, a := range dn.actors.all() {
+		switch {
+		case a.Remote() || a.State() == lifecycle.Dead || a.route.alias != nil:
+		case a.creation.from.link != nil && a.creation.from.link.session != nil && a.Movable(), a.spec.stored && a.checkpoint.saved == nil:
+			calls += a.Waiting() + len(a.InFlight())
+		default:
+			actors = append(actors, "actor "+a.String()+", which cannot be restarted on another node")
+		}
+	}
+	for _, s := range dn.loop.allSessions() {
+		if s.link == nil && s.worker == nil {
+			drivers++
+		}
+	}
+	if tasks > calls {
+		blockers = append(blockers, plural(tasks-calls, "task", "tasks"))
+	}
+	if drivers > 0 {
+		blockers = append(blockers, plural(drivers, "connected driver", "connected drivers"))
+	}
+	if values > 0 {
+		blockers = append(blockers, fmt.Sprintf("%s, %d bytes", plural(values, "value that another node needs", "values that other nodes need"), size))
+	}
+	slices.Sort(actors)
+	if more := len(actors) - blockingActorsMax; more > 0 {
+		actors = append(actors[:blockingActorsMax], plural(more, "more actor", "more actors"))
+	}
+	return append(blockers, actors...), calls
+}
+
+// plural formats a count with the matching form of a noun.
+func plural(count int, one, many string) string {
+	if count == 1 {
+		return "1 " + one
+	}
+	return fmt.Sprintf("%d %s", count, many)
+}
+
+// announce notifies all peers that this node is draining, and whether they should pause actor calls.
+func (dn *drainer) announce() {
+	m := &mobulav1.Vacancy{Draining: mobulav1.Draining_DRAINING_BEGUN}
+	if dn.progress.callsPaused {
+		m.Draining = mobulav1.Draining_DRAINING_LAST
+	}
+	for _, s := range dn.loop.allSessions() {
+		if s.link != nil {
+			s.link.quiet = s.link.quiet && dn.progress.callsPaused
+			dn.loop.send(s, mobulav1.FrameKind_FRAME_KIND_VACANCY, m)
+		}
+	}
+}
+
+// onPeerDraining handles the notice of a draining peer, or a peer's confirmation that it sends no more work to this node.
+func (dn *drainer) onPeerDraining(l *link, how mobulav1.Draining) {
+	if how == mobulav1.Draining_DRAINING_QUIET {
+		l.quiet = true
+		return
+	}
+	last := how == mobulav1.Draining_DRAINING_LAST
+	l.draining = true
+	dn.lifecycle.Draining(&l.Executor, last, dn.loop.now())
+	dn.loop.applyLifecycleEffects()
+	if last && len(l.backlog) == 0 { // otherwise the confirmation follows a later notice
+		dn.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_VACANCY, &mobulav1.Vacancy{Draining: mobulav1.Draining_DRAINING_QUIET})
+	}
+	dn.remote.pullAll(l, drainPullsMax)
+}
+
+// currentReason returns why the node is draining. It is empty if the node is not draining.
+func (dn *drainer) currentReason() string { return dn.reason }

@@ -1,0 +1,210 @@
+package service
+
+import (
+	"bytes"
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/keyspace"
+	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
+	"github.com/mobula-dev/mobula/nodemanager/ownership"
+	"github.com/mobula-dev/mobula/nodemanager/recorder"
+)
+
+const (
+	// durableRecordMax is the size of the largest value that a key can have.
+	durableRecordMax = 1 << 20
+	// durableFlushTimeout is how long a closing node waits for the control plane to store its durable actors and detached groups.
+	durableFlushTimeout = 5 * time.Second
+)
+
+// durableActors lets a durable actor, which is a detached actor with restarts, survive its owner node. The owner stores the actor's spec as
+// a key in the control plane. When the actor's node is declared dead, every node that can run the actor tries to claim it
+// (durable_claim.go). The winner restarts it in a new job, and callers find it there through actorResolver.
+//
+// Invariants:
+//   - An owner stores a spec at most once, and only if it contains the actor's code and all of its arguments. A ref inside an argument may
+//     be stored as an id only.
+//   - This node restarts an actor only after the control plane has granted its claim.
+//
+// flush, and the methods that take a context, run without the lock.
+type durableActors struct {
+	*shared
+	loop           *eventLoop
+	recorder       *recorder.Recorder
+	jobs           *jobTable
+	actors         *actorTable
+	peers          *peerLinks
+	spillback      *spillback
+	detachedGroups *detachedGroups
+	transfers      *ownerTransfers
+	files          *durableFiles
+
+	used   bool           // this node has owned or run a durable actor
+	saving sync.WaitGroup // the goroutines that store specs and files
+
+	claiming sync.Mutex // held by claimAllOwnerless, which does not hold the node's lock when it takes this one
+}
+
+// persist stores the spec and the files of a durable actor whose constructor has returned. If another node owns the actor, this node only
+// keeps the program, because it may be the first node to return after a restart of the cluster.
+func (da *durableActors) persist(a *actor) {
+	if !da.actors.isDurable(a) || a.persisted || a.spec.raw == nil || da.loop.closing() {
+		return
+	}
+	a.persisted, da.used = true, true
+	j, hello := a.job, da.peers.describeJob(a.job)
+	if a.creation.forwardedHere() {
+		da.save(func() { da.files.keepProgram(j, hello) })
+		return
+	}
+	m, environment := da.describe(a), environmentOf(hello, a.tmpl.frame)
+	record := func() {
+		if m != nil {
+			m.Hello = mustEncode(hello)
+		}
+		switch {
+		case m == nil || m.SizeVT() > durableRecordMax:
+			da.log.Warn("a detached actor will not survive this node: its arguments or its code are too large", "actor", a.String())
+		case (a.State() != lifecycle.Dead || da.loop.closing() && !a.killed) && a.checkpoint.saved == nil:
+			da.recorder.Record(putKeyCommand(keyspace.DurableActors, a.id.String(), mustEncode(m), 0), nil)
+		}
+	}
+	if !hello.GetSendsExecutable() {
+		record()
+	} else if da.cfg.Network != nil {
+		da.spillback.connectForSpread(j) // This sends the executable to the other nodes.
+	}
+	da.save(func() {
+		if hello.GetSendsExecutable() {
+			hello.ExecutableHash = j.code.digest()
+			da.loop.locked(record)
+			da.files.keepProgram(j, hello)
+		}
+		if m != nil {
+			da.files.storeSnapshots(da.ctx, environment)
+		}
+	})
+}
+
+// save runs f in the background, and makes flush wait for it. The node must not be closing.
+func (da *durableActors) save(f func()) {
+	da.saving.Add(1)
+	da.loop.goBackground(func() {
+		defer da.saving.Done()
+		f()
+	})
+}
+
+// environmentOf returns the texts of the runtime environments of an actor's job and of the actor.
+func environmentOf(job *mobulav1.Hello, actor *mobulav1.Template) string {
+	return job.GetWorkerEnv()[envRuntime] + actor.GetOptions().GetRuntimeEnv()
+}
+
+// describe returns the spec of an actor without its Hello. It returns nil if the code or an argument cannot be stored.
+func (da *durableActors) describe(a *actor) *mobulav1.DetachedActor {
+	if slices.ContainsFunc(append(slices.Clone(a.spec.refs[:a.spec.args]), a.tmpl.code), func(o *ownership.Object) bool { return o != nil && !da.isInline(o) }) {
+		return nil
+	}
+	m := &mobulav1.DetachedActor{Template: mustEncode(a.tmpl.frame), Submit: a.spec.raw}
+	seen := make(map[*ownership.Object]bool)
+	var aliases [][2]id.Object
+	var add func(o *ownership.Object)
+	add = func(o *ownership.Object) {
+		if o == nil || seen[o] {
+			return
+		}
+		seen[o] = true
+		if target := da.actors.get(o.ID.Task()); target != nil && target.id != o.ID.Task() {
+			aliases = append(aliases, [2]id.Object{o.ID, target.handle.ID})
+			add(target.handle)
+			return
+		}
+		if !da.isInline(o) || borrowState(o) != nil && o.ID.Index() == 0 { // A borrowed object with a value may be a handle too.
+			m.Borrowed = append(m.Borrowed, o.ID[:]...)
+		}
+		if da.isInline(o) {
+			for _, inside := range o.Value().Refs { // They must exist before the value is decoded.
+				add(inside)
+			}
+			m.Puts = append(m.Puts, mustEncode(&mobulav1.Put{ObjectId: o.ID[:], Value: o.Value().Encoded}))
+		}
+	}
+	for _, o := range append(slices.Clone(a.spec.refs), a.tmpl.code) {
+		add(o)
+	}
+	for _, pair := range aliases { // Only this node knows an alias. Its id is unique, and is encoded as plain bytes in every format.
+		alias, target := pair[0][:id.TaskSize], pair[1][:id.TaskSize]
+		m.Submit = bytes.ReplaceAll(m.GetSubmit(), alias, target)
+		for i, put := range m.GetPuts() {
+			m.Puts[i] = bytes.ReplaceAll(put, alias, target)
+		}
+	}
+	return m
+}
+
+// isInline reports whether an object has a value that is not in the object store, and is not known to be the handle of an actor.
+func (da *durableActors) isInline(o *ownership.Object) bool {
+	v := o.Value()
+	return v != nil && !v.Stored && da.actors.get(o.ID.Task()) == nil
+}
+
+// forget deletes the spec of a durable actor that is permanently dead, and later the files that no other actor needs.
+func (da *durableActors) forget(aid id.Actor) {
+	da.used = true
+	da.recorder.Record(deleteKeyCommand(keyspace.DurableActors, aid.String(), 0), nil)
+	da.files.collectLater()
+}
+
+// prepareDrain finds the durable actors on this node that another node can restart, so that they do not keep this node from leaving.
+func (da *durableActors) prepareDrain(ctx context.Context) {
+	var unconfirmed []*actor
+	da.loop.locked(func() {
+		for a := range da.actors.values() {
+			if a.persisted && !a.spec.stored && a.checkpoint.saved == nil && a.State() != lifecycle.Dead {
+				unconfirmed = append(unconfirmed, a)
+			}
+		}
+	})
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	for _, a := range unconfirmed {
+		key, err := readKey(ctx, da.shared, keyspace.DurableActors, a.id.String())
+		if err != nil || key == nil {
+			continue
+		}
+		o, err := decodeOwnerless(key.GetValue())
+		if err != nil || !da.files.hasSnapshots(ctx, o.environment()) {
+			continue
+		}
+		if gone, err := da.detachedGroups.isGone(ctx, o.group()); gone || err != nil {
+			continue
+		}
+		if o.hello.GetSendsExecutable() {
+			da.spillback.connectAll(ctx, a.job) // Nodes that have joined after the actor's creation lack its program.
+		}
+		da.loop.locked(func() { a.spec.stored = true })
+	}
+}
+
+// flush waits until the control plane has what it needs to restart this node's durable actors and detached groups, and knows which ones
+// were removed. It is called while the node closes.
+func (da *durableActors) flush() {
+	needed := false
+	da.loop.locked(func() { needed = (da.used || da.detachedGroups.wasUsed()) && da.recorder.Available() })
+	if !needed {
+		return
+	}
+	ctx, cancel := context.WithTimeout(da.ctx, durableFlushTimeout)
+	defer cancel()
+	go func() { // The goroutines that it waits for return when the node's context is cancelled.
+		defer cancel()
+		da.saving.Wait()
+		_ = da.recorder.Flush(ctx) // The node closes in any case.
+	}()
+	<-ctx.Done()
+}

@@ -1,0 +1,185 @@
+package service
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"os"
+	"slices"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/backoff"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/keyspace"
+)
+
+// ownerlessActor is the decoded spec of a durable actor (a mobulav1.DetachedActor).
+type ownerlessActor struct {
+	hello      mobulav1.Hello
+	template   mobulav1.Template
+	submit     []byte
+	puts       []*mobulav1.Put
+	borrowed   []id.Object
+	executable *os.File // nil unless the job is a Go program
+	lost       id.Node  // the node with which the actor has died
+}
+
+// environment returns the texts of the actor's runtime environments.
+func (o *ownerlessActor) environment() string { return environmentOf(&o.hello, &o.template) }
+
+// group returns the id of the actor's placement group, or nil.
+func (o *ownerlessActor) group() []byte {
+	return o.template.GetOptions().GetSchedulingStrategy().GetPlacementGroup().GetPlacementGroupId()
+}
+
+// decodeOwnerless decodes the spec of a durable actor.
+func decodeOwnerless(encoded []byte) (*ownerlessActor, error) {
+	m, o := new(mobulav1.DetachedActor), new(ownerlessActor)
+	err := m.UnmarshalVT(encoded)
+	err = errors.Join(err, o.hello.UnmarshalVT(m.GetHello()), o.template.UnmarshalVT(m.GetTemplate()))
+	for _, put := range m.GetPuts() {
+		p := new(mobulav1.Put)
+		err = errors.Join(err, p.UnmarshalVT(put))
+		_, malformed := id.ObjectFromBytes(p.GetObjectId())
+		o.puts, err = append(o.puts, p), errors.Join(err, malformed)
+	}
+	borrowed, malformed := id.Objects(m.GetBorrowed())
+	if err := errors.Join(err, malformed); err != nil {
+		return nil, err
+	}
+	o.submit, o.borrowed = m.GetSubmit(), slices.Collect(borrowed)
+	return o, nil
+}
+
+// claimAllOwnerless claims the detached groups and the durable actors that have lost their node. It tries again until the control plane
+// has answered. It runs without the lock.
+func (da *durableActors) claimAllOwnerless() {
+	da.claiming.Lock()
+	defer da.claiming.Unlock()
+	retry := backoff.New(recordRetry, recordRetryMax)
+	for da.claimOnce(da.ctx) != nil {
+		if !retry.Wait(da.ctx) {
+			return
+		}
+	}
+}
+
+// claimOnce is one attempt of claimAllOwnerless. It returns only errors of the control plane.
+func (da *durableActors) claimOnce(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
+	defer cancel()
+	if err := errors.Join(da.recorder.Flush(ctx), da.detachedGroups.claimOwnerless(ctx)); err != nil { // After the flush, this node is registered.
+		return err
+	}
+	keys, failed := keysOf(ctx, da.shared, keyspace.DurableActors, true)
+	for _, key := range keys {
+		failed = errors.Join(failed, da.claimIfOwnerless(ctx, key))
+	}
+	return failed
+}
+
+// claimIfOwnerless claims an actor if it is dead and this node can run it. It returns only errors of the control plane.
+func (da *durableActors) claimIfOwnerless(ctx context.Context, key *mobulav1.KeyRecord) error {
+	aid, _ := id.Parse[id.Actor](key.GetKey()) // A malformed key gives the zero id, which no actor has.
+	found, err := readRecord(ctx, da.shared, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_ACTORS, Id: aid[:]})
+	record := found.GetActor()
+	if err != nil || record != nil && record.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_DEAD {
+		return err
+	}
+	o, why := decodeOwnerless(key.GetValue())
+	groupRemoved := false
+	if why == nil {
+		if groupRemoved, err = da.detachedGroups.isGone(ctx, o.group()); err != nil {
+			return err
+		}
+	}
+	if record == nil || groupRemoved {
+		da.loop.locked(func() { da.forget(aid) })
+		return nil
+	}
+	spare, err := da.serversSpareShutdowns(ctx)
+	if why == nil {
+		err = errors.Join(err, da.separateHandles(ctx, o))
+	}
+	if why == nil && err == nil {
+		if err = da.files.provide(ctx, o); errors.Is(err, errLacksFile) {
+			why, err = err, nil
+		}
+	}
+	switch {
+	case err != nil:
+	case why != nil:
+		da.log.Warn("a detached actor was lost with its node, and this node cannot restart it", "name", record.GetName(), "reason", why)
+	default:
+		da.loop.locked(func() { da.claim(o, record, spare) })
+	}
+	return err
+}
+
+// separateHandles decides for each object that is listed both as a put and as borrowed which of the two it is.
+func (da *durableActors) separateHandles(ctx context.Context, o *ownerlessActor) error {
+	handles, err := actorRecords(ctx, da.shared, o.borrowed)
+	if err != nil {
+		return err
+	}
+	o.puts = slices.DeleteFunc(o.puts, func(p *mobulav1.Put) bool { return handles[id.Object(p.GetObjectId())] != nil })
+	for _, p := range o.puts {
+		o.borrowed = slices.DeleteFunc(o.borrowed, func(oid id.Object) bool { return oid == id.Object(p.GetObjectId()) })
+	}
+	return nil
+}
+
+// serversSpareShutdowns reports whether all servers are known to apply InheritActor.spare_shutdown. A server of an earlier version would
+// ignore the field, and its state would then differ from that of the others. So the field is not used during a rolling upgrade.
+func (da *durableActors) serversSpareShutdowns(ctx context.Context) (bool, error) {
+	servers, others := 0, 0
+	err := da.recorder.List(ctx, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NODES}, nil, func(records []*mobulav1.Record) {
+		for _, r := range records {
+			node := r.GetNode()
+			isServer := slices.ContainsFunc(node.GetLabels(), func(l *mobulav1.NodeLabel) bool { return l.GetName() == "mobula.dev/role" && l.GetValue() == "head" })
+			if isServer && node.GetStatus() != mobulav1.NodeStatus_NODE_STATUS_DEAD {
+				if servers++; node.GetBuild() != da.cfg.Build {
+					others++
+				}
+			}
+		}
+	})
+	return servers == 1 || others == 0, err
+}
+
+// claim asks the control plane for an actor, and restarts the actor if the claim is granted.
+func (da *durableActors) claim(o *ownerlessActor, record *mobulav1.ActorRecord, spareShutdown bool) {
+	j, err := da.jobs.createRemote(&o.hello, o.executable)
+	if err != nil || da.loop.closing() {
+		_ = o.executable.Close() // The file is read-only, and may be nil.
+		return
+	}
+	_, _ = rand.Read(j.id[:]) // It never returns an error: crypto/rand crashes the process instead.
+	aid := id.Actor(record.GetActorId())
+	copy(o.lost[:], record.GetNode().GetNodeId())
+	c := &mobulav1.InheritActor{ActorId: aid[:], From: o.lost[:], Node: da.nodeRef(), JobId: j.id[:], SpareShutdown: spareShutdown}
+	da.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_InheritActor{InheritActor: c}}, func(r *mobulav1.CommandResult, _ *mobulav1.ErrorValue) {
+		switch code := r.GetCode(); {
+		case da.loop.closing():
+		case code == mobulav1.ResultCode_RESULT_CODE_OK:
+			o.submit = appendToSpec(o.submit, &mobulav1.Submit{Spared: max(r.GetSpared(), record.GetSpared())})
+			da.restartOwnerless(o, j, aid, r.GetIncarnation(), &mobulav1.ErrorValue{
+				Kind: mobulav1.ErrorKind_ERROR_KIND_NODE_LOST, Message: record.GetCause().GetMessage(), Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
+			})
+			return
+		case len(r.GetActorId()) > 0: // The reason is the actor itself, so every node would be refused.
+			da.forget(aid)
+		}
+		_ = o.executable.Close() // The file is read-only, and may be nil.
+	})
+}
+
+// restartOwnerless starts a job without a driver and restarts the actor in it. The job lasts as long as the actor.
+func (da *durableActors) restartOwnerless(o *ownerlessActor, j *job, aid id.Actor, incarnation uint32, cause *mobulav1.ErrorValue) {
+	da.jobs.add(j)
+	da.jobs.recordStart(j, &o.hello)
+	if !da.transfers.restartDurable(j, o, aid, incarnation, cause) {
+		da.forget(aid)
+	}
+	da.jobs.driverGone(j, nil)
+}

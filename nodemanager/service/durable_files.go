@@ -1,0 +1,225 @@
+package service
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/keyspace"
+	"github.com/mobula-dev/mobula/nodemanager/artifact"
+	"github.com/mobula-dev/mobula/nodemanager/recorder"
+)
+
+const (
+	// storedSnapshotMax is the size of the largest archive that is stored in the control plane: an eighth of the room that it has for keys.
+	storedSnapshotMax = 32 << 20
+	// snapshotPartBytes is the size of one part of an archive. Small parts do not delay other commands for long.
+	snapshotPartBytes = 256 << 10
+	// storedPartsMax limits the parts of all archives to half of the room for keys. Programs, specs and fences need the other half.
+	storedPartsMax = (128 << 20) / snapshotPartBytes
+	// collectDelay is how long after the death of a durable actor its files are deleted. A program that deploys a new version may use them again.
+	collectDelay = 10 * time.Second
+)
+
+// errLacksFile means that this node cannot restart a durable actor, because it lacks one of the actor's files.
+var errLacksFile = errors.New("a file is missing")
+
+// durableFiles keeps the files that durable actors need. A Go program is kept in the directories of the nodes that have owned or run the
+// actor. A snapshot, such as a working_dir, is stored in the control plane. Its archive is split over keys that are named
+// SNAPSHOT/DIGEST/NUMBER. The index key SNAPSHOT is written last, and lists the names of those parts.
+//
+// A snapshot that no spec needs is deleted. That is safe while another node stores an actor with the same snapshot, because that node writes
+// the spec first and then changes the version of the index. The deletion requires the versions that were read before the specs.
+//
+// Its methods run without the lock, except collectLater.
+type durableFiles struct {
+	*shared
+	loop      *eventLoop
+	recorder  *recorder.Recorder
+	artifacts *artifact.Cache
+	jobs      *jobTable
+
+	collecting bool       // a collection is scheduled
+	storing    sync.Mutex // held by storeSnapshots, so that actors with the same snapshot upload it once
+}
+
+// keepProgram writes the Go program of a job to the node's directory. It does nothing for other jobs.
+func (df *durableFiles) keepProgram(j *job, hello *mobulav1.Hello) {
+	if !df.cfg.Persistent || !hello.GetSendsExecutable() {
+		return
+	}
+	src, err := df.jobs.executableSource(j.id, artifact.ProgramKey{})
+	if err != nil {
+		return // The job has ended, so its actors are dead.
+	}
+	defer src.Close()
+	if err := df.artifacts.KeepProgram(j.code.digest(), io.NewSectionReader(src.File, src.Offset, src.Size)); err != nil {
+		df.log.Warn("cannot keep the program of a detached actor for the next start of this node", "program", j.program, "error", err)
+	}
+}
+
+// storeSnapshots stores the snapshots of a runtime environment in the control plane. The spec that needs them must have been queued.
+func (df *durableFiles) storeSnapshots(ctx context.Context, environment string) {
+	df.storing.Lock()
+	defer df.storing.Unlock()
+	for _, name := range artifact.SnapshotsOf(environment) {
+		if err := df.storeSnapshot(ctx, name); err != nil && ctx.Err() == nil {
+			df.log.Warn("cannot store a directory of a detached actor, so only nodes that have the directory can restart the actor", "directory", name, "error", err)
+		}
+	}
+}
+
+func (df *durableFiles) storeSnapshot(ctx context.Context, name string) error {
+	index, err := readKey(ctx, df.shared, keyspace.Snapshots, name)
+	if err == nil && index != nil && applyKeyCommand(ctx, df.recorder, putKeyCommand(keyspace.Snapshots, name, index.GetValue(), index.GetVersion())) == nil {
+		return nil
+	}
+	archive, err := df.artifacts.Archive(name, storedSnapshotMax)
+	if err != nil {
+		return err
+	}
+	if err := df.checkRoom(ctx, len(archive)); err != nil {
+		return err
+	}
+	digest := sha256.Sum256(archive) // Archives of one snapshot differ between nodes, so their parts must not mix.
+	var parts []string
+	for part := range slices.Chunk(archive, snapshotPartBytes) {
+		key := fmt.Sprintf("%s/%x/%d", name, digest[:8], len(parts))
+		if err := applyKeyCommand(ctx, df.recorder, putKeyCommand(keyspace.Snapshots, key, part, 0)); err != nil {
+			return err
+		}
+		parts = append(parts, key)
+	}
+	return applyKeyCommand(ctx, df.recorder, putKeyCommand(keyspace.Snapshots, name, []byte(strings.Join(parts, " ")), 0))
+}
+
+// checkRoom returns an error if an archive of that size would exceed storedPartsMax. Nodes that store archives at the same time may
+// exceed the limit together.
+func (df *durableFiles) checkRoom(ctx context.Context, size int) error {
+	keys, err := keysOf(ctx, df.shared, keyspace.Snapshots, false)
+	if err != nil {
+		return err
+	}
+	parts := slices.DeleteFunc(keys, func(key *mobulav1.KeyRecord) bool { return !strings.Contains(key.GetKey(), "/") })
+	if size > (storedPartsMax-len(parts))*snapshotPartBytes {
+		return fmt.Errorf("the directories of all detached actors would take more than %d MiB", storedPartsMax*snapshotPartBytes>>20)
+	}
+	return nil
+}
+
+// hasSnapshots reports whether the control plane is known to have all snapshots of a runtime environment.
+func (df *durableFiles) hasSnapshots(ctx context.Context, environment string) bool {
+	return !slices.ContainsFunc(artifact.SnapshotsOf(environment), func(name string) bool {
+		index, err := readKey(ctx, df.shared, keyspace.Snapshots, name)
+		return err != nil || index == nil
+	})
+}
+
+// provide loads the snapshots of an actor, and opens its program. An error wraps errLacksFile unless it comes from the control plane.
+func (df *durableFiles) provide(ctx context.Context, o *ownerlessActor) (err error) {
+	if args := o.hello.GetWorkerArgs(); len(args) > 0 {
+		if _, err := os.Stat(args[0]); err != nil {
+			return fmt.Errorf("%w: %w", errLacksFile, err)
+		}
+	}
+	for _, name := range df.artifacts.MissingSnapshots(o.environment()) {
+		if err := df.loadSnapshot(ctx, name); err != nil {
+			return err
+		}
+	}
+	if !o.hello.GetSendsExecutable() {
+		return nil
+	}
+	if o.executable, err = df.artifacts.OpenProgram(o.hello.GetExecutableHash()); o.executable == nil {
+		o.executable, err = df.artifacts.OpenKeptProgram(o.hello.GetExecutableHash())
+	}
+	if o.executable == nil {
+		return errors.Join(fmt.Errorf("%w: this node has not received the actor's executable", errLacksFile), err)
+	}
+	return nil
+}
+
+// loadSnapshot creates a snapshot from its archive in the control plane.
+func (df *durableFiles) loadSnapshot(ctx context.Context, name string) error {
+	index, err := readKey(ctx, df.shared, keyspace.Snapshots, name)
+	if err != nil {
+		return err
+	}
+	absent := fmt.Errorf("%w: neither this node nor the control plane has the directory %s of the actor's runtime environment", errLacksFile, name)
+	if index == nil {
+		return absent
+	}
+	var archive []byte
+	for key := range strings.FieldsSeq(string(index.GetValue())) {
+		part, err := readKey(ctx, df.shared, keyspace.Snapshots, key)
+		if err != nil {
+			return err
+		} else if part == nil {
+			return absent
+		}
+		archive = append(archive, part.GetValue()...)
+	}
+	if err := df.artifacts.Unarchive(name, archive); err != nil {
+		return fmt.Errorf("%w: unpack %s: %w", errLacksFile, name, err)
+	}
+	return nil
+}
+
+// collectLater calls collect after collectDelay, unless a call is scheduled already.
+func (df *durableFiles) collectLater() {
+	if df.collecting {
+		return
+	}
+	df.collecting = df.loop.goBackground(func() {
+		select {
+		case <-time.After(collectDelay):
+		case <-df.ctx.Done():
+			return
+		}
+		df.loop.locked(func() { df.collecting = false })
+		ctx, cancel := context.WithTimeout(df.ctx, time.Minute)
+		defer cancel()
+		if err := df.collect(ctx, time.Now().Add(-collectDelay)); err != nil && df.ctx.Err() == nil {
+			df.log.Warn("cannot delete the files of dead detached actors", "error", err)
+		}
+	})
+}
+
+// collect deletes the stored snapshots that no spec needs. It also deletes such programs of this node if they were kept before a time.
+func (df *durableFiles) collect(ctx context.Context, before time.Time) error {
+	stored, err := keysOf(ctx, df.shared, keyspace.Snapshots, false)
+	if err != nil {
+		return err
+	}
+	specs, err := keysOf(ctx, df.shared, keyspace.DurableActors, true)
+	if err != nil {
+		return err
+	}
+	needed := make(map[string]bool)
+	for _, spec := range specs {
+		if o, err := decodeOwnerless(spec.GetValue()); err == nil {
+			needed[hex.EncodeToString(o.hello.GetExecutableHash())] = true
+			for _, name := range artifact.SnapshotsOf(o.environment()) {
+				needed[name] = true
+			}
+		}
+	}
+	for _, key := range stored { // An index comes before its parts.
+		if name, _, _ := strings.Cut(key.GetKey(), "/"); !needed[name] {
+			needed[name] = applyKeyCommand(ctx, df.recorder, deleteKeyCommand(keyspace.Snapshots, key.GetKey(), key.GetVersion())) != nil
+		}
+	}
+	if !df.cfg.Persistent {
+		return nil
+	}
+	return df.artifacts.DropKeptPrograms(needed, before)
+}

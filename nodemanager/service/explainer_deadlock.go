@@ -1,0 +1,307 @@
+package service
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
+	"github.com/mobula-dev/mobula/nodemanager/ownership"
+)
+
+// Deadlocked tasks would wait forever without a message. The node therefore searches for deadlocks from each get that has waited for some
+// seconds, and warns the driver.
+//
+// The search builds the graph of which task waits for which. It marks the tasks that can proceed on their own as live, and then every task that
+// the live tasks will unblock. The tasks that remain are on a cycle, or wait for one.
+
+const (
+	// longWaitTick is the interval between two checks of the blocked tasks. A search starts from a task after 2, 4, 8, … ticks.
+	longWaitTick = 2 * time.Second
+	// deadlockTasksMax is how many tasks one search visits. It assumes that all further tasks can proceed.
+	deadlockTasksMax = 2000
+	// awaitedScanMax bounds the scan for the objects that a session waits for, if its client does not report them. A node with more objects
+	// skips that scan.
+	awaitedScanMax = 100_000
+)
+
+// watchLongWaits schedules a check of the blocked tasks, unless one is scheduled already.
+func (ex *explainer) watchLongWaits() {
+	if !ex.checkScheduled {
+		ex.checkScheduled = true
+		time.AfterFunc(longWaitTick, func() { ex.loop.locked(ex.checkLongWaits) })
+	}
+}
+
+// checkLongWaits counts a tick for each blocked task, and searches for a deadlock from those whose count is a power of two.
+func (ex *explainer) checkLongWaits() {
+	ex.checkScheduled = false
+	if ex.loop.closing() {
+		return
+	}
+	for _, s := range ex.running.slots() {
+		t := s.task
+		if t == nil || t.Done() || !t.blocks() {
+			continue
+		}
+		ex.watchLongWaits()
+		x := t.extend()
+		x.waitTicks++
+		// A Go client reports what a task waits for once the wait is long. Until then, the task is skipped.
+		if k := x.waitTicks; k >= 2 && k&(k-1) == 0 && (x.awaited != nil || t.worker().language != mobulav1.Language_LANGUAGE_GO) {
+			ex.reportDeadlock(t)
+		}
+	}
+}
+
+// clearWait forgets how long a task has waited.
+func (t *task) clearWait() {
+	if t.Extra != nil {
+		x := t.extend()
+		x.waitTicks, x.awaited = 0, nil
+	}
+}
+
+// reportDeadlock warns the driver if the task is in a deadlock or waits for one, unless that deadlock was reported before.
+func (ex *explainer) reportDeadlock(t *task) {
+	cycle := ex.findDeadlock(t, true)
+	if len(cycle) == 0 || !slices.ContainsFunc(cycle, func(t *task) bool { return !t.extras().deadlockReported }) {
+		return
+	}
+	bounded := false
+	for _, x := range cycle {
+		x.extend().deadlockReported = true
+		bounded = bounded || x.extras().Deadline != 0
+	}
+	lines := ex.describeDeadlock(cycle)
+	if bounded {
+		lines = append(lines, "  a caller's deadline will break this deadlock")
+	}
+	ex.jobs.warn(t.tmpl.job, lines...)
+}
+
+// explainInFull describes what an object waits for, and adds the deadlock that it waits for, if there is one.
+func (ex *explainer) explainInFull(o *ownership.Object) string {
+	text := ex.explainObject(o)
+	if cycle := ex.deadlockOf(o); len(cycle) > 0 {
+		text += "\n" + strings.Join(ex.describeDeadlock(cycle), "\n")
+	}
+	return text
+}
+
+// deadlockOf returns the tasks of the deadlock that an object waits for, or nil.
+func (ex *explainer) deadlockOf(o *ownership.Object) []*task {
+	if t, ok := o.Producer.(*task); ok && o.Value() == nil && !t.Done() {
+		return ex.findDeadlock(t, false)
+	}
+	return nil
+}
+
+// describeDeadlock returns a heading, and then one line for each task of a cycle.
+func (ex *explainer) describeDeadlock(cycle []*task) []string {
+	lines := make([]string, 0, len(cycle)+1)
+	lines = append(lines, fmt.Sprintf("deadlock: %d calls wait for each other, and none of them can continue:", len(cycle)))
+	if len(cycle) == 1 {
+		lines[0] = "deadlock: a call waits for itself, and cannot continue:"
+	}
+	for i, t := range cycle {
+		next := "for the next call"
+		if i == len(cycle)-1 {
+			next = "for the first call"
+		}
+		lines = append(lines, fmt.Sprintf("  %s, %s", ex.explainObject(t.object()), next))
+	}
+	return lines
+}
+
+// findDeadlock returns the cycle of tasks that t is on or waits for, in order. If t is on the cycle, it comes first. The result is nil if t can
+// proceed. If a client does not report what its tasks wait for, the search approximates that, and may miss a deadlock.
+func (ex *explainer) findDeadlock(t *task, exact bool) []*task {
+	s := deadlockSearch{explainer: ex, exact: exact, found: make(map[*task]*waiting), awaited: make(map[ownership.Session][]*ownership.Object)}
+	s.build(t)
+	for changed := true; changed; {
+		changed = false
+		for _, x := range slices.Backward(s.order) { // a task is usually found after the tasks that wait for it
+			if w := s.found[x]; !w.live && w.canProceed(s.found) {
+				w.live, changed = true, true
+			}
+		}
+	}
+	if s.found[t].live {
+		return nil
+	}
+	var path []*task
+	for at := t; ; {
+		if i := slices.Index(path, at); i >= 0 {
+			return path[i:]
+		}
+		path = append(path, at)
+		at = s.found[at].stuck(s.found)
+	}
+}
+
+// waiting is a vertex of the graph. Its task can proceed when any one of its needs is met.
+type waiting struct {
+	live  bool // the task is running or can proceed, or the search cannot tell
+	needs []need
+}
+
+// need is met when count of its tasks are live.
+type need struct {
+	tasks []*task
+	count int
+}
+
+func (w *waiting) canProceed(found map[*task]*waiting) bool {
+	return slices.ContainsFunc(w.needs, func(x need) bool {
+		live := 0
+		for _, t := range x.tasks {
+			if found[t].live {
+				live++
+			}
+		}
+		return live >= x.count
+	})
+}
+
+// stuck returns an awaited task that cannot proceed.
+func (w *waiting) stuck(found map[*task]*waiting) *task {
+	for _, x := range w.needs {
+		for _, t := range x.tasks {
+			if !found[t].live {
+				return t
+			}
+		}
+	}
+	panic("invariant: a stuck task waits for no stuck task")
+}
+
+// deadlockSearch is the state of one search.
+type deadlockSearch struct {
+	explainer *explainer
+	exact     bool // do not approximate what the tasks of Go clients wait for
+	found     map[*task]*waiting
+	order     []*task
+	awaited   map[ownership.Session][]*ownership.Object // the results of scans, for sessions whose clients report nothing
+}
+
+// build adds a task to the graph, and then all tasks that it waits for, directly or indirectly.
+func (s *deadlockSearch) build(first *task) {
+	s.found[first] = new(waiting)
+	for next := []*task{first}; len(next) > 0; {
+		t := next[len(next)-1]
+		next = next[:len(next)-1]
+		w := s.found[t]
+		s.order = append(s.order, t)
+		if len(s.order) > deadlockTasksMax {
+			w.live = true
+			continue
+		}
+		w.live, w.needs = s.waitsFor(t)
+		for _, x := range w.needs {
+			for _, other := range x.tasks {
+				if s.found[other] == nil {
+					s.found[other] = new(waiting)
+					next = append(next, other)
+				}
+			}
+		}
+	}
+}
+
+// waitsFor returns the needs of a task. live is true if the task needs no other task, as far as the node knows.
+func (s *deadlockSearch) waitsFor(t *task) (live bool, needs []need) {
+	a := t.actor()
+	switch {
+	case t.Done():
+		return true, nil
+	case t.Run != 0 && !t.begun():
+		return s.turn(t)
+	case t.Run != 0 && t.blocks():
+		return s.gets(t)
+	case t.Run != 0:
+		return true, nil
+	case t.Missing() > 0 && !s.explainer.waitsForEnv(t):
+		return s.objects(t.refs[:t.Args], 0)
+	case t.Missing() > 0 || t.tmpl.kind != mobulav1.TemplateKind_TEMPLATE_KIND_METHOD || a == nil:
+		return true, nil
+	case a.State() == lifecycle.Creating && a.creation != nil:
+		return false, []need{{tasks: []*task{a.creation}, count: 1}}
+	case a.State() == lifecycle.Alive && len(a.InFlight()) > 0:
+		return s.turn(t)
+	default:
+		return true, nil
+	}
+}
+
+// turn returns the need of a queued actor call: one of the actor's running calls must finish.
+func (s *deadlockSearch) turn(t *task) (live bool, needs []need) {
+	if t.begun() {
+		return true, nil
+	}
+	return false, []need{{tasks: t.actor().running(), count: 1}}
+}
+
+// gets returns the needs of a blocked task. The task can proceed if any one of its gets can return.
+func (s *deadlockSearch) gets(t *task) (live bool, needs []need) {
+	if reported := t.extras().awaited; reported != nil {
+		for _, g := range reported {
+			objects := make([]*ownership.Object, 0, len(g.GetObjectIds())/id.ObjectSize)
+			for ids := range slices.Chunk(g.GetObjectIds(), id.ObjectSize) {
+				if len(ids) == id.ObjectSize {
+					objects = append(objects, s.explainer.dir.Lookup(id.Object(ids)))
+				}
+			}
+			live, more := s.objects(objects, int(g.GetNeed()))
+			if live {
+				return true, nil
+			}
+			needs = append(needs, more...)
+		}
+		return len(needs) == 0, needs
+	}
+	if w := t.worker(); s.exact && w.language == mobulav1.Language_LANGUAGE_GO || s.explainer.dir.Len() > awaitedScanMax {
+		return true, nil
+	}
+	session := t.worker().session.id
+	objects, known := s.awaited[session]
+	if !known {
+		for o := range s.explainer.dir.All() {
+			if o.Value() == nil && o.AwaitedBy(session) {
+				objects = append(objects, o)
+			}
+		}
+		s.awaited[session] = objects
+	}
+	if len(objects) == 0 {
+		return true, nil
+	}
+	return s.objects(objects, 1) // without a report, assume that any one object unblocks the task
+}
+
+// objects returns the need of a task that waits for count of these objects. A count of 0 means all of them.
+func (s *deadlockSearch) objects(objects []*ownership.Object, count int) (live bool, needs []need) {
+	if count == 0 {
+		count = len(objects)
+	}
+	x := need{count: count}
+	for _, o := range objects {
+		if o == nil || o.Value() != nil {
+			x.count--
+			continue
+		}
+		producer, ok := o.Producer.(*task)
+		if !ok {
+			x.count-- // it is being put
+			continue
+		}
+		x.tasks = append(x.tasks, producer)
+	}
+	if x.count <= 0 {
+		return true, nil
+	}
+	return false, []need{x}
+}

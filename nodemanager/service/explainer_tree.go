@@ -1,0 +1,194 @@
+package service
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"strings"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
+	"github.com/mobula-dev/mobula/nodemanager/ownership"
+	"github.com/mobula-dev/mobula/nodemanager/resource"
+	"github.com/mobula-dev/mobula/nodemanager/scheduler"
+	"github.com/mobula-dev/mobula/nodemanager/stateapi"
+)
+
+const (
+	// explainLines bounds the lines of this node's explanation, which is built without releasing the node's lock.
+	explainLines = 20
+	// explainReferrals bounds how often one explanation refers to a peer.
+	explainReferrals = 4
+)
+
+// explain explains the task, actor or object with an id, as far as this node knows. If ownedOnly is set, it ignores objects that a peer owns.
+func (ex *explainer) explain(subject []byte, ownedOnly bool) stateapi.Explanation {
+	ex.loop.beginEvent()
+	defer ex.loop.unlock()
+	e := &explanation{explainer: ex, now: ex.loop.now(), seen: make(map[*ownership.Object]bool), ancestors: make(map[*ownership.Object]bool)}
+	var oid id.Object
+	if len(subject) == id.ObjectSize {
+		oid = id.Object(subject)
+	} else {
+		oid = id.Task(subject).Object(0)
+	}
+	o := ex.dir.Lookup(oid)
+	if ownedOnly && o != nil && ownedByPeer(o) {
+		return e.Explanation
+	}
+	if a := ex.actors.get(oid.Task()); a != nil && len(subject) == id.TaskSize {
+		e.actor(a)
+	} else if o != nil {
+		e.root(o)
+	}
+	return e.Explanation
+}
+
+// explanation builds an explanation as a tree of lines. The things that a line waits for are indented below it.
+type explanation struct {
+	stateapi.Explanation
+	explainer *explainer
+	now       int64 // the time on the node's clock
+	seen      map[*ownership.Object]bool
+	ancestors map[*ownership.Object]bool // the objects on the path from the first line to the current one
+}
+
+// referTo notes that a peer knows more about the subject of the last line.
+func (e *explanation) referTo(depth int, node id.Node, subject []byte) {
+	if node != e.explainer.id && len(e.Lines) <= explainLines && len(e.Referrals) < explainReferrals {
+		e.Referrals = append(e.Referrals, stateapi.Referral{Line: len(e.Lines), Depth: depth, Node: node, ID: bytes.Clone(subject)})
+	}
+}
+
+// line appends a line. It returns false if the explanation is full.
+func (e *explanation) line(depth int, format string, args ...any) bool {
+	if len(e.Lines) == explainLines {
+		e.Lines = append(e.Lines, "…")
+	}
+	if len(e.Lines) > explainLines {
+		return false
+	}
+	e.Lines = append(e.Lines, strings.Repeat("  ", depth)+fmt.Sprintf(format, args...))
+	return true
+}
+
+// actor explains an actor and, while it is being created, its constructor.
+func (e *explanation) actor(a *actor) {
+	e.line(0, "actor %s: %v, incarnation %d, %d calls waiting, %d at its process", a, a.State(), a.Incarnation(), a.Waiting(), len(a.InFlight()))
+	if x := a.Executor(); x != nil && linkBehind(x) != nil && a.State() != lifecycle.Dead {
+		e.Lines[0] += ", at " + linkBehind(x).name()
+		e.referTo(0, linkBehind(x).node, a.id[:])
+	}
+	switch {
+	case a.State() == lifecycle.Dead:
+		e.line(1, "%s", a.Death().GetMessage())
+	case a.State() == lifecycle.Creating:
+		e.object(a.handle, 1)
+	case a.State() == lifecycle.Restarting:
+		e.line(1, "its constructor runs again: %v", e.explainer.sched.Explain(&a.CreationTask().Sched, e.now))
+	}
+}
+
+// root explains the object that was asked about, and adds the deadlock that it waits for, if there is one.
+func (e *explanation) root(o *ownership.Object) {
+	e.object(o, 0)
+	if cycle := e.explainer.deadlockOf(o); len(cycle) > 0 {
+		e.Lines = append(e.Lines, e.explainer.describeDeadlock(cycle)...)
+	}
+}
+
+// object explains an object, and then everything that it waits for.
+func (e *explanation) object(o *ownership.Object, depth int) {
+	if e.ancestors[o] {
+		e.line(depth, "object %v: see above; this is a deadlock, unless one of the gets in this cycle can return for another reason", o.ID)
+		return
+	}
+	if e.seen[o] {
+		e.line(depth, "object %v: see above", o.ID)
+		return
+	}
+	e.seen[o], e.ancestors[o] = true, true
+	defer delete(e.ancestors, o)
+	if !e.line(depth, "object %v: %s", o.ID, e.explainer.explainObject(o)) || o.Value() != nil {
+		return
+	}
+	if l := e.explainer.producingPeer(o); l != nil {
+		e.referTo(depth, l.node, o.ID[:])
+	}
+	t, ok := o.Producer.(*task)
+	if !ok || t.Done() {
+		return
+	}
+	for _, arg := range t.refs[:t.Args] {
+		if arg.Value() == nil && len(e.Lines) <= explainLines {
+			e.object(arg, depth+1)
+		}
+	}
+	switch {
+	case t.Run != 0 && t.blocks():
+		e.gets(t, depth+1)
+	case t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD:
+		e.ahead(t, depth+1)
+	case t.Sched.State() == scheduler.Queued:
+		e.holders(t, depth+1)
+	}
+}
+
+// producingPeer returns the link to the peer that produces a pending object. It returns nil if the object is resolved or is produced here.
+func (ex *explainer) producingPeer(o *ownership.Object) *link {
+	t, ok := o.Producer.(*task)
+	switch x := ex.remote.get(o.ID); {
+	case o.Value() != nil:
+		return nil
+	case ok:
+		return t.forwardedTo()
+	case x != nil:
+		return x.link
+	default:
+		return nil
+	}
+}
+
+// gets explains the pending objects that a blocked task's process waits for. It scans all objects, which is acceptable because explanations
+// are rare.
+func (e *explanation) gets(t *task, depth int) {
+	var missing []*ownership.Object
+	for o := range e.explainer.dir.All() {
+		if o.Value() == nil && o.AwaitedBy(t.worker().session.id) {
+			missing = append(missing, o)
+		}
+	}
+	slices.SortFunc(missing, func(a, b *ownership.Object) int { return bytes.Compare(a.ID[:], b.ID[:]) })
+	for _, o := range missing {
+		if len(e.Lines) <= explainLines {
+			e.object(o, depth)
+		}
+	}
+}
+
+// ahead explains the running calls of an actor, behind which the call t waits.
+func (e *explanation) ahead(t *task, depth int) {
+	a := t.actor()
+	if a == nil {
+		return
+	}
+	for _, other := range a.running() {
+		if other != t && !other.Done() && len(e.Lines) <= explainLines {
+			e.object(other.object(), depth)
+		}
+	}
+}
+
+// holders names the holders of the resources that a queued task lacks.
+func (e *explanation) holders(t *task, depth int) {
+	for _, short := range e.explainer.sched.Explain(&t.Sched, e.now).Short {
+		for _, h := range short.Holders {
+			what := fmt.Sprintf("%d running", h.Lanes-h.Actors)
+			if h.Actors > 0 {
+				what = fmt.Sprintf("%d actors", h.Actors)
+			}
+			e.line(depth, "%s of %s is held by %s: %s", resource.Format(short.Column, h.Amount), short.Resource, className(h.Class), what)
+		}
+	}
+}

@@ -1,0 +1,191 @@
+package service
+
+import (
+	"context"
+	"fmt"
+	"io"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/wire"
+	"github.com/mobula-dev/mobula/nodemanager/artifact"
+	"github.com/mobula-dev/mobula/nodemanager/transfer"
+)
+
+// frames handles all complete frames that the session has received.
+func (n *Node) frames(s *session) error {
+	for {
+		kind, payload, ok, err := s.conn.Next()
+		if err != nil || !ok {
+			return err
+		}
+		if err := n.frame(s, kind, payload); err != nil {
+			return fmt.Errorf("frame %v of %s: %w", kind, s, err)
+		}
+	}
+}
+
+// frame routes one frame to its component. An error means that the peer has violated the protocol, and closes the session.
+// Every other failure is reported to the client in a result or a reply.
+func (n *Node) frame(s *session, kind mobulav1.FrameKind, payload []byte) error {
+	if s.link != nil {
+		defer n.remote.dropTemporaryHolds()
+		if done, err := n.linkFrame(s, kind, payload); done {
+			return err
+		}
+	}
+	switch kind {
+	case mobulav1.FrameKind_FRAME_KIND_SUBMIT:
+		return n.tasks.onSubmit(s, payload)
+	case mobulav1.FrameKind_FRAME_KIND_DONE:
+		return n.dispatcher.onDone(s, payload)
+	case mobulav1.FrameKind_FRAME_KIND_YIELD:
+		return n.streams.onYield(s, payload)
+	case mobulav1.FrameKind_FRAME_KIND_CHECKPOINT:
+		return handle(s, payload, n.actors.onCheckpoint)
+	case mobulav1.FrameKind_FRAME_KIND_CONSUMED:
+		return handle(s, payload, n.streams.onConsumed)
+	case mobulav1.FrameKind_FRAME_KIND_PUT:
+		return n.objects.onPut(s, payload)
+	case mobulav1.FrameKind_FRAME_KIND_RELEASE:
+		return n.objects.onRelease(s, payload)
+	case mobulav1.FrameKind_FRAME_KIND_HOLD:
+		return handle(s, payload, n.objects.onHold)
+	case mobulav1.FrameKind_FRAME_KIND_GET:
+		return handle(s, payload, n.objects.onGet)
+	case mobulav1.FrameKind_FRAME_KIND_TEMPLATE:
+		return handle(s, payload, n.templates.onTemplate)
+	case mobulav1.FrameKind_FRAME_KIND_CALL_SITE:
+		return handle(s, payload, n.sessions.onCallSite)
+	case mobulav1.FrameKind_FRAME_KIND_CREDIT:
+		return handle(s, payload, n.jobs.onCredit)
+	case mobulav1.FrameKind_FRAME_KIND_CANCEL:
+		return handle(s, payload, n.tasks.onCancel)
+	case mobulav1.FrameKind_FRAME_KIND_KILL_ACTOR:
+		return handle(s, payload, n.actors.onKillActor)
+	case mobulav1.FrameKind_FRAME_KIND_QUERY:
+		return handle(s, payload, n.onQuery)
+	case mobulav1.FrameKind_FRAME_KIND_SEGMENT, mobulav1.FrameKind_FRAME_KIND_GRANT_REQUEST, mobulav1.FrameKind_FRAME_KIND_UNPIN,
+		mobulav1.FrameKind_FRAME_KIND_SEGMENT_GONE:
+		return n.storage.onFrame(s, kind, payload)
+	case mobulav1.FrameKind_FRAME_KIND_BLOCKED, mobulav1.FrameKind_FRAME_KIND_UNBLOCKED, mobulav1.FrameKind_FRAME_KIND_REVOKED:
+		return n.dispatcher.onWorkerFrame(s, kind, payload)
+	case mobulav1.FrameKind_FRAME_KIND_GOODBYE:
+		s.goodbye = true
+		return io.EOF
+	default:
+		return &wire.ProtocolError{Reason: "frame that a client does not send"}
+	}
+}
+
+// linkFrame routes the frames that only nodes send to each other, and reports whether the frame was one of them.
+func (n *Node) linkFrame(s *session, kind mobulav1.FrameKind, payload []byte) (bool, error) {
+	switch kind {
+	case mobulav1.FrameKind_FRAME_KIND_RESULT:
+		return true, handle(s, payload, n.spillback.onResult)
+	case mobulav1.FrameKind_FRAME_KIND_VACANCY:
+		return true, handle(s, payload, n.spillback.onCapacityReport)
+	case mobulav1.FrameKind_FRAME_KIND_LOCATION:
+		return true, handle(s, payload, n.locations.onLocation)
+	case mobulav1.FrameKind_FRAME_KIND_ACTOR_GONE:
+		return true, handle(s, payload, n.remoteActors.onActorGone)
+	case mobulav1.FrameKind_FRAME_KIND_CREDIT:
+		return true, handle(s, payload, n.spillback.onCredit)
+	case mobulav1.FrameKind_FRAME_KIND_NOTICE:
+		return true, handle(s, payload, func(s *session, m *mobulav1.Notice) error {
+			n.loop.send(s.job.driver, mobulav1.FrameKind_FRAME_KIND_NOTICE, m)
+			return nil
+		})
+	case mobulav1.FrameKind_FRAME_KIND_REPLY:
+		return true, handle(s, payload, n.peers.onReply)
+	case mobulav1.FrameKind_FRAME_KIND_COLLECT:
+		return true, handle(s, payload, n.remote.onCollect)
+	default:
+		return false, nil
+	}
+}
+
+// readable is a pointer to a protobuf message M.
+type readable[M any] interface {
+	*M
+	UnmarshalVT(payload []byte) error
+}
+
+// handle decodes the message of a frame and calls its handler. The handlers of the most frequent frames do not use it:
+// they decode the payload into a message that they reuse.
+func handle[M any, P readable[M]](s *session, payload []byte, handler func(*session, P) error) error {
+	m := P(new(M))
+	if err := m.UnmarshalVT(payload); err != nil {
+		return err
+	}
+	return handler(s, m)
+}
+
+// onQuery routes a query. A query that needs the control plane or another node is answered later.
+func (n *Node) onQuery(s *session, q *mobulav1.Query) error {
+	r := &mobulav1.Reply{Id: q.GetId()}
+	switch k := q.GetKind().(type) {
+	case *mobulav1.Query_GetActor:
+		if s.link == nil {
+			k.GetActor.ActorId = nil // A client may use only the actors whose names or handles it has.
+		}
+		n.queries.answerLater(s, q, r, func(context.Context) error { return n.resolver.find(s, k.GetActor, r) })
+		return nil
+	case *mobulav1.Query_KeyValue:
+		n.queries.answerLater(s, q, r, func(ctx context.Context) error { return n.queries.keyValue(ctx, s, k.KeyValue, r) })
+		return nil
+	case *mobulav1.Query_Resources:
+		r.Total, r.Available = n.status.quantities()
+	case *mobulav1.Query_Explain:
+		n.queries.answerLater(s, q, r, func(ctx context.Context) error { n.explainer.onQuery(ctx, s, k.Explain, r); return nil })
+		return nil
+	case *mobulav1.Query_State:
+		n.queries.answerLater(s, q, r, func(ctx context.Context) error { return n.lister.stateCall(ctx, k.State, r) })
+		return nil
+	case *mobulav1.Query_CreatePlacementGroup, *mobulav1.Query_RemovePlacementGroup, *mobulav1.Query_ListPlacementGroups:
+		if n.groups.onQuery(s, q, r) {
+			return nil
+		}
+	case *mobulav1.Query_ListNamedActors:
+		n.queries.answerLater(s, q, r, func(ctx context.Context) error { return n.actors.listNames(ctx, s, k.ListNamedActors, r) })
+		return nil
+	case *mobulav1.Query_OfferCode:
+		n.shipper.onQuery(s, q, r)
+		return nil
+	case *mobulav1.Query_ServedModule:
+		n.queries.answerLater(s, q, r, func(context.Context) error { r.Error = n.jobs.putSchema(s.job, k.ServedModule); return nil })
+		return nil
+	default:
+		r.Error = &mobulav1.ErrorValue{
+			Kind: mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, Message: fmt.Sprintf("this node does not know the query %T", q.GetKind()),
+		}
+	}
+	n.loop.send(s, mobulav1.FrameKind_FRAME_KIND_REPLY, r)
+	return nil
+}
+
+// transferSource finds the bytes for which another node asks. If an object must first be pulled or verified, it waits for that.
+// The caller must not hold the lock.
+func (n *Node) transferSource(ctx context.Context, key transfer.Key) (transfer.Source, error) {
+	switch key.Kind {
+	case transfer.KindExecutable:
+		return n.jobs.executableSource(id.Job(key.ID[:len(id.Job{})]), artifact.ProgramKey(key.ID[len(id.Job{}):]))
+	case transfer.KindSnapshot:
+		return n.artifacts.OpenSnapshot(key)
+	case transfer.KindObject:
+	}
+	for {
+		var src transfer.Source
+		var err error
+		ready := make(chan struct{})
+		n.loop.locked(func() { src, err = n.locations.source(key, func() { close(ready) }) })
+		if err != nil || src.File != nil {
+			return src, err
+		}
+		select {
+		case <-ready:
+		case <-ctx.Done():
+			return src, context.Cause(ctx)
+		}
+	}
+}

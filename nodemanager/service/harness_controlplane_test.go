@@ -1,0 +1,277 @@
+package service
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"sync"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+)
+
+// control is a fake control plane. It keeps actor names, keys and the commands in their order.
+type control struct {
+	mobulav1.ControlPlaneServiceClient // calls that the node does not make panic
+	effects                            chan *mobulav1.Effect
+	others                             []id.Node          // nodes that have free capacity
+	alone                              map[string]id.Node // the only node that has each of these resources
+	deaths                             chan id.Node
+	lineage                            *sync.Map // of *mobulav1.LineageRecord; nodes may share it
+
+	mu       sync.Mutex // guards the fields below
+	commands []*mobulav1.Command
+	names    map[string]*mobulav1.ActorRecord
+	actors   map[string]*mobulav1.ActorRecord
+	keys     map[string]*mobulav1.KeyRecord
+	ended    map[string]bool // jobs
+	gate     chan struct{}   // calls are answered when it is closed; nil: at once
+}
+
+func newControl() *control {
+	return &control{
+		effects: make(chan *mobulav1.Effect, 16), deaths: make(chan id.Node, 1), names: make(map[string]*mobulav1.ActorRecord),
+		actors: make(map[string]*mobulav1.ActorRecord), keys: make(map[string]*mobulav1.KeyRecord), ended: make(map[string]bool), lineage: new(sync.Map),
+	}
+}
+
+// hold makes calls wait until the returned function is called.
+func (c *control) hold() (release func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	gate := make(chan struct{})
+	c.gate = gate
+	return sync.OnceFunc(func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.gate = nil
+		close(gate)
+	})
+}
+
+func (c *control) pass(ctx context.Context) error {
+	c.mu.Lock()
+	gate := c.gate
+	c.mu.Unlock()
+	if gate == nil {
+		return ctx.Err()
+	}
+	select {
+	case <-gate:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// ApplyCommands implements mobulav1.ControlPlaneServiceClient.
+func (c *control) ApplyCommands(ctx context.Context, r *mobulav1.ApplyCommandsRequest, _ ...grpc.CallOption) (*mobulav1.ApplyCommandsResponse, error) {
+	if err := c.pass(ctx); err != nil {
+		return nil, err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	result := new(mobulav1.BatchResult)
+	for _, command := range r.GetBatch().GetCommands() {
+		c.commands = append(c.commands, command)
+		result.Results = append(result.Results, c.apply(command))
+	}
+	return &mobulav1.ApplyCommandsResponse{Result: result}, nil
+}
+
+func (c *control) apply(command *mobulav1.Command) *mobulav1.CommandResult {
+	ok := &mobulav1.CommandResult{Code: mobulav1.ResultCode_RESULT_CODE_OK}
+	switch k := command.GetKind().(type) {
+	case *mobulav1.Command_CreateActor:
+		return c.createActor(k.CreateActor, ok)
+	case *mobulav1.Command_MarkActorDead:
+		if k.MarkActorDead.GetNoRestart() {
+			c.endActor(string(k.MarkActorDead.GetActorId()))
+		}
+	case *mobulav1.Command_FinishJob:
+		c.ended[string(k.FinishJob.GetJobId())] = true
+		for aid, a := range c.actors {
+			if string(a.GetJobId()) == string(k.FinishJob.GetJobId()) && !a.GetDetached() {
+				c.endActor(aid)
+			}
+		}
+	case *mobulav1.Command_InheritActor:
+		ok.Incarnation = 2
+	case *mobulav1.Command_PutLineage:
+		for _, r := range k.PutLineage.GetRecords() {
+			c.lineage.LoadOrStore(string(r.GetTaskId()), r)
+		}
+	case *mobulav1.Command_DeleteLineage:
+		for key := range slices.Chunk(k.DeleteLineage.GetTaskIds(), id.TaskSize) {
+			c.lineage.Delete(string(key))
+		}
+	case *mobulav1.Command_PutKey:
+		return c.putKey(k.PutKey, ok)
+	}
+	return ok
+}
+
+func (c *control) createActor(m *mobulav1.CreateActor, ok *mobulav1.CommandResult) *mobulav1.CommandResult {
+	if c.ended[string(m.GetJobId())] && !m.GetDetached() {
+		return &mobulav1.CommandResult{Code: mobulav1.ResultCode_RESULT_CODE_ENDED}
+	}
+	a := &mobulav1.ActorRecord{
+		ActorId: m.GetActorId(), JobId: m.GetJobId(), Name: m.GetName(), Namespace: m.GetNamespace(), Class: m.GetClass(), Detached: m.GetDetached(),
+	}
+	if m.GetName() != "" {
+		name := m.GetNamespace() + "\x00" + m.GetName()
+		if there := c.names[name]; there != nil && there.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_DEAD {
+			if !m.GetGetIfExists() {
+				return &mobulav1.CommandResult{Code: mobulav1.ResultCode_RESULT_CODE_ALREADY_EXISTS, ActorId: there.GetActorId()}
+			}
+			ok.Existed, ok.ActorId = true, there.GetActorId()
+			return ok
+		}
+		c.names[name] = a
+	}
+	c.actors[string(m.GetActorId())] = a
+	return ok
+}
+
+func (c *control) endActor(aid string) {
+	if a := c.actors[aid]; a != nil {
+		a.Status = mobulav1.ActorStatus_ACTOR_STATUS_DEAD
+	}
+}
+
+func (c *control) putKey(m *mobulav1.PutKey, ok *mobulav1.CommandResult) *mobulav1.CommandResult {
+	key := m.GetNamespace() + "\x00" + m.GetKey()
+	if c.keys[key] != nil && m.GetCondition() == mobulav1.PutKey_CONDITION_ABSENT {
+		return &mobulav1.CommandResult{Code: mobulav1.ResultCode_RESULT_CODE_ALREADY_EXISTS}
+	}
+	if m.GetCondition() == mobulav1.PutKey_CONDITION_VERSION && m.GetVersion() != c.keys[key].GetVersion() {
+		return &mobulav1.CommandResult{Code: mobulav1.ResultCode_RESULT_CODE_CONFLICT}
+	}
+	ok.Version = c.keys[key].GetVersion() + 1
+	c.keys[key] = &mobulav1.KeyRecord{Namespace: m.GetNamespace(), Key: m.GetKey(), Value: m.GetValue(), Version: ok.GetVersion()}
+	return ok
+}
+
+// GetRecords implements mobulav1.ControlPlaneServiceClient.
+func (c *control) GetRecords(ctx context.Context, r *mobulav1.GetRecordsRequest, _ ...grpc.CallOption) (*mobulav1.GetRecordsResponse, error) {
+	if err := c.pass(ctx); err != nil {
+		return nil, err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	resp := new(mobulav1.GetRecordsResponse)
+	for _, k := range r.GetKeys() {
+		record := new(mobulav1.Record)
+		name := k.GetNamespace() + "\x00" + k.GetName()
+		if k.GetTable() == mobulav1.Table_TABLE_NAMES && c.names[name] != nil {
+			a := c.names[name]
+			record.Kind = &mobulav1.Record_Name{Name: &mobulav1.NameRecord{Name: k.GetName(), Namespace: k.GetNamespace(), ActorId: a.GetActorId(), Actor: proto.CloneOf(a)}}
+		}
+		if k.GetTable() == mobulav1.Table_TABLE_NODES && slices.Contains(c.others, id.Node(k.GetId())) {
+			record = nodeRecord(id.Node(k.GetId()))
+		}
+		found, _ := c.lineage.Load(string(k.GetId()))
+		if r, ok := found.(*mobulav1.LineageRecord); ok {
+			record.Kind = &mobulav1.Record_Lineage{Lineage: r}
+		}
+		if k.GetTable() == mobulav1.Table_TABLE_KEYS && c.keys[name] != nil {
+			record.Kind = &mobulav1.Record_Key{Key: c.keys[name]}
+		}
+		resp.Records = append(resp.Records, record)
+	}
+	return resp, nil
+}
+
+func nodeRecord(node id.Node) *mobulav1.Record {
+	return &mobulav1.Record{Kind: &mobulav1.Record_Node{Node: &mobulav1.NodeRecord{
+		Ref: &mobulav1.NodeRef{NodeId: node[:], Epoch: 1}, Status: mobulav1.NodeStatus_NODE_STATUS_ALIVE,
+	}}}
+}
+
+// ListRecords implements mobulav1.ControlPlaneServiceClient.
+func (c *control) ListRecords(ctx context.Context, r *mobulav1.ListRecordsRequest, _ ...grpc.CallOption) (*mobulav1.ListRecordsResponse, error) {
+	if err := c.pass(ctx); err != nil {
+		return nil, err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	resp := new(mobulav1.ListRecordsResponse)
+	if r.GetPrefix().GetTable() == mobulav1.Table_TABLE_NODES {
+		for _, node := range c.others {
+			resp.Records = append(resp.Records, nodeRecord(node))
+		}
+		return resp, nil
+	}
+	if r.GetPrefix().GetTable() == mobulav1.Table_TABLE_NAMES {
+		for _, a := range c.names {
+			resp.Records = append(resp.Records, &mobulav1.Record{Kind: &mobulav1.Record_Name{Name: &mobulav1.NameRecord{
+				Name: a.GetName(), Namespace: a.GetNamespace(), ActorId: a.GetActorId(), Actor: proto.CloneOf(a),
+			}}})
+		}
+		return resp, nil
+	}
+	for name, k := range c.keys {
+		if strings.HasPrefix(name, r.GetPrefix().GetNamespace()+"\x00"+r.GetPrefix().GetName()) {
+			resp.Records = append(resp.Records, &mobulav1.Record{Kind: &mobulav1.Record_Key{Key: k}})
+		}
+	}
+	slices.SortFunc(resp.Records, func(a, b *mobulav1.Record) int { return strings.Compare(a.GetKey().GetKey(), b.GetKey().GetKey()) })
+	return resp, nil
+}
+
+// effectStream is the stream of a control plane's effects.
+type effectStream struct {
+	grpc.ClientStream
+	ctx context.Context
+	c   *control
+}
+
+// Recv returns the next effect.
+func (s *effectStream) Recv() (*mobulav1.WatchEffectsResponse, error) {
+	select {
+	case e := <-s.c.effects:
+		return &mobulav1.WatchEffectsResponse{Effects: []*mobulav1.Effect{e}}, nil
+	case <-s.ctx.Done():
+		return nil, errors.New("the stream has ended")
+	}
+}
+
+// WatchEffects implements mobulav1.ControlPlaneServiceClient.
+func (c *control) WatchEffects(ctx context.Context, _ *mobulav1.WatchEffectsRequest, _ ...grpc.CallOption) (grpc.ServerStreamingClient[mobulav1.WatchEffectsResponse], error) {
+	return &effectStream{ctx: ctx, c: c}, nil
+}
+
+// deathStream is the stream of nodes that are declared dead.
+type deathStream struct {
+	grpc.ClientStream
+	ctx context.Context
+	c   *control
+}
+
+// Recv returns the next one.
+func (s *deathStream) Recv() (*mobulav1.WatchRecordsResponse, error) {
+	select {
+	case node := <-s.c.deaths:
+		record := &mobulav1.NodeRecord{Ref: &mobulav1.NodeRef{NodeId: node[:], Epoch: 1}, Status: mobulav1.NodeStatus_NODE_STATUS_DEAD, Cause: &mobulav1.Cause{Message: "silence"}}
+		return &mobulav1.WatchRecordsResponse{Events: []*mobulav1.RecordEvent{{Record: &mobulav1.Record{Kind: &mobulav1.Record_Node{Node: record}}}}}, nil
+	case <-s.ctx.Done():
+		return nil, errors.New("the stream has ended")
+	}
+}
+
+// WatchRecords implements mobulav1.ControlPlaneServiceClient. Only a watch of the nodes gets events.
+func (c *control) WatchRecords(ctx context.Context, r *mobulav1.WatchRecordsRequest, _ ...grpc.CallOption) (grpc.ServerStreamingClient[mobulav1.WatchRecordsResponse], error) {
+	if r.GetPrefix().GetTable() != mobulav1.Table_TABLE_NODES {
+		return &deathStream{ctx: ctx, c: new(control)}, nil
+	}
+	return &deathStream{ctx: ctx, c: c}, nil
+}
+
+// GetLoads implements mobulav1.ControlPlaneServiceClient. No node has sent a heartbeat.
+func (*control) GetLoads(context.Context, *mobulav1.GetLoadsRequest, ...grpc.CallOption) (*mobulav1.GetLoadsResponse, error) {
+	return new(mobulav1.GetLoadsResponse), nil
+}

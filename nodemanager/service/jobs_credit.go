@@ -1,0 +1,62 @@
+package service
+
+import (
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/wire"
+)
+
+const (
+	// creditWindow is how many bytes of Submit and Put frames a client may send before the node has granted more.
+	creditWindow = 8 << 20
+	// creditCount is the same limit for the number of those frames.
+	creditCount = 128 << 10
+)
+
+// replenish grants new credit once half of the window is used, if the job's budget has room. The same frame acknowledges submissions.
+func (jt *jobTable) replenish(s *session) {
+	f := &s.flow
+	if f.grantedBytes-f.receivedBytes > creditWindow/2 && f.grantedCount-f.receivedCount > creditCount/2 {
+		return
+	}
+	if s.job.full() {
+		if !f.starved {
+			f.starved = true
+			s.job.budget.starved = append(s.job.budget.starved, s)
+		}
+		return
+	}
+	f.starved = false
+	f.grantedBytes, f.grantedCount = f.receivedBytes+creditWindow, f.receivedCount+creditCount
+	f.ackedSequence = s.sequence
+	jt.loop.send(s, mobulav1.FrameKind_FRAME_KIND_CREDIT, &mobulav1.Credit{
+		Acked: f.ackedSequence, Bytes: f.grantedBytes, Count: f.grantedCount,
+	})
+}
+
+// spend charges a Submit or Put frame to the session's credit. A client that exceeds its credit violates the protocol.
+func (s *session) spend(size int) error {
+	f := &s.flow
+	f.receivedBytes += uint64(size)
+	f.receivedCount++
+	if f.receivedBytes > f.grantedBytes || f.receivedCount > f.grantedCount {
+		return &wire.ProtocolError{Reason: "credit overdrawn"}
+	}
+	return nil
+}
+
+// onCredit receives a client's credit for pushed results.
+func (jt *jobTable) onCredit(s *session, c *mobulav1.Credit) error {
+	s.flow.mayPushBytes = max(s.flow.mayPushBytes, c.GetBytes())
+	return nil
+}
+
+// resumeCredit grants credit to sessions that waited for room in the job's budget.
+func (jt *jobTable) resumeCredit(j *job) {
+	if len(j.budget.starved) > 0 && !j.full() {
+		starved := j.budget.starved
+		j.budget.starved = nil
+		for _, s := range starved {
+			jt.replenish(s)
+		}
+	}
+}

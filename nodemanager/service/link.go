@@ -1,0 +1,160 @@
+package service
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
+	"github.com/mobula-dev/mobula/nodemanager/ownership"
+	"github.com/mobula-dev/mobula/nodemanager/transfer"
+)
+
+// Network reaches other nodes.
+type Network interface {
+	// Dial connects to a node and checks its identity by its certificate. protocol is ProtocolSession, ProtocolBulk or ProtocolState.
+	Dial(ctx context.Context, node id.Node, address, protocol string) (net.Conn, error)
+}
+
+// The protocols between nodes, by their names in TLS protocol negotiation (ALPN).
+const (
+	// ProtocolSession carries the frames of a session, for tasks, outcomes and holds.
+	ProtocolSession = "mobula-session"
+	// ProtocolBulk carries the bytes of values.
+	ProtocolBulk = "mobula-bulk"
+	// ProtocolState carries the gRPC calls with which nodes query each other's state. See stateapi.Server.
+	ProtocolState = "mobula-state"
+)
+
+// link is the connection between this node and a peer for one job. Each node acts as a client of the other, and has a session for the
+// other. Objects that depend on the peer are tracked by remoteObjects, and tasks are forwarded to it by spillback.
+type link struct {
+	forwarding
+	node    id.Node
+	address string // where the peer accepts connections
+	job     *job
+	session *session // nil before the link is open, and after it has closed
+	bytes   *transfer.Client
+	opened  chan struct{} // closed when the link is open or was refused
+	refused error         // set before opened is closed
+
+	draining, quiet    bool // the peer is draining; the peer has confirmed that it sends no more work to this draining node
+	gaveRefs           bool // the peer has sent refs to objects that this node does not own, in values or for detached actors
+	locates            bool // the peer understands Location frames and stamps
+	toDriver           bool // the peer is the driver's node
+	replacesDriverLink bool // this node has opened the link to the driver's node after the driver link was lost
+	queries            sentQueries
+
+	id          []byte     // chosen by the node that opened the link; empty if that node cannot be fenced
+	fenceable   bool       // both nodes answer fences
+	saidGoodbye bool       // the peer has closed the link on purpose
+	fence       *linkFence // set once this node has fenced the closed link
+}
+
+func newLink(node id.Node, j *job) *link {
+	return &link{node: node, job: j, opened: make(chan struct{}), queries: sentQueries{waiting: make(map[uint64]chan *mobulav1.Reply)}}
+}
+
+// name identifies the peer in messages.
+func (l *link) name() string { return fmt.Sprintf("node %v", l.node) }
+
+// lost returns the cause of failure for work and objects that depended on a closed link.
+func (l *link) lost(err error) *mobulav1.ErrorValue {
+	e := &mobulav1.ErrorValue{
+		Kind: mobulav1.ErrorKind_ERROR_KIND_NODE_LOST, Message: l.name() + " has disconnected", Node: l.node.String(),
+		Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
+	}
+	if err != nil {
+		e.Message = fmt.Sprintf("%s was lost: %v", l.name(), err)
+	}
+	if l.draining {
+		e.Message += "; it was drained"
+	}
+	return e
+}
+
+// unlink removes a link from the job.
+func (j *job) unlink(l *link) { j.links = without(j.links, l) }
+
+// forwarding is the state of spillback on one link, in both directions.
+type forwarding struct {
+	lifecycle.Executor // the peer, as an executor of tasks and a host of actors
+
+	numbers     map[*template]uint32      // the numbers under which the peer knows templates
+	freeNumbers []uint32                  // template numbers that can be reused
+	sequence    uint64                    // the sequence number of the last forwarded task
+	forwarded   map[uint64]*forwardedTask // by sequence number
+	backlog     []*task                   // tasks that wait for credit, in order
+	capacity    map[*template]*remoteCapacity
+	selectedFor *template // the template for which the peer was selected
+	hint        uint32    // how many tasks of that template the peer had room for at the time
+
+	sentBytes, sentCount, mayBytes, mayCount uint64 // totals of Submit frames that were sent, and that credit allows
+
+	offered map[*template]*offeredCapacity // the capacity that this node has reported to the peer
+}
+
+// forwardedTask is a task that was sent to the peer, and whose results have not all arrived.
+type forwardedTask struct {
+	id   id.Task
+	task *task               // nil if the task was abandoned or has failed
+	refs []*ownership.Object // the arguments of an abandoned task, held while the peer may still read them
+	left int                 // results that have not arrived; items of a stream are not counted
+	sent int64
+
+	stream bool
+}
+
+// init prepares the state of a new link. hint is how many tasks the peer has room for, according to the control plane.
+func (x *forwarding) init(l *link, hint uint32) {
+	x.InitRemote()
+	x.Record, x.hint = l, hint
+	x.numbers, x.forwarded = make(map[*template]uint32), make(map[uint64]*forwardedTask)
+	x.capacity, x.offered = make(map[*template]*remoteCapacity), make(map[*template]*offeredCapacity)
+}
+
+// tasks returns the tasks that are assigned to the peer: first those that were sent, in order, and then the backlog.
+func (x *forwarding) tasks() []*lifecycle.Task {
+	var tasks []*lifecycle.Task
+	for _, sequence := range slices.Sorted(maps.Keys(x.forwarded)) {
+		if t := x.forwarded[sequence].task; t != nil {
+			tasks = append(tasks, &t.Task)
+		}
+	}
+	for _, t := range x.backlog {
+		tasks = append(tasks, &t.Task)
+	}
+	return tasks
+}
+
+// occupy records that an actor was created on the peer. The actor keeps its resources, and the peer may have counted them in the capacity
+// of other templates. The peer must therefore report its capacity again before it gets more tasks.
+func (x *forwarding) occupy(actor *template) {
+	holds := actor.class != nil && !actor.class.Spec().Shape.Empty()
+	for t, p := range x.capacity {
+		switch {
+		case t == actor && p.total > 0:
+			p.total--
+		case holds:
+			p.total = 0
+		}
+	}
+}
+
+// take counts a task that the peer has forwarded to this node.
+func (x *forwarding) take(t *template) {
+	if o := x.offered[t]; o != nil {
+		o.taken++
+	}
+}
+
+// give reverses take when the task has finished.
+func (x *forwarding) give(t *template) {
+	if o := x.offered[t]; o != nil {
+		o.taken--
+	}
+}

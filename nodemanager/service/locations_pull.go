@@ -1,0 +1,233 @@
+package service
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/segment"
+	"github.com/mobula-dev/mobula/nodemanager/location"
+	"github.com/mobula-dev/mobula/nodemanager/objectstore"
+	"github.com/mobula-dev/mobula/nodemanager/ownership"
+	"github.com/mobula-dev/mobula/nodemanager/transfer"
+)
+
+// pull is the transfer of one value into this node's store, from as many sources as it takes. One goroutine runs it, and holds the object.
+type pull struct {
+	download *transfer.Download
+	cancel   context.CancelCauseFunc
+	next     chan pullSource // has room for the one source that the pull waits for
+
+	// The node's lock guards these fields.
+	waiting []func() // called when the pull is over
+	readers int      // the requests of other nodes that are being served from the download
+	over    bool     // the goroutine has finished
+	pinned  bool     // the pull has succeeded, and the value stays pinned until those requests are answered
+}
+
+// pullSource is a node from which a pull reads.
+type pullSource struct {
+	client *transfer.Client
+	key    transfer.Key
+}
+
+// pulling reports whether this node pulls an object.
+func (lt *locationTracker) pulling(o *ownership.Object) bool {
+	t := lt.byID[o.ID]
+	return t != nil && t.value == o.Value() && t.pull != nil
+}
+
+// pullsStalledAfter is how long this node's pulls may receive nothing before they no longer count as work that can make room. Two nodes
+// that relay values for each other could otherwise wait for each other's store forever.
+const pullsStalledAfter = time.Minute
+
+// receiving reports whether a pull is filling memory that can be spilled or freed once the pull is over.
+func (lt *locationTracker) receiving() bool {
+	if bytes := lt.received.Load(); bytes != lt.progress.bytes {
+		lt.progress.bytes, lt.progress.at = bytes, lt.loop.now()
+	}
+	return lt.filling > 0 && lt.loop.now()-lt.progress.at < int64(pullsStalledAfter)
+}
+
+// pull starts to pull the value of a remote object, unless a pull is in progress. It calls then when the pull is over.
+func (lt *locationTracker) pull(o *ownership.Object, then func()) {
+	t := lt.track(o)
+	if t.pull != nil {
+		t.pull.waiting = append(t.pull.waiting, then)
+		return
+	}
+	ctx, cancel := context.WithCancelCause(lt.ctx)
+	p := &pull{download: transfer.NewDownload(int64(t.value.Size), &lt.received), cancel: cancel, next: make(chan pullSource, 1), waiting: []func(){then}}
+	if !lt.loop.goBackground(func() { lt.run(ctx, t, p) }) {
+		cancel(nil)
+		return
+	}
+	t.pull, lt.downloads[p] = p, struct{}{}
+	lt.dir.Retain(o)
+}
+
+// run performs a pull, without the lock. It waits for room first, for as long as the store lets a put wait. Other nodes may depend on
+// this copy as soon as the pull has asked for a source.
+func (lt *locationTracker) run(ctx context.Context, t *trackedValue, p *pull) {
+	defer p.cancel(nil)
+	writer := lt.puller.writer
+	b, memory, err := writer.Acquire(ctx, t.value.Size)
+	if err != nil {
+		p.download.Close(err)
+		lt.loop.locked(func() { lt.finish(t, p, b, err) })
+		return
+	}
+	p.download.Into(memory)
+	lt.loop.locked(func() {
+		lt.progress.at = lt.loop.now()
+		if lt.filling++; t.pull == p {
+			lt.apply(t, t.state.Pull())
+		}
+	})
+	if err = lt.receive(ctx, t, p); err == nil {
+		err = writer.Seal(b)
+	}
+	stored := false
+	lt.loop.locked(func() {
+		lt.filling--
+		stored = lt.finish(t, p, b, err)
+	})
+	if !stored {
+		lt.puller.free([]segment.Block{b}, false)
+	}
+}
+
+// receive reads from one source after another, until the download is complete or the pull is cancelled. It runs without the lock.
+func (lt *locationTracker) receive(ctx context.Context, t *trackedValue, p *pull) error {
+	for {
+		var from pullSource
+		select {
+		case from = <-p.next:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+		before := p.download.Bytes()
+		err := from.client.Resume(ctx, from.key, p.download)
+		if err == nil || ctx.Err() != nil {
+			return err
+		}
+		progress := p.download.Bytes() > before
+		lt.loop.locked(func() {
+			if t.pull == p {
+				lt.log.Debug("a source of a value has failed", "object", t.object.ID, "error", err)
+				t.failure = err
+				lt.apply(t, t.state.FetchFailed(failureOf(err), progress))
+			}
+		})
+	}
+}
+
+func failureOf(err error) location.Failure {
+	switch {
+	case errors.Is(err, transfer.ErrGone), errors.Is(err, transfer.ErrSize):
+		return location.Gone
+	case errors.Is(err, transfer.ErrNotYet):
+		return location.Slow
+	default:
+		return location.Unreachable
+	}
+}
+
+// fetchFrom gives a pull its next source. Only the upstream is asked to relay, because this node has a hold there and nowhere else.
+func (lt *locationTracker) fetchFrom(t *trackedValue, p location.Peer) {
+	from := pullSource{key: transfer.Key{Kind: transfer.KindObject, ID: t.object.ID, Stamp: t.value.Stamp}}
+	switch l := linkOf(p); {
+	case l == nil:
+		from.client = lt.peers.bulkClient(p.Node, p.Address)
+	case !l.locates:
+		from.client, from.key.Stamp = l.bytes, 0
+	default:
+		from.client, from.key.Relay = l.bytes, l == t.upstream
+	}
+	t.pull.next <- from
+}
+
+// finish handles the end of a pull. The bytes are in block b, unless err is set. finish reports whether the store has taken the block.
+func (lt *locationTracker) finish(t *trackedValue, p *pull, b segment.Block, err error) (stored bool) {
+	defer lt.dir.Drop(t.object)
+	defer lt.releaseDownload(p)
+	if t.pull != p || lt.loop.closing() { // The value was lost or replaced in the meantime, and the waiters will see that.
+		p.download.Close(transfer.ErrGone)
+		if !lt.loop.closing() {
+			for _, then := range p.waiting {
+				then()
+			}
+		}
+		return false
+	}
+	t.pull = nil
+	if err == nil {
+		err = lt.store.Seal(lt.puller.session, t.object.ID, b, objectstore.Meta{})
+	}
+	if err != nil {
+		p.download.Close(err)
+	} else if p.readers > 0 {
+		_, pinError := lt.store.Pin(lt.puller.session, t.object.ID)
+		p.pinned = pinError == nil
+	}
+	switch {
+	case errors.Is(err, objectstore.ErrExists): // A client still reads an earlier copy. That one is kept, and its bytes may differ.
+		lt.forget(t.object.ID)
+		t.value.Stamp = newStamp()
+	case err != nil:
+		lt.apply(t, t.state.Abandon())
+		lt.remote.pullDone(t.object, notStoredError(t.object.ID, err), p.waiting)
+		return false
+	default:
+		lt.arrived(t.object)
+	}
+	lt.remote.pullDone(t.object, nil, p.waiting)
+	return true
+}
+
+// releaseDownload forgets a pull that is over, unless other nodes still read from it.
+func (lt *locationTracker) releaseDownload(p *pull) {
+	if p.over = true; p.readers == 0 {
+		delete(lt.downloads, p)
+	}
+}
+
+// newStamp returns a random stamp.
+func newStamp() uint32 { return 1 + rand.Uint32N(1<<32-1) } //nolint:gosec // a stamp is not a secret
+
+// notStoredError returns the error of a pull whose bytes cannot be put into the store.
+func notStoredError(oid id.Object, err error) *mobulav1.ErrorValue {
+	kind := mobulav1.ErrorKind_ERROR_KIND_STORE_FULL
+	if full, ok := errors.AsType[*objectstore.FullError](err); ok {
+		kind = fullKind(full)
+	}
+	return &mobulav1.ErrorValue{
+		Kind: kind, Message: fmt.Sprintf("object %v is on another node, and the local object store has no room for it: %v", oid, err),
+		Hint: "release refs that are not needed, or start the node with a larger store",
+	}
+}
+
+// pullerEffect applies an effect of the object store that is for the node's own session, and reports whether it was one.
+func (lt *locationTracker) pullerEffect(e objectstore.Effect) bool { return lt.puller.effect(e) }
+
+// trim returns the empty segments of pulled values to the system, in the background.
+func (lt *locationTracker) trim() {
+	lt.loop.goBackground(func() { lt.puller.free(nil, true) })
+}
+
+// open prepares the node to pull values from other nodes.
+func (lt *locationTracker) open() error { return lt.puller.open(lt.loop, lt.store, lt.log) }
+
+// close frees the segments that hold pulled values. It is called without the lock, after all pulls have ended.
+func (lt *locationTracker) close() error {
+	lt.loop.lock()
+	for p := range lt.downloads {
+		p.download.Close(errShutdown) // Another node may still be reading from it.
+	}
+	lt.loop.unlock()
+	return lt.puller.close()
+}

@@ -1,0 +1,155 @@
+package service
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"os"
+	"time"
+
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/segment"
+	"github.com/mobula-dev/mobula/internal/wire"
+	"github.com/mobula-dev/mobula/nodemanager/objectstore"
+)
+
+// puller is the node's own client of its object store. It writes pulled values into segments, and its session pins the values that peers
+// read.
+//
+// open and effect are called with the node's lock. All other methods may block, so they are called without the lock and take it when they
+// need it.
+type puller struct {
+	loop     *eventLoop
+	store    *objectstore.Store
+	log      *slog.Logger
+	session  objectstore.Session
+	writer   *segment.Writer
+	requests map[uint64]chan granted // pending requests for space, by number; guarded by the node's lock
+	last     uint64                  // the number of the latest request; guarded by the node's lock
+}
+
+// granted is the store's answer to a request for space.
+type granted struct {
+	grant segment.Grant
+	err   *objectstore.FullError
+}
+
+// open starts the puller's session with the object store.
+func (p *puller) open(loop *eventLoop, store *objectstore.Store, log *slog.Logger) error {
+	p.loop, p.store, p.log = loop, store, log
+	p.session, p.requests = objectstore.Session(loop.internalSession(nil).id), make(map[uint64]chan granted)
+	p.writer = segment.NewWriter(segment.WriterConfig{Name: "mobula-node"}, p)
+	return store.Open(p.session, id.Job{})
+}
+
+// close frees the puller's segments.
+func (p *puller) close() error {
+	if p.writer == nil {
+		return nil
+	}
+	return p.writer.Close()
+}
+
+// Grant implements segment.Granter.
+func (p *puller) Grant(ctx context.Context, size uint64) (segment.Grant, error) {
+	answer := make(chan granted, 1)
+	var number uint64
+	var err error
+	p.loop.locked(func() {
+		p.last++
+		number = p.last
+		p.requests[number] = answer
+		now := time.Now()
+		r := objectstore.Request{Session: p.session, ID: number, Bytes: size}
+		if deadline, ok := ctx.Deadline(); ok {
+			r.Deadline = deadline
+		}
+		err = p.store.RequestGrant(now, r)
+	})
+	if err != nil {
+		return segment.Grant{}, err
+	}
+	select {
+	case g := <-answer:
+		return g.result()
+	case <-ctx.Done():
+	}
+	p.loop.locked(func() {
+		if p.requests[number] != nil {
+			delete(p.requests, number)
+			p.store.Withdraw(p.session, number)
+		}
+	})
+	select {
+	case g := <-answer:
+		return g.result()
+	default:
+		return segment.Grant{}, context.Cause(ctx)
+	}
+}
+
+func (g granted) result() (segment.Grant, error) {
+	if g.err != nil {
+		return segment.Grant{}, g.err
+	}
+	return g.grant, nil
+}
+
+// Announce implements segment.Granter.
+func (p *puller) Announce(g segment.Grant, f *os.File) error {
+	f, err := wire.Dup(f)
+	if err != nil {
+		return err
+	}
+	p.loop.locked(func() { err = p.store.Register(p.session, g.Segment, g.Length, f) })
+	if err != nil {
+		return errors.Join(err, f.Close())
+	}
+	return nil
+}
+
+// GiveBack implements segment.Granter.
+func (p *puller) GiveBack(number uint32) {
+	p.loop.locked(func() {
+		if err := p.store.GiveBack(p.session, number); err != nil {
+			p.log.Error("cannot return a segment of pulled values to the store", "segment", number, "error", err)
+		}
+	})
+}
+
+// effect applies an effect of the object store. It returns false if the effect is not for the puller.
+func (p *puller) effect(e objectstore.Effect) bool {
+	if e.Session != p.session || p.session == 0 {
+		return false
+	}
+	switch e.Kind {
+	case objectstore.Granted, objectstore.Refused:
+		if answer := p.requests[e.Request]; answer != nil {
+			delete(p.requests, e.Request)
+			answer <- granted{grant: segment.Grant{Segment: e.Segment, Length: e.Length}, err: e.Err}
+		}
+	case objectstore.Freed:
+		p.loop.goBackground(func() { p.free(e.Blocks, e.GiveBack) })
+	case objectstore.Collect:
+		p.loop.goBackground(func() { p.free(nil, true) })
+	case objectstore.SegmentGone:
+	default:
+		return false
+	}
+	return true
+}
+
+// free releases blocks of the puller's segments. If giveBack is set, it also returns empty segments to the store.
+func (p *puller) free(blocks []segment.Block, giveBack bool) {
+	var errs []error
+	for _, b := range blocks {
+		errs = append(errs, p.writer.Free(b))
+	}
+	if giveBack {
+		_, err := p.writer.Trim(0)
+		errs = append(errs, err)
+	}
+	if err := errors.Join(errs...); err != nil {
+		p.log.Error("cannot free the memory of pulled values", "error", err)
+	}
+}

@@ -1,0 +1,164 @@
+package service
+
+import (
+	"errors"
+	"io"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/wire"
+	"github.com/mobula-dev/mobula/nodemanager/workerpool"
+)
+
+// The kinds of log files: those of workers, and those of the processes that set up runtime environments.
+const logOfWorker, logOfSetup = "worker", "runtime_env_setup"
+
+// logDelay is how long a line of output waits for more lines before it is sent to the driver.
+const logDelay = 50 * time.Millisecond
+
+// logBatch is the number of lines at which they are sent without waiting for logDelay.
+const logBatch = 256
+
+// workerOutput forwards the output of workers to their drivers, in batches.
+//
+// Invariant: a driver gets lines in the order in which the node read them, and gets a worker's last lines before the errors that the worker's
+// exit causes.
+type workerOutput struct {
+	*shared
+	loop    *eventLoop
+	workers *workerTable
+
+	buffer logBuffer
+}
+
+// logBuffer collects the lines that have not been sent yet.
+type logBuffer struct {
+	mu    sync.Mutex // guards the fields below; taken after the node's lock
+	runs  []logRun   // in the order of their arrival
+	count int
+	armed bool
+}
+
+// logRun is a sequence of lines from one source.
+type logRun struct {
+	source logSource
+	lines  []string
+}
+
+// logChunk is how many lines fit into one frame. A line has at most 16 KiB.
+const logChunk = 32
+
+// logSource is the standard output or the standard error of one worker.
+type logSource struct {
+	worker id.Worker
+	stream workerpool.Stream
+}
+
+// onLine receives one line from the worker pool. It does not need the node's lock.
+func (wo *workerOutput) onLine(w id.Worker, stream workerpool.Stream, line []byte) {
+	b := &wo.buffer
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	source := logSource{worker: w, stream: stream}
+	if len(b.runs) == 0 || b.runs[len(b.runs)-1].source != source {
+		b.runs = append(b.runs, logRun{source: source})
+	}
+	last := &b.runs[len(b.runs)-1]
+	last.lines = append(last.lines, strings.ToValidUTF8(string(line), "\uFFFD")) // A protobuf string must be valid UTF-8.
+	b.count++
+	switch {
+	case b.count == logBatch:
+		time.AfterFunc(0, wo.flush)
+	case !b.armed:
+		b.armed = true
+		time.AfterFunc(logDelay, wo.flush)
+	}
+}
+
+// flush takes the node's lock and calls deliver.
+func (wo *workerOutput) flush() { wo.loop.locked(wo.deliver) }
+
+// deliver sends the collected lines to the drivers that want them.
+func (wo *workerOutput) deliver() {
+	wo.take(func(driver *session, notice *mobulav1.Notice) {
+		wo.loop.send(driver, mobulav1.FrameKind_FRAME_KIND_NOTICE, notice)
+	})
+}
+
+// take empties the buffer, and calls yield for each frame that a driver should get.
+func (wo *workerOutput) take(yield func(driver *session, notice *mobulav1.Notice)) {
+	b := &wo.buffer
+	b.mu.Lock()
+	runs := b.runs
+	b.runs, b.count, b.armed = nil, 0, false
+	b.mu.Unlock()
+	for _, run := range runs {
+		w := wo.workers.get(run.source.worker)
+		if w == nil {
+			w = wo.workers.recentlyExited(run.source.worker)
+		}
+		if w == nil || w.job.driver == nil || !w.job.driver.wantsLogs {
+			continue
+		}
+		notice := &mobulav1.Notice{Kind: mobulav1.Notice_KIND_STDOUT, Source: w.job.program, Pid: w.pid()}
+		if run.source.stream == workerpool.Stderr {
+			notice.Kind = mobulav1.Notice_KIND_STDERR
+		}
+		for lines := range slices.Chunk(run.lines, logChunk) {
+			notice.Lines = lines
+			yield(w.job.driver, notice)
+		}
+	}
+}
+
+// finalOutputTimeout limits how long a driver that has said Goodbye may take to read its workers' output.
+const finalOutputTimeout = time.Second
+
+// sendFinal sends the remaining output of a job's workers to a driver whose session is closing. If the driver has exited without Goodbye, as
+// it does with os.Exit, the output goes to Config.FinalOutput instead. The caller must not hold the lock.
+func (wo *workerOutput) sendFinal(s *session) {
+	if s.worker != nil || !s.wantsLogs {
+		return
+	}
+	wo.loop.lock()
+	var workers []id.Worker
+	for wid, w := range wo.workers.all() {
+		if w.job == s.job {
+			workers = append(workers, wid)
+		}
+	}
+	closed := wo.loop.closing()
+	wo.loop.unlock()
+	if closed {
+		return // The pool is closing too.
+	}
+	for _, wid := range workers {
+		wo.workers.flushOutput(wid)
+	}
+	if s.goodbye {
+		wo.flush()
+		late := time.AfterFunc(finalOutputTimeout, func() { s.conn.Fail(errFinalOutput) })
+		_ = s.conn.Flush() // The driver is exiting, so there is nobody to report an error to.
+		late.Stop()
+		return
+	}
+	var text strings.Builder
+	wo.loop.locked(func() {
+		wo.take(func(driver *session, notice *mobulav1.Notice) {
+			if driver == s {
+				text.WriteString(wire.NoticeText(notice))
+			} else {
+				wo.loop.send(driver, mobulav1.FrameKind_FRAME_KIND_NOTICE, notice)
+			}
+		})
+	})
+	if wo.cfg.FinalOutput != nil && text.Len() > 0 {
+		_, _ = io.WriteString(wo.cfg.FinalOutput, text.String()) // There is nobody to report an error to.
+	}
+}
+
+var errFinalOutput = errors.New("the driver does not read what its workers have printed")

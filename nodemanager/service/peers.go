@@ -1,0 +1,277 @@
+package service
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"maps"
+	"time"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/wire"
+	"github.com/mobula-dev/mobula/nodemanager/transfer"
+)
+
+// peerLinks opens links to other nodes, sends queries over them, and closes the links to nodes that are declared dead. A link belongs to
+// one job.
+//
+// Invariant: the opened channel of a link is closed exactly once. By then the link either has a session, or has the error refused and has
+// been removed from its job.
+//
+// dial, ask, liveNode and linkTo run without the lock, and may block.
+type peerLinks struct {
+	*shared
+	loop    *eventLoop
+	storage *storeDriver
+	jobs    *jobTable
+
+	spillback excessForwarder
+	sessions  sessionReader
+
+	unavailable map[id.Node]string     // the peers that cannot be reached or refuse links, with the reason
+	bulk        map[id.Node]bulkClient // the clients for the nodes that other nodes have named as sources of values
+}
+
+// bulkClient reads values from a node to which there may be no link. It closes its connections while it is not used.
+type bulkClient struct {
+	address string
+	client  *transfer.Client
+}
+
+// excessForwarder is notified when a job has a new link. It is called under the lock.
+type excessForwarder interface {
+	// forwardAllExcess forwards the job's tasks for which this node has no capacity.
+	forwardAllExcess(j *job)
+}
+
+// sessionReader reads the frames of a link that this node has opened.
+type sessionReader interface {
+	// serve handles frames until the session ends. It is called without the lock, on a background goroutine.
+	serve(s *session)
+}
+
+// dialTimeout is how long it may take to connect to a peer and receive its Welcome.
+const dialTimeout = 15 * time.Second
+
+// connect starts to open a link for a job, and returns the link at once. hint is the number of tasks for which the peer is known to have
+// capacity.
+func (pl *peerLinks) connect(j *job, node id.Node, address string, hint uint32) *link {
+	l := newLink(node, j)
+	l.address = address
+	l.init(l, hint)
+	j.links = append(j.links, l)
+	hello := pl.describeJob(j)
+	describeDriverNode(hello, l, driverNode{pl.id, pl.cfg.NetworkAddress})
+	if pl.cfg.HeartbeatInterval > 0 {
+		l.id = make([]byte, 16)
+		_, _ = rand.Read(l.id) // Read never returns an error.
+		hello.LinkId = l.id
+	}
+	opened := pl.loop.goBackground(func() {
+		hello.ExecutableHash = j.code.digest()
+		s, err := pl.dial(l, hello)
+		if err == nil {
+			pl.sessions.serve(s)
+			return
+		}
+		pl.loop.locked(func() {
+			j.unlink(l)
+			l.refused = err
+			close(l.opened)
+			pl.backOff(j, node)
+			j.noteRefusal(node, err)
+			if !pl.loop.closing() && !j.Ended() && !l.replacesDriverLink { // The driver's node refuses such a link whenever the job has ended.
+				pl.noteReachability(l, err)
+			}
+		})
+	})
+	if !opened {
+		j.unlink(l)
+		l.refused = errShutdown
+		close(l.opened)
+	}
+	return l
+}
+
+// noteRefusal records whether a peer has refused a link because it can never start the job's workers. err is the result of the attempt.
+func (j *job) noteRefusal(node id.Node, err error) {
+	s := &j.spillback.selection
+	delete(s.refusedJob, node)
+	if r, ok := errors.AsType[*refusal](err); ok && r.value.GetKind() == mobulav1.ErrorKind_ERROR_KIND_WORKER_START {
+		if s.refusedJob == nil {
+			s.refusedJob = make(map[id.Node]*mobulav1.ErrorValue)
+		}
+		r.value.Execution = mobulav1.Execution_EXECUTION_NOT_EXECUTED
+		s.refusedJob[node] = r.value
+	}
+}
+
+// noteReachability records the result of an attempt to connect to a peer. It logs only changes, because a job tries again every second.
+func (pl *peerLinks) noteReachability(l *link, err error) {
+	why := ""
+	if r, ok := errors.AsType[*refusal](err); ok {
+		why = r.value.GetMessage()
+	} else if err != nil {
+		why = "it cannot be reached" // The error itself contains ports and times, which change with each attempt.
+	}
+	if pl.unavailable[l.node] == why {
+		return
+	}
+	if why == "" {
+		delete(pl.unavailable, l.node)
+		pl.log.Warn("a peer is available again", "node", l.node)
+		return
+	}
+	pl.unavailable[l.node] = why
+	pl.log.Warn("a peer is unavailable; retrying until it is declared dead", "node", l.node, "address", l.address, "job", l.job.id, "error", err)
+}
+
+// describeJob returns the Hello that tells a peer how to start workers for a job.
+func (pl *peerLinks) describeJob(j *job) *mobulav1.Hello {
+	h := &mobulav1.Hello{
+		ProtocolVersion: wire.ProtocolVersion, Build: pl.cfg.Build, Role: mobulav1.Role_ROLE_NODE, Pid: int32(pl.cfg.PID), Language: j.language,
+		Program: j.program, Namespace: j.namespace, WorkerArgs: j.workers.args, WorkingDir: j.workers.driverDir, WorkerEnv: j.workers.env,
+		WantsLogs: j.driver != nil && j.driver.wantsLogs, ReadsFiles: true, Unpins: true, Locates: true,
+		JobId: j.id[:], Address: pl.cfg.NetworkAddress, SendsExecutable: j.code.executable != nil || j.code.path != "",
+	}
+	for name, fingerprint := range j.code.functions {
+		h.Functions = append(h.Functions, &mobulav1.FunctionInfo{Name: name, Fingerprint: fingerprint})
+	}
+	return h
+}
+
+// dial connects to the peer of a link, and opens the link's session.
+func (pl *peerLinks) dial(l *link, hello *mobulav1.Hello) (*session, error) {
+	ctx, cancel := context.WithTimeout(pl.ctx, dialTimeout)
+	defer cancel()
+	nc, err := pl.cfg.Network.Dial(ctx, l.node, l.address, ProtocolSession)
+	if err != nil {
+		return nil, err
+	}
+	conn := wire.NewConn(nc, 0)
+	stop := context.AfterFunc(ctx, func() { conn.Fail(context.Cause(ctx)) })
+	w, err := greet(conn, hello)
+	if err == nil && !stop() {
+		err = context.Cause(ctx)
+	}
+	if err != nil {
+		stop()
+		_ = conn.Close() // The caller needs err, not the error of Close.
+		return nil, err
+	}
+	s := new(session)
+	s.begin(conn)
+	pl.loop.beginEvent()
+	defer pl.loop.unlock()
+	if pl.loop.closing() || l.job.Ended() {
+		_ = conn.Close() // No work has been sent, so an error does not matter.
+		return nil, errShutdown
+	}
+	pl.attach(s, l, l.job)
+	pl.noteReachability(l, nil)
+	l.job.noteRefusal(l.node, nil)
+	l.mayBytes, l.mayCount, l.locates = w.GetCreditBytes(), w.GetCreditCount(), w.GetLocates()
+	l.fenceable = w.GetFences()
+	pl.spillback.forwardAllExcess(l.job)
+	pl.loop.flushEvent()
+	return s, nil
+}
+
+// greet sends the Hello, and returns the peer's Welcome or its refusal.
+func greet(conn *wire.Conn, hello *mobulav1.Hello) (*mobulav1.Welcome, error) {
+	if err := conn.Send(mobulav1.FrameKind_FRAME_KIND_HELLO, hello); err != nil {
+		return nil, err
+	}
+	if err := conn.Flush(); err != nil {
+		return nil, err
+	}
+	kind, payload, err := conn.ReadFrame()
+	if err != nil {
+		return nil, fmt.Errorf("read welcome: %w", err)
+	}
+	switch kind {
+	case mobulav1.FrameKind_FRAME_KIND_WELCOME:
+		w := new(mobulav1.Welcome)
+		err := w.UnmarshalVT(payload)
+		return w, err
+	case mobulav1.FrameKind_FRAME_KIND_REFUSED:
+		r := new(mobulav1.Refused)
+		if err := r.UnmarshalVT(payload); err != nil {
+			return nil, err
+		}
+		return nil, &refusal{value: r.GetError()}
+	default:
+		return nil, &wire.ProtocolError{Reason: fmt.Sprintf("expected Welcome, got %v", kind)}
+	}
+}
+
+// attach opens a link, with s as its session.
+func (pl *peerLinks) attach(s *session, l *link, j *job) {
+	s.link, s.job, l.session, l.job = l, j, s, j
+	s.readsFiles, s.unpins, s.flow.mayPushBytes = true, true, 1<<62
+	s.flow.grantedBytes, s.flow.grantedCount = creditWindow, creditCount
+	l.bytes = pl.transferClient(l.node, l.address)
+	close(l.opened)
+	pl.storage.openSession(s)
+}
+
+// mayHaveRecords reports whether this node should look for lineage records if the peer of a link is lost. l may be nil.
+func (pl *peerLinks) mayHaveRecords(l *link) bool {
+	return l != nil && l.gaveRefs && l != l.job.driverLink && !l.job.Ended() && !pl.loop.closing()
+}
+
+// backOff makes a job avoid a node for the duration of nodeBackoff.
+func (pl *peerLinks) backOff(j *job, node id.Node) {
+	if j.spillback.selection.unavailableUntil == nil {
+		j.spillback.selection.unavailableUntil = make(map[id.Node]int64)
+	}
+	maps.DeleteFunc(j.spillback.selection.unavailableUntil, func(_ id.Node, until int64) bool { return until < pl.loop.now() })
+	j.spillback.selection.unavailableUntil[node] = pl.loop.now() + int64(nodeBackoff)
+}
+
+// bulkClient returns the client that reads values from a node.
+func (pl *peerLinks) bulkClient(node id.Node, address string) *transfer.Client {
+	if c, ok := pl.bulk[node]; ok && c.address == address {
+		return c.client
+	}
+	pl.dropBulkClient(node)
+	c := pl.transferClient(node, address)
+	pl.bulk[node] = bulkClient{address: address, client: c}
+	return c
+}
+
+// dropBulkClient closes the client for a node, which fails the pulls that read from it.
+func (pl *peerLinks) dropBulkClient(node id.Node) {
+	if c, ok := pl.bulk[node]; ok && pl.loop.goBackground(func() { _ = c.client.Close() }) { // Close never fails.
+		delete(pl.bulk, node)
+	}
+}
+
+// closeBulkClients closes all those clients. It is called without the lock, after all pulls have ended.
+func (pl *peerLinks) closeBulkClients() {
+	pl.loop.lock()
+	clients := maps.Clone(pl.bulk)
+	pl.loop.unlock()
+	for _, c := range clients {
+		_ = c.client.Close() // Close never fails.
+	}
+}
+
+// closeLinksTo closes all links to a node that has been declared dead.
+func (pl *peerLinks) closeLinksTo(r *mobulav1.NodeRecord) {
+	node, err := id.FromBytes[id.Node](r.GetRef().GetNodeId())
+	if err != nil {
+		return
+	}
+	delete(pl.unavailable, node)
+	pl.dropBulkClient(node)
+	for _, j := range pl.jobs.all() {
+		for _, l := range j.links {
+			if l.node == node && l.session != nil {
+				l.session.conn.Fail(fmt.Errorf("it was declared dead: %s", r.GetCause().GetMessage()))
+			}
+		}
+	}
+}

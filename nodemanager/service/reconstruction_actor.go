@@ -1,0 +1,84 @@
+package service
+
+import (
+	"crypto/rand"
+	"fmt"
+	"slices"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
+)
+
+// An actor that stopped when its last handle was dropped may have left results on another node. If those results are lost and the actor
+// had a restart left, its constructor runs again for a replacement actor. The replacement has a new id, repeats the calls, and stops when
+// they have finished.
+
+// repeatCalls submits the reconstructions of calls to their actor, or to a replacement actor.
+func (rs *reconstructor) repeatCalls(a *actor, runs []*task) {
+	callee := a
+	if !a.callable() {
+		s := rs.loop.internalSession(a.job)
+		defer rs.dir.SessionGone(s.id)
+		callee = rs.createReplacement(s, a)
+	}
+	if callee == nil {
+		for _, t := range runs {
+			rs.tasks.fail(t, unknownActor(a.id))
+		}
+		return
+	}
+	calls := make([]*lifecycle.Task, len(runs))
+	for i, t := range runs {
+		if callee != a {
+			t.tmpl.job.refund(len(t.raw))
+			t.raw = appendToSpec(t.raw, &mobulav1.Submit{ActorId: callee.id[:]})
+			t.tmpl.job.charge(len(t.raw))
+		}
+		rs.dir.Retain(callee.handle) // a call holds its actor until the call has finished
+		calls[i] = &t.Task
+	}
+	rs.lifecycle.ResubmitCalls(&callee.Actor, calls, rs.loop.now())
+	rs.loop.applyLifecycleEffects()
+}
+
+// createReplacement creates a replacement actor, whose handle the internal session s holds. It returns nil if that is not possible.
+func (rs *reconstructor) createReplacement(s *session, a *actor) *actor {
+	if !a.reconstructible() {
+		return nil
+	}
+	var aid id.Actor
+	_, _ = rand.Read(aid[:]) // never fails: crypto/rand crashes the process instead
+	spec, _, _ := a.restartSpec()
+	replacement := rs.tasks.resubmit(s, a.tmpl, appendToSpec(spec, &mobulav1.Submit{TaskId: aid[:]}), 1).actor()
+	if replacement == nil || replacement.State() == lifecycle.Dead {
+		return nil
+	}
+	return replacement
+}
+
+// callable reports whether an actor can take calls: it is not dead, and it is not about to stop because it has no handles.
+func (a *actor) callable() bool { return a.State() != lifecycle.Dead && a.handle.Live() }
+
+// reconstructible reports whether an actor that takes no more calls may be replaced. A named actor may not, because another actor may
+// have the name by now.
+func (a *actor) reconstructible() bool {
+	return a.spec.raw != nil && a.MayRestart() && a.name == "" && !a.killed && !a.handle.Live() && !a.creation.forwardedHere()
+}
+
+// whyNotReconstructed returns the hint for a lost result of a call that is not repeated.
+func (a *actor) whyNotReconstructed(t *task) string {
+	switch {
+	case t.MaxRetries() == 0:
+		return fmt.Sprintf("%s runs at most once; set max_task_retries to repeat the call when its result is lost", t.tmpl.name)
+	case a.State() == lifecycle.Dead && a.Unreachable():
+		return fmt.Sprintf("%s cannot be called again because its actor is dead; keep a handle to the actor for as long as its results are needed", t.tmpl.name)
+	case a.State() == lifecycle.Dead:
+		return fmt.Sprintf("%s cannot be called again because its actor is dead; set max_restarts to restart the actor on another node", t.tmpl.name)
+	default:
+		return "call the method again"
+	}
+}
+
+// appendToSpec returns a copy of a spec with m appended. In protobuf, that replaces singular fields and extends repeated fields.
+func appendToSpec(spec []byte, m *mobulav1.Submit) []byte { return slices.Concat(spec, mustEncode(m)) }

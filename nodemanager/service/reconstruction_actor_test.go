@@ -1,0 +1,127 @@
+package service
+
+import (
+	"strings"
+	"testing"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/errorvalue"
+)
+
+// keeping runs two calls of an actor on the second node, which stores their results, and returns the calls. The second call takes the first result as its argument.
+func keeping(t *testing.T, d *peer, there *world, actor, method []func(*mobulav1.Template)) (made call, calls [2]call) {
+	t.Helper()
+	made = d.submit(d.template(anActor, append(actor, options(farActor))...))
+	far := there.worker()
+	far.done(far.executes(made), "made")
+	d.result(made, 0)
+	m := d.template(aMethod, method...)
+	calls[0] = d.submit(m, on(made))
+	e := far.executes(calls[0])
+	g := far.room(1 << 20)
+	far.send(&mobulav1.Done{Handle: e.GetHandle(), RunNs: 1, Results: [][]byte{stored(g, 0)}})
+	d.result(calls[0], 0)
+	calls[1] = d.submit(m, on(made), refs(calls[0].object(0)))
+	far.shown(g)
+	far.send(&mobulav1.Done{Handle: far.executes(calls[1]).GetHandle(), RunNs: 1, Results: [][]byte{stored(g, 4096)}})
+	d.result(calls[1], 0)
+	return made, calls
+}
+
+func TestLostResultsOfCallsAreReconstructedByTheNextIncarnation(t *testing.T) {
+	t.Parallel()
+	always := new(int32(-1))
+	for name, options := range map[string]struct{ actor, method []func(*mobulav1.Template) }{
+		"by the option of the actor":  {actor: []func(*mobulav1.Template){options(func(o *mobulav1.Options) { o.MaxRestarts, o.MaxTaskRetries = always, always })}},
+		"by the option of the method": {[]func(*mobulav1.Template){restarts(1)}, []func(*mobulav1.Template){options(func(o *mobulav1.Options) { o.MaxTaskRetries = always })}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			here, there := openTwo(t, onlyThere)
+			d := here.driver()
+			actor, calls := keeping(t, d, there, options.actor, options.method)
+			there.cut()
+			here.alone()
+			d.get(calls[1].object(0))
+			far := there.worker()
+			far.done(far.executes(actor), "second run")
+			far.done(far.executes(calls[0]), "first")
+			e := far.executes(calls[1])
+			if got := text(e.GetResolved()[0].GetValue()); got != "first" {
+				t.Errorf("its argument is %q", got)
+			}
+			far.done(e, "second")
+			if got := d.answer(calls[1].object(0)); got != "second" {
+				t.Errorf("the driver has %q", got)
+			}
+			d.release(actor.object(0), calls[0].object(0), calls[1].object(0))
+			await(t, func() string {
+				if here.objects() != 0 {
+					return "objects are left"
+				}
+				return ""
+			})
+			d.goodbye()
+			here.quiescent()
+			there.quiescent()
+		})
+	}
+}
+
+func TestALostResultOfACallThatIsNotReconstructedSaysWhy(t *testing.T) {
+	t.Parallel()
+	always := options(func(o *mobulav1.Options) { o.MaxTaskRetries = new(int32(-1)) })
+	for name, c := range map[string]struct {
+		actor []func(*mobulav1.Template)
+		drops bool
+		hint  string
+	}{
+		"it runs once":        {[]func(*mobulav1.Template){restarts(1)}, false, "max_task_retries"},
+		"its actor is dead":   {[]func(*mobulav1.Template){always}, false, "max_restarts"},
+		"its actor had ended": {[]func(*mobulav1.Template){always}, true, "keep a handle"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			here, there := openTwo(t, onlyThere)
+			d := here.driver()
+			actor, calls := keeping(t, d, there, c.actor, nil)
+			if c.drops {
+				d.release(actor.object(0))
+				d.silence()
+			}
+			there.cut()
+			here.alone()
+			d.get(calls[0].object(0))
+			r := expect[*mobulav1.Result](d)
+			if e := errorvalue.Decode(r.GetValue()); e.GetKind() != mobulav1.ErrorKind_ERROR_KIND_OBJECT_LOST || !strings.Contains(e.GetHint(), c.hint) {
+				t.Errorf("%v", e)
+			}
+			d.goodbye()
+			here.quiescent()
+			there.quiescent()
+		})
+	}
+}
+
+func TestLostResultsOfADeadActorAreReconstructedByAReplacement(t *testing.T) {
+	t.Parallel()
+	here, there := openTwo(t, onlyThere)
+	d := here.driver()
+	actor, calls := keeping(t, d, there, []func(*mobulav1.Template){restarts(1), options(func(o *mobulav1.Options) { o.MaxTaskRetries = new(int32(1)) })}, nil)
+	d.release(actor.object(0))
+	d.silence()
+	there.cut()
+	here.alone()
+	d.get(calls[1].object(0))
+	far := there.worker()
+	far.done(far.execute(), "the replacement")
+	far.done(far.executes(calls[0]), "first")
+	far.done(far.executes(calls[1]), "second")
+	if got := d.answer(calls[1].object(0)); got != "second" {
+		t.Errorf("the driver has %q", got)
+	}
+	expect[*mobulav1.ActorGone](far)
+	d.goodbye()
+	here.quiescent()
+	there.quiescent()
+}

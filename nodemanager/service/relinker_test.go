@@ -1,0 +1,268 @@
+package service
+
+import (
+	"errors"
+	"testing"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/ownership"
+)
+
+// relay is a job that has reached a third node through a task on an intermediate node.
+type relay struct {
+	origin, middle, third *world
+	unreached             *world // The job has not reached this node.
+	driver, outer, inner  *peer
+	nested                *mobulav1.Execute // The task that the intermediate node has sent to the third node. It is still running.
+}
+
+var relayNodes = map[string]id.Node{"origin": {1}, "middle": {2}, "third": {3}, "unreached": {4}}
+
+// openRelay starts the nodes. Each has a resource of its own name. beforeNesting may change the job at the intermediate node.
+func openRelay(t *testing.T, beforeNesting func(*job)) *relay {
+	t.Helper()
+	e := &fakeNetwork{t: t, nodes: make(map[id.Node]*Node)}
+	start := func(name string) *world {
+		w := open(t, func(c *Config) {
+			c.NodeID, c.Network, c.Resources.Custom[name] = relayNodes[name], port{e, relayNodes[name]}, 4*unit
+		})
+		e.nodes[w.n.id], w.control.alone, w.control.others = w.n, relayNodes, []id.Node{{1}, {2}, {3}}
+		return w
+	}
+	r := &relay{origin: start("origin"), middle: start("middle"), third: start("third"), unreached: start("unreached")}
+	r.origin.control.lineage = r.third.control.lineage
+	r.driver = r.origin.driver()
+	outer := r.driver.submit(r.driver.template(aFunction, only("middle"), noRetries))
+	r.outer = r.middle.worker()
+	r.outer.executes(outer)
+	if beforeNesting != nil {
+		r.middle.locked(func(n *Node) {
+			for _, j := range n.jobs.byID {
+				beforeNesting(j)
+			}
+		})
+	}
+	inner := r.outer.submit(r.outer.template(aFunction, only("third")))
+	r.inner = r.third.worker()
+	r.nested = r.inner.executes(inner)
+	r.driver.release(outer.object(0))
+	return r
+}
+
+var noRetries = options(func(o *mobulav1.Options) { o.MaxRetries = new(int32) })
+
+// loseMiddle loses the intermediate node, and waits until the third node has a driver link to the driver's node.
+func (r *relay) loseMiddle(lose func(*world)) {
+	r.third.t.Helper()
+	lose(r.middle)
+	await(r.third.t, func() (why string) {
+		r.third.locked(func(n *Node) {
+			if len(n.jobs.byID) == 0 {
+				why = "the job has ended on the third node"
+			}
+			for _, j := range n.jobs.byID {
+				if j.driverLink.node != r.origin.n.id {
+					why = "the driver link still leads to the lost node"
+				}
+			}
+		})
+		return why
+	})
+}
+
+// resultOf returns the result of a call of the driver. It skips the outcome of the task on the lost node.
+func (r *relay) resultOf(c call) string {
+	r.driver.t.Helper()
+	for {
+		if got := expect[*mobulav1.Result](r.driver); got.GetSequence() == c.GetSequence() {
+			return text(got.GetValue())
+		}
+	}
+}
+
+var waysToLoseANode = map[string]func(*world){"its connections break": (*world).cut, "it shuts down": (*world).close}
+
+func TestWorkOfTheDriverSurvivesTheNodeThatBroughtTheJob(t *testing.T) {
+	t.Parallel()
+	for name, lose := range waysToLoseANode {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			r := openRelay(t, nil)
+			d := r.driver
+			actor := d.submit(d.template(anActor, only("third")))
+			host := r.third.worker()
+			host.done(host.executes(actor), "made")
+			r.resultOf(actor)
+			task := d.submit(d.template(aFunction, only("third"), noRetries))
+			worker := r.inner
+			running := worker.executes(task)
+
+			r.loseMiddle(lose)
+			worker.done(running, "finished")
+			if got := r.resultOf(task); got != "finished" {
+				t.Errorf("the running task gives %q", got)
+			}
+			called := d.submit(d.template(aMethod), on(actor))
+			host.done(host.executes(called), "called")
+			if got := r.resultOf(called); got != "called" {
+				t.Errorf("the actor gives %q", got)
+			}
+			d.goodbye()
+			r.third.quiescent()
+			r.origin.quiescent()
+		})
+	}
+}
+
+func TestWorkOfTheLostNodeStopsThoughTheJobGoesOn(t *testing.T) {
+	t.Parallel()
+	r := openRelay(t, nil)
+	actor := r.outer.submit(r.outer.template(anActor, only("third")))
+	host := r.third.worker()
+	host.done(host.executes(actor), "made")
+	host.executes(r.outer.submit(r.outer.template(aMethod), on(actor))) // The call keeps the actor referenced.
+	var bundle *placementGroup
+	r.third.locked(func(n *Node) {
+		for _, j := range n.jobs.byID {
+			q := &mobulav1.CreatePlacementGroup{
+				PlacementGroupId: make([]byte, 16), Strategy: mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_PACK,
+				Bundles: []*mobulav1.Bundle{{Resources: map[string]int64{"third": unit}}},
+			}
+			if e := n.groups.create(j.driverLink.session, q); e != nil {
+				t.Error(e)
+			}
+			bundle = n.groups.byID[[16]byte{}]
+		}
+	})
+
+	r.loseMiddle((*world).cut)
+	if got := expect[*mobulav1.CancelTask](r.inner); got.GetHandle() != r.nested.GetHandle() {
+		t.Errorf("the nested task is not cancelled: %v", got)
+	}
+	expect[*mobulav1.ActorGone](host)
+	r.third.locked(func(*Node) {
+		if !bundle.removed {
+			t.Error("the bundle of the lost node is still reserved")
+		}
+	})
+	r.driver.goodbye()
+	r.third.quiescent()
+}
+
+func TestJobEndsOnTheThirdNodeWithItsDriver(t *testing.T) {
+	t.Parallel()
+	for ending, end := range map[string]func(*relay){
+		"the driver exits":          func(r *relay) { r.driver.goodbye() },
+		"the driver's node is lost": func(r *relay) { r.origin.close() },
+	} {
+		for state, prepare := range map[string]func(*relay){
+			"through the intermediate node": func(*relay) {},
+			"after that node was lost":      func(r *relay) { r.loseMiddle((*world).cut) },
+			"with a direct link too": func(r *relay) {
+				task := r.driver.submit(r.driver.template(aFunction, only("third")))
+				r.inner.executes(task)
+			},
+		} {
+			t.Run(ending+" "+state, func(t *testing.T) {
+				t.Parallel()
+				r := openRelay(t, nil)
+				prepare(r)
+				end(r)
+				r.third.quiescent()
+				r.middle.quiescent()
+				if ending == "the driver exits" {
+					r.origin.quiescent()
+				}
+			})
+		}
+	}
+}
+
+// Other nodes may bring a job back to its driver's node before they hear that the driver has exited. The job is then a remote job there too.
+func TestJobEndsThoughItCameBackToTheNodeOfItsDriver(t *testing.T) {
+	t.Parallel()
+	for name, lost := range map[string]string{"that node does not link to itself": "unreached", "other nodes do not use it for their driver link": "third"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			former := relayNodes["unreached"]
+			r := openRelay(t, func(j *job) { j.driverNode = driverNode{node: former} })
+			for _, w := range []*world{r.middle, r.third} {
+				var l *link
+				w.locked(func(n *Node) {
+					for _, j := range n.jobs.byID {
+						l = n.peers.connect(j, former, "", 0)
+					}
+				})
+				if <-l.opened; l.refused != nil {
+					t.Fatal(l.refused)
+				}
+			}
+			w := map[string]*world{"unreached": r.unreached, "third": r.third}[lost]
+			w.locked(func(n *Node) {
+				for _, j := range n.jobs.byID {
+					j.driverLink.session.conn.Fail(errors.New("the driver link breaks"))
+				}
+			})
+			await(t, func() (why string) {
+				w.locked(func(n *Node) {
+					if len(n.jobs.byID) > 0 {
+						why = "the job has a driver link that does not lead to a driver"
+					}
+				})
+				return why
+			})
+		})
+	}
+}
+
+// An earlier version does not name the driver's node.
+func TestJobEndsWithItsDriverLinkIfTheNodeOfTheDriverIsUnknown(t *testing.T) {
+	t.Parallel()
+	r := openRelay(t, func(j *job) { j.driverNode = driverNode{} })
+	r.middle.cut()
+	r.third.quiescent()
+}
+
+func TestTaskOnTheThirdNodeCanUseTheNodeOfTheDriver(t *testing.T) {
+	t.Parallel()
+	r := openRelay(t, nil)
+	back := r.inner.submit(r.inner.template(aFunction, only("origin")))
+	worker := r.origin.worker()
+	worker.done(worker.executes(back), "from the driver's node")
+	if got := r.inner.result(back, 0); got != "from the driver's node" {
+		t.Errorf("the result is %q", got)
+	}
+}
+
+func TestNodeOfTheDriverTakesOverFromTheThirdNodeAfterTheRelink(t *testing.T) {
+	t.Parallel()
+	r := openRelay(t, nil)
+	task := r.driver.submit(r.driver.template(aFunction, only("third")))
+	worker := r.inner
+	running := worker.executes(task)
+	put := worker.put(value("kept"))
+	await(t, func() (why string) { // The lineage record is first written for the intermediate node.
+		r.third.locked(func(n *Node) {
+			if o := n.dir.Lookup(put); o == nil {
+				why = "the value has not arrived"
+			} else {
+				n.lineageRecords.persist(jobOf(o).driverLink, []*ownership.Object{o})
+			}
+		})
+		return why
+	})
+	r.loseMiddle((*world).cut)
+	worker.send(&mobulav1.Done{Handle: running.GetHandle(), RunNs: 1, Results: [][]byte{value("refs", put)}})
+	r.resultOf(task)
+	r.third.cut()
+	r.driver.get(put)
+	for {
+		if got := expect[*mobulav1.Result](r.driver); string(got.GetObjectId()) == string(put[:]) {
+			if text(got.GetValue()) != "kept" {
+				t.Errorf("the value is %q", text(got.GetValue()))
+			}
+			return
+		}
+	}
+}

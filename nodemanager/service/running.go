@@ -1,0 +1,59 @@
+package service
+
+import "math"
+
+// runningTasks gives a handle to each task that a worker has, so that the worker's frames find their task without a map.
+//
+// The lower half of a handle is the index of a slot, and the upper half counts the uses of that slot. So a handle is never valid twice,
+// and a late frame for an abandoned task finds nothing.
+type runningTasks struct {
+	table []handleSlot
+	free  []uint32 // the indexes of the empty slots
+}
+
+// handleSlot is what the node notes about a task while a worker has it.
+type handleSlot struct {
+	task       *task // nil if the slot is empty
+	use        uint32
+	argsPinned bool // the task's stored arguments are pinned, and cannot be spilled
+}
+
+// add returns a new handle for a task.
+func (rt *runningTasks) add(t *task) uint64 {
+	var i uint32
+	if n := len(rt.free); n > 0 {
+		i, rt.free = rt.free[n-1], rt.free[:n-1]
+	} else {
+		i = uint32(len(rt.table))
+		rt.table = append(rt.table, handleSlot{})
+	}
+	s := &rt.table[i]
+	s.task = t
+	s.use++
+	return uint64(s.use)<<32 | uint64(i)
+}
+
+// get returns the task with that handle, or nil if the handle is not valid.
+func (rt *runningTasks) get(handle uint64) *task {
+	i := uint32(handle & math.MaxUint32)
+	if int(i) >= len(rt.table) || uint64(rt.table[i].use) != handle>>32 {
+		return nil
+	}
+	return rt.table[i].task
+}
+
+// slot returns the slot of a valid handle.
+func (rt *runningTasks) slot(handle uint64) *handleSlot { return &rt.table[uint32(handle)] }
+
+// remove makes a valid handle invalid.
+func (rt *runningTasks) remove(handle uint64) {
+	i := uint32(handle)
+	rt.table[i].task, rt.table[i].argsPinned = nil, false
+	rt.free = append(rt.free, i)
+}
+
+// slots returns all slots, including the empty ones. The caller must not change them.
+func (rt *runningTasks) slots() []handleSlot { return rt.table }
+
+// count returns the number of tasks that workers have.
+func (rt *runningTasks) count() int { return len(rt.table) - len(rt.free) }

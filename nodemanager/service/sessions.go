@@ -1,0 +1,405 @@
+package service
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/subtle"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/peercred"
+	"github.com/mobula-dev/mobula/internal/wire"
+	"github.com/mobula-dev/mobula/nodemanager/artifact"
+	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
+	"github.com/mobula-dev/mobula/nodemanager/workerpool"
+)
+
+// helloTimeout is how long a client may take to send Hello.
+const helloTimeout = 5 * time.Second
+
+// sessionServer opens and reads the sessions of drivers, workers and peers. It checks each client's Hello, attaches the session to a job, and
+// then passes the session's frames to Node until the connection closes.
+//
+// Invariants:
+//   - No frame is handled before admit has authenticated the client.
+//   - sessionEnded is called exactly once for every session that was opened.
+//
+// The methods that read from a connection run without the lock, on the session's own goroutine.
+type sessionServer struct {
+	*shared
+	loop      *eventLoop
+	artifacts *artifact.Cache
+	storage   *storeDriver
+	jobs      *jobTable
+	workers   *workerTable
+	output    *workerOutput
+	peers     *peerLinks
+
+	applyEffects func()
+	frames       func(s *session) error
+	sessionEnded func(s *session, err error)
+}
+
+// refusal is an error that is sent to the client whose session is refused.
+type refusal struct{ value *mobulav1.ErrorValue }
+
+// Error implements error.
+func (r *refusal) Error() string { return r.value.GetMessage() }
+
+// refuse returns a refusal.
+func refuse(kind mobulav1.ErrorKind, hint, format string, args ...any) error {
+	return &refusal{value: &mobulav1.ErrorValue{Kind: kind, Message: fmt.Sprintf(format, args...), Hint: hint}}
+}
+
+// receive reads Hello from a connection, answers it, and serves the session until it closes. The fields of s say who the client must be.
+func (ss *sessionServer) receive(nc net.Conn, s *session) error {
+	conn := wire.NewConn(nc, 0)
+	s.begin(conn)
+	stop := context.AfterFunc(ss.ctx, func() { conn.Fail(context.Canceled) })
+	defer stop()
+	err := ss.hello(s)
+	if r, ok := errors.AsType[*refusal](err); ok {
+		if conn.Send(mobulav1.FrameKind_FRAME_KIND_REFUSED, &mobulav1.Refused{Error: r.value}) == nil {
+			err = errors.Join(err, conn.Flush())
+		}
+	}
+	if err != nil {
+		conn.DropFiles()
+		_ = conn.Close() // The refusal is the error that matters.
+		return err
+	}
+	ss.serve(s)
+	return nil
+}
+
+// hello reads and checks the first frame, and opens the session.
+func (ss *sessionServer) hello(s *session) error {
+	timer := time.AfterFunc(helloTimeout, func() { s.conn.Fail(errors.New("no hello within 5 s")) })
+	kind, payload, err := s.conn.ReadFrame()
+	timer.Stop()
+	if err != nil {
+		return fmt.Errorf("read hello: %w", err)
+	}
+	if kind != mobulav1.FrameKind_FRAME_KIND_HELLO {
+		return &wire.ProtocolError{Reason: fmt.Sprintf("expected Hello, got %v", kind)}
+	}
+	h := new(mobulav1.Hello)
+	if err := h.UnmarshalVT(payload); err != nil {
+		return &wire.ProtocolError{Reason: "hello: " + err.Error()}
+	}
+	var executable *os.File
+	if h.GetHasExecutable() {
+		if executable, err = s.conn.TakeFile(); err != nil {
+			return err
+		}
+	}
+	if err := ss.admit(s, h); err != nil {
+		return err
+	}
+	if h.GetSendsExecutable() && s.link != nil {
+		if executable, err = ss.artifacts.FetchProgram(ss.ctx, s.link.node, h); err != nil {
+			if errors.Is(err, artifact.ErrNotStored) {
+				return refuse(mobulav1.ErrorKind_ERROR_KIND_WORKER_START, "", "the program %s is missing: %v", h.GetProgram(), err)
+			}
+			return refuse(mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE, "", "the job's program could not be fetched: %v", err)
+		}
+	}
+	s.pid, s.wantsLogs, s.flow.mayPushBytes = h.GetPid(), h.GetWantsLogs(), h.GetResultCreditBytes()
+	s.readsFiles, s.unpins = h.GetReadsFiles(), h.GetUnpins()
+	ss.loop.beginEvent()
+	defer ss.loop.unlock()
+	if ss.loop.closing() {
+		return refuse(mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE, "", "the node is shutting down")
+	}
+	switch {
+	case s.worker != nil:
+		err = ss.openWorker(s, h)
+	case s.link != nil:
+		err = ss.openRemoteJob(s, h, executable)
+	default:
+		err = ss.openDriver(s, h, executable)
+	}
+	if err != nil {
+		return err
+	}
+	ss.welcome(s)
+	ss.loop.flushEvent()
+	return nil
+}
+
+// admit authenticates a client.
+func (ss *sessionServer) admit(s *session, h *mobulav1.Hello) error {
+	if h.GetProtocolVersion() != wire.ProtocolVersion {
+		return refuse(mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, "build the program with the node's version of Mobula",
+			"the client speaks protocol %d (build %s), the node %d (build %s)", h.GetProtocolVersion(), h.GetBuild(), wire.ProtocolVersion, ss.cfg.Build)
+	}
+	if s.link != nil && h.GetRole() == mobulav1.Role_ROLE_NODE {
+		return nil // The peer's certificate has authenticated it.
+	}
+	if err := SamePeer(s.conn.NetConn()); err != nil {
+		return refuse(mobulav1.ErrorKind_ERROR_KIND_PERMISSION_DENIED, "run the program as the user who started the node", "%v", err)
+	}
+	var want []byte
+	switch {
+	case s.worker != nil && h.GetRole() == mobulav1.Role_ROLE_WORKER:
+		secret := s.worker.process.Secret()
+		want = secret[:]
+	case s.owner && h.GetRole() == mobulav1.Role_ROLE_DRIVER:
+		return nil // The driver holds the other end of the connection that the node inherited.
+	case s.worker == nil && s.link == nil && h.GetRole() == mobulav1.Role_ROLE_DRIVER:
+		want = ss.cfg.Secret
+	default:
+		return refuse(mobulav1.ErrorKind_ERROR_KIND_PERMISSION_DENIED, "", "role %v is not for this connection", h.GetRole())
+	}
+	if len(want) == 0 || subtle.ConstantTimeCompare(want, h.GetSecret()) != 1 {
+		return refuse(mobulav1.ErrorKind_ERROR_KIND_PERMISSION_DENIED, "use the address that mobula up printed", "the client's secret does not match the node's")
+	}
+	return nil
+}
+
+// openWorker attaches a session to its worker.
+func (ss *sessionServer) openWorker(s *session, h *mobulav1.Hello) error {
+	w := s.worker
+	if w.process.Orphaned() { // The worker sent its Hello just before it died.
+		return refuse(mobulav1.ErrorKind_ERROR_KIND_WORKER_START, "", "the worker cannot be used because %s", workerpool.CauseZygote)
+	}
+	if h.GetLanguage() != w.language {
+		err := refuse(mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, "", "a %v worker was started, and a %v worker came", w.language, h.GetLanguage())
+		ss.workers.startFailed(w.job, err)
+		w.refused = true
+		return err
+	}
+	served := w.language != mobulav1.Language_LANGUAGE_GO || w.job.language != w.language || w.job.workers.envs[w.sched.Env()][envExecutable] != "" // Such a worker looks up functions by name.
+	if stale := staleFunctions(w.job.code.functions, h.GetFunctions()); !served && len(stale) > 0 {
+		err := refuse(mobulav1.ErrorKind_ERROR_KIND_STALE_STUBS, "run go generate, build, and start the program again",
+			"the driver's stubs do not match what the worker serves: %s", strings.Join(stale, ", "))
+		ss.workers.startFailed(w.job, err)
+		w.refused = true
+		return err
+	}
+	s.job = w.job
+	w.session, w.ready = s, true
+	ss.storage.openSession(s)
+	ss.sched.WorkerStarted(w.sched, ss.loop.now())
+	return nil
+}
+
+// staleFunctions lists at most 20 functions that the driver's stubs call, and that the worker lacks or has with another signature.
+func staleFunctions(want map[string]uint64, have []*mobulav1.FunctionInfo) []string {
+	served := make(map[string]uint64, len(have))
+	for _, f := range have {
+		served[f.GetName()] = f.GetFingerprint()
+	}
+	var stale []string
+	for name, fingerprint := range want {
+		if got, ok := served[name]; !ok {
+			stale = append(stale, name+" (missing)")
+		} else if got != fingerprint {
+			stale = append(stale, name+" (signature changed)")
+		}
+	}
+	slices.Sort(stale)
+	const most = 20
+	if len(stale) > most {
+		stale = append(stale[:most], fmt.Sprintf("and %d more", len(stale)-most))
+	}
+	return stale
+}
+
+// openDriver starts a job for a driver's session.
+func (ss *sessionServer) openDriver(s *session, h *mobulav1.Hello, executable *os.File) error {
+	j, err := ss.jobs.create(h)
+	if err != nil {
+		return err
+	}
+	_, _ = rand.Read(j.id[:]) // Read never returns an error.
+	if j.namespace == "" {
+		j.namespace = "anonymous-" + j.id.String()[:12]
+	}
+	j.driver, j.code.executable, j.ownsNode = s, executable, s.owner && h.GetOwnsNode()
+	s.job = j
+	ss.jobs.add(j)
+	ss.storage.openSession(s)
+	ss.jobs.recordStart(j, h)
+	ss.workers.prestartFirst(j)
+	return nil
+}
+
+// welcome answers Hello.
+func (ss *sessionServer) welcome(s *session) {
+	var root [8]byte
+	_, _ = rand.Read(root[:]) // Read never returns an error.
+	s.flow.grantedBytes, s.flow.grantedCount = creditWindow, creditCount
+	ss.loop.send(s, mobulav1.FrameKind_FRAME_KIND_WELCOME, &mobulav1.Welcome{
+		NodeId: ss.id[:], SessionId: uint64(s.id), JobId: s.job.id[:], IdRoot: root[:], Build: ss.cfg.Build, Namespace: s.job.namespace,
+		Address: ss.cfg.Address, NodePid: int32(os.Getpid()), CreditBytes: creditWindow, CreditCount: creditCount, ItemCreditBytes: lifecycle.ItemWindow,
+		NetworkAddress: ss.cfg.NetworkAddress, ClusterId: ss.cfg.ClusterID, Locates: s.link != nil && s.link.locates,
+		Fences: s.link != nil && s.link.fenceable,
+		Limits: &mobulav1.Limits{
+			FrameBytes: wire.MaxPayload, InlineBytes: 100 << 10, NameBytes: uint32(ss.limits.name), Args: uint32(ss.limits.args),
+			Returns: ss.limits.returns, RefsPerValue: 40_000, JobBytes: ss.cfg.JobBytes, JobTasks: uint64(ss.cfg.JobTasks), StoreBytes: ss.cfg.StoreBytes,
+		},
+	})
+}
+
+// openRemoteJob attaches a peer's session to its job, and creates the job if it is new to this node.
+func (ss *sessionServer) openRemoteJob(s *session, h *mobulav1.Hello, executable *os.File) error {
+	l := s.link
+	jid, err := id.FromBytes[id.Job](h.GetJobId())
+	if err != nil {
+		return refuse(mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, "", "%v", err)
+	}
+	l.address, l.locates = h.GetAddress(), h.GetLocates()
+	l.id, l.fenceable = h.GetLinkId(), len(h.GetLinkId()) == 16 && ss.cfg.HeartbeatInterval > 0
+	l.init(l, 0)
+	l.mayBytes, l.mayCount = creditWindow, creditCount
+	from := driverNodeOf(h)
+	l.toDriver = from.node == l.node
+	if j := ss.jobs.get(jid); j != nil && j.acceptsLink(l, from.node == ss.id, h.GetReplacesHome()) {
+		if executable != nil {
+			_ = executable.Close() // The job has its own.
+		}
+		if j.driverLink != nil && j.driver != nil && from.known() && from.node != ss.id {
+			j.driverNode = from
+		}
+		j.links = append(j.links, l)
+		ss.peers.attach(s, l, j)
+		if j.driverLink != nil && j.driver == nil && l.toDriver { // Detached actors have kept the job here while the driver's node was cut off.
+			j.driverLink, j.driver, j.driverNode = l, s, from
+			j.DriverReturned()
+			j.lineage.records.MarkUnwritten()
+		}
+		return nil
+	}
+	if h.GetReplacesHome() {
+		return refuse(mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE, "", "job %v has ended", jid)
+	}
+	if j := ss.jobs.get(jid); j != nil {
+		if old := j.driverLink; old != nil && old.node == l.node && old.session != nil { // The peer's next attempt succeeds.
+			old.session.conn.Fail(errors.New("it has opened another connection, so it has lost this one"))
+		}
+		return refuse(mobulav1.ErrorKind_ERROR_KIND_ALREADY_EXISTS, "", "job %v already exists on this node", jid)
+	}
+	j, err := ss.jobs.createRemote(h, executable)
+	if err != nil {
+		return err
+	}
+	j.id, j.driverLink, j.driver, j.links = jid, l, s, []*link{l}
+	if from.node != ss.id { // Otherwise the driver has exited, and this is the work of a detached actor.
+		j.driverNode = from
+	}
+	ss.jobs.add(j)
+	ss.peers.attach(s, l, j)
+	return nil
+}
+
+// acceptDrivers serves drivers that connect to the listener until it is closed.
+func (ss *sessionServer) acceptDrivers(l net.Listener) error {
+	for {
+		nc, err := l.Accept()
+		if err != nil {
+			if errors.Is(err, net.ErrClosed) {
+				return nil
+			}
+			return fmt.Errorf("accept drivers: %w", err)
+		}
+		ss.loop.lock()
+		served := ss.loop.goBackground(func() {
+			// A program that looks for a running node connects and closes at once, which gives io.EOF.
+			if err := ss.receive(nc, new(session)); err != nil && !errors.Is(err, context.Canceled) && !errors.Is(err, io.EOF) {
+				ss.log.Warn("session refused", "error", err)
+			}
+		})
+		ss.loop.unlock()
+		if !served {
+			return nc.Close()
+		}
+	}
+}
+
+// serve handles a session's frames until the connection closes, and then cleans up.
+func (ss *sessionServer) serve(s *session) {
+	err := ss.read(s)
+	if errors.Is(err, io.EOF) && s.goodbye {
+		err = nil
+	}
+	ss.output.sendFinal(s)
+	ss.sessionEnded(s, err)
+	_ = s.conn.Close() // err says why the session closed.
+	s.conn.DropFiles()
+	s.conn.DropBuffers() // The records of dead actors still refer to the session.
+}
+
+// read handles all frames that have arrived as one event, and then waits for more.
+func (ss *sessionServer) read(s *session) error {
+	var dirty []*session
+	for { // Frames may have arrived together with Hello.
+		ss.loop.beginEvent()
+		err := ss.frames(s)
+		ss.applyEffects()
+		ss.jobs.replenish(s)
+		if s.worker != nil {
+			ss.lifecycle.Replenish(&s.worker.Executor)
+			ss.loop.applyLifecycleEffects()
+		}
+		dirty = ss.loop.takeDirty(dirty[:0])
+		ss.loop.unlock()
+		for _, d := range dirty {
+			d.conn.TryFlush()
+		}
+		if err != nil {
+			return err
+		}
+		if err := s.conn.Fill(); err != nil {
+			return err
+		}
+	}
+}
+
+// onCallSite registers a source location under the session's next number.
+func (ss *sessionServer) onCallSite(s *session, c *mobulav1.CallSite) error {
+	if int(c.GetId()) != len(s.callSites)+1 {
+		return &wire.ProtocolError{Reason: fmt.Sprintf("call site %d after %d", c.GetId(), len(s.callSites))}
+	}
+	if len(s.callSites) >= ss.limits.callSites {
+		return &wire.ProtocolError{Reason: fmt.Sprintf("more than %d call sites", ss.limits.callSites)}
+	}
+	if len(c.GetLocation()) > ss.limits.maxCallSite {
+		return &wire.ProtocolError{Reason: "call site too long"}
+	}
+	s.callSites = append(s.callSites, c.GetLocation())
+	return nil
+}
+
+// SamePeer checks that the process at the other end of a Unix socket belongs to the same user as this process.
+func SamePeer(nc net.Conn) error { return peercred.Check(nc, os.Geteuid()) }
+
+// welcomeWorker opens and serves the session of a worker process that is ready.
+func (ss *sessionServer) welcomeWorker(p process) {
+	ss.loop.lock()
+	w := ss.workers.get(p.Worker())
+	if w != nil {
+		w.process = p // This may run before the goroutine that started the process has set it.
+	}
+	ss.loop.unlock()
+	if w == nil {
+		_ = p.Conn().Close() // The worker has exited already.
+		return
+	}
+	if err := ss.receive(p.Conn(), &session{worker: w}); err != nil && !errors.Is(err, context.Canceled) {
+		ss.loop.locked(func() {
+			if !ss.loop.closing() && !w.job.Ended() {
+				ss.log.Warn("worker refused", "pid", p.PID(), "error", err)
+			}
+			ss.workers.kill(w, err.Error())
+		})
+	}
+}

@@ -1,0 +1,135 @@
+package service
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/binary"
+	"errors"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/telemetry"
+	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
+	"github.com/mobula-dev/mobula/nodemanager/objectstore"
+	"github.com/mobula-dev/mobula/nodemanager/ownership"
+	"github.com/mobula-dev/mobula/nodemanager/resource"
+	"github.com/mobula-dev/mobula/nodemanager/scheduler"
+	"github.com/mobula-dev/mobula/nodemanager/stateapi"
+	"github.com/mobula-dev/mobula/nodemanager/transfer"
+)
+
+// shared is what every component may use: the node's configuration and its state machines. Each component embeds a pointer to it.
+// Its fields never change after newShared. The state machines need the node's lock.
+type shared struct {
+	cfg     Config // with the defaults filled in
+	id      id.Node
+	log     *slog.Logger
+	tracer  *telemetry.Tracer
+	cpus    int
+	limits  limits
+	labels  map[string]string
+	started time.Time
+	ctx     context.Context // cancelled when the node closes, which stops background work
+
+	dir       *ownership.Directory // which objects exist, and who holds them
+	sched     *scheduler.Scheduler // which task runs next, and in which worker
+	lifecycle *lifecycle.Machine   // retries, restarts, and the order of an actor's calls
+	resources *resource.Set        // the names of the node's resources
+	store     *objectstore.Store   // where the bytes of large values are
+}
+
+// A call to the control plane that fails is retried after recordRetry. The delay then doubles up to recordRetryMax.
+const recordRetry, recordRetryMax = 20 * time.Millisecond, 2 * time.Second
+
+// limits are the bounds on what clients may send. docs/protocol.md lists them.
+type limits struct {
+	name, labels, templates, maxCallSite, callSites, args int
+	returns                                               uint32
+	claim                                                 time.Duration // how long an actor waits for its name before it fails
+	answer                                                time.Duration // how long a query waits for the control plane
+}
+
+// nodeRef identifies this epoch of the node.
+func (sh *shared) nodeRef() *mobulav1.NodeRef {
+	return &mobulav1.NodeRef{NodeId: sh.id[:], Epoch: sh.cfg.Epoch}
+}
+
+// directory returns the node's directory, which holds its socket.
+func (sh *shared) directory() string {
+	if _, path, ok := strings.Cut(sh.cfg.Address, ":"); ok && filepath.IsAbs(path) {
+		return filepath.Dir(path)
+	}
+	return os.TempDir()
+}
+
+// clock returns the time on the node's clock: monotonic nanoseconds since the node started.
+func (sh *shared) clock() int64 { return int64(time.Since(sh.started)) }
+
+// wall converts a time on the node's clock to Unix nanoseconds.
+func (sh *shared) wall(at int64) int64 { return sh.started.UnixNano() + at }
+
+// newShared checks the configuration, fills in its defaults, and creates the state machines.
+func newShared(ctx context.Context, cfg Config) (*shared, error) {
+	if cfg.Logger == nil {
+		return nil, errors.New("the field Logger is nil")
+	}
+	if cfg.ControlPlane == nil {
+		return nil, errors.New("the field ControlPlane is nil")
+	}
+	cfg.JobBytes, cfg.JobTasks, cfg.Memory = cmp.Or(cfg.JobBytes, 512<<20), cmp.Or(cfg.JobTasks, 4<<20), cfg.Memory.WithDefaults()
+	set := resource.NewSet()
+	ledger, err := set.NewLedger(cfg.Resources)
+	if err != nil {
+		return nil, err
+	}
+	sched, err := scheduler.New(cfg.Scheduler, ledger)
+	if err != nil {
+		return nil, err
+	}
+	store, err := objectstore.New(objectstore.Config{CapacityBytes: cfg.StoreBytes, DiskBytes: cfg.diskBytes()})
+	if err != nil {
+		return nil, err
+	}
+	cfg.StoreBytes = store.Stats().CapacityBytes
+	return &shared{
+		cfg: cfg, id: cfg.NodeID, log: cfg.Logger, tracer: cfg.Tracer, cpus: max(1, cfg.CPUs), labels: nodeLabels(cfg), ctx: ctx, started: time.Now(),
+		limits: limits{
+			name: 256, labels: 64, templates: 65_535, maxCallSite: 4096, callSites: 65_535, args: 10_000, returns: 10_000,
+			claim: queryTimeout, answer: queryTimeout,
+		},
+		dir: ownership.New(newSeed()), sched: sched, resources: set, store: store,
+		lifecycle: lifecycle.New(lifecycle.Config{
+			Scheduler: sched, OOMRetry: oomRetryPolicy(cfg.Memory), LeftoverCallGrace: int64(cancelGrace), StoreBytes: cfg.StoreBytes, NewExtra: newExtras,
+		}),
+	}, nil
+}
+
+func newSeed() ownership.Seed {
+	var b [16]byte
+	_, _ = rand.Read(b[:]) // Read never returns an error.
+	return ownership.Seed{binary.LittleEndian.Uint64(b[:8]), binary.LittleEndian.Uint64(b[8:])}
+}
+
+// transferClient returns a client that pulls bytes from another node.
+func (sh *shared) transferClient(node id.Node, address string) *transfer.Client {
+	return transfer.NewClient(func(ctx context.Context) (net.Conn, error) {
+		return sh.cfg.Network.Dial(ctx, node, address, ProtocolBulk)
+	}, transfer.Config{})
+}
+
+// stateDialer returns the function that connects to the state API of a peer, or nil if the node is not in a cluster.
+func (sh *shared) stateDialer() stateapi.Dialer {
+	if sh.cfg.Network == nil {
+		return nil
+	}
+	return func(ctx context.Context, node id.Node, address string) (net.Conn, error) {
+		return sh.cfg.Network.Dial(ctx, node, address, ProtocolState)
+	}
+}

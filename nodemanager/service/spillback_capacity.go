@@ -1,0 +1,122 @@
+package service
+
+import (
+	"fmt"
+	"time"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/wire"
+)
+
+// In a capacity report, a node tells a peer how many tasks of a template it accepts. A report reserves nothing. Further tasks wait on the
+// node where they were submitted, and go to the first node that has room.
+
+// remoteCapacity is what this node knows about a peer's capacity for one template.
+type remoteCapacity struct {
+	total, taken uint32
+	asked        bool  // a request for a report is outstanding
+	reported     bool  // the peer has sent a report
+	declined     bool  // the peer cannot run tasks of this template
+	next         int64 // the earliest time of the next request, after a report without free capacity
+
+	refusal *mobulav1.ErrorValue // what the peer lacks, if that is why declined is set
+}
+
+// relayedTasksMax is how many tasks of a template a peer may send if this node only forwards them to a third node.
+const relayedTasksMax = 64
+
+// capacityRequestPause is the delay before a peer without free capacity is asked again. It is shorter than the interval at which the
+// scheduler repeats its Spillback effect.
+const capacityRequestPause = 40 * time.Millisecond
+
+// offeredCapacity is the other side of remoteCapacity. It has the peer's number for a template, the count of the peer's unfinished tasks on
+// this node, and the last reported total.
+type offeredCapacity struct {
+	number, taken, reported uint32
+}
+
+// capacityAt returns how many more tasks of a template the peer of a link accepts. If there is no free capacity, it requests a new report.
+func (sb *spillback) capacityAt(l *link, t *template) int {
+	p := l.capacity[t]
+	if p == nil {
+		p = &remoteCapacity{asked: true} // the peer answers a new template with a report
+		if l.selectedFor == t {
+			p.total, l.selectedFor = l.hint, nil
+		}
+		l.capacity[t] = p
+		sb.templateNumber(l, t)
+	}
+	switch free := int(p.total) - int(p.taken); {
+	case p.declined || l.draining:
+		return 0
+	case free > 0:
+		return free
+	case !p.asked && sb.loop.now() >= p.next:
+		p.asked = true
+		sb.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_VACANCY, &mobulav1.Vacancy{Template: sb.templateNumber(l, t), Asks: true})
+	}
+	return 0
+}
+
+// onCapacityReport handles a peer's capacity report, its request for a report, or its notice about a drain.
+func (sb *spillback) onCapacityReport(s *session, m *mobulav1.Vacancy) error {
+	l := s.link
+	if m.GetDraining() != mobulav1.Draining_DRAINING_UNSPECIFIED {
+		sb.drainer.onPeerDraining(l, m.GetDraining())
+		return nil
+	}
+	if m.GetAsks() {
+		t := s.template(m.GetTemplate())
+		if t == nil {
+			return &wire.ProtocolError{Reason: fmt.Sprintf("unknown template %d", m.GetTemplate())}
+		}
+		sb.reportCapacity(s, t, true)
+		return nil
+	}
+	for t, number := range l.numbers {
+		if p := l.capacity[t]; number == m.GetTemplate() && p != nil {
+			p.total, p.asked, p.reported = m.GetTasks(), false, true
+			if e := m.GetRefusal(); e != nil {
+				sb.onRefused(l, t, e)
+				sb.forwardNext(t)
+			} else if p.total <= p.taken {
+				p.next = sb.loop.now() + int64(capacityRequestPause)
+			} else if t.class.Queued() > 0 {
+				sb.forwardExcess(t.class)
+			}
+			break
+		}
+	}
+	return nil
+}
+
+// reportCapacity tells a peer how many tasks of a template it may have on this node. Without a request, it reports only if the peer uses at
+// most half of the last total and the total has changed.
+func (sb *spillback) reportCapacity(s *session, t *template, asked bool) {
+	o := s.link.offered[t]
+	if o == nil || !asked && 2*o.taken > o.reported {
+		return
+	}
+	if declines(t.refused) {
+		if asked {
+			sb.loop.send(s, mobulav1.FrameKind_FRAME_KIND_VACANCY, &mobulav1.Vacancy{Template: o.number, Refusal: t.refused})
+		}
+		return
+	}
+	total := max(o.taken, relayedTasksMax)
+	if len(t.routing.targets) == 0 && t.refused == nil { // With any other refusal, the tasks are accepted so that they can fail.
+		total = o.taken + uint32(sb.sched.Capacity(t.class, sb.loop.now()))
+	}
+	if asked || total != o.reported {
+		o.reported = total
+		sb.loop.send(s, mobulav1.FrameKind_FRAME_KIND_VACANCY, &mobulav1.Vacancy{Template: o.number, Tasks: total})
+	}
+}
+
+// onRemoteTemplate answers a peer's new template with a first capacity report.
+func (sb *spillback) onRemoteTemplate(s *session, t *template, number uint32) {
+	if s.link.offered[t] == nil {
+		s.link.offered[t] = &offeredCapacity{number: number}
+	}
+	sb.reportCapacity(s, t, true)
+}

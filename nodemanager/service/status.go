@@ -1,0 +1,74 @@
+package service
+
+import (
+	"cmp"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/nodemanager/recorder"
+)
+
+// nodeStatus describes the node to the control plane: once when it registers, and then in every heartbeat. The agent sends the heartbeats.
+type nodeStatus struct {
+	*shared
+	recorder *recorder.Recorder
+
+	reserved chan struct{} // has capacity 1; see Node.Reserved
+}
+
+// load returns the node's free resources and the number of queued tasks.
+func (ns *nodeStatus) load() (free []*mobulav1.Quantity, queued uint32) {
+	l := ns.sched.Ledger()
+	for i := range l.Columns() {
+		if c := columnOf(i); l.Total(c) > 0 {
+			free = append(free, &mobulav1.Quantity{Name: l.Name(c), Units: l.Free(c)})
+		}
+	}
+	waiting := 0
+	for _, c := range ns.sched.Stats().Classes {
+		waiting += c.Queued
+	}
+	return free, uint32(min(waiting, math.MaxUint32))
+}
+
+// heartbeatSignal returns the channel behind Node.Reserved.
+func (ns *nodeStatus) heartbeatSignal() <-chan struct{} { return ns.reserved }
+
+// signalHeartbeat asks for the next heartbeat to be sent at once. It never blocks.
+func (ns *nodeStatus) signalHeartbeat() {
+	select {
+	case ns.reserved <- struct{}{}:
+	default: // A signal is pending already.
+	}
+}
+
+// register registers this epoch of the node with the control plane.
+func (ns *nodeStatus) register() {
+	m := &mobulav1.RegisterNode{
+		Ref: ns.nodeRef(), Address: cmp.Or(ns.cfg.NetworkAddress, ns.cfg.Address), Hostname: ns.cfg.Hostname, Build: ns.cfg.Build, Pid: int32(ns.cfg.PID),
+	}
+	l := ns.sched.Ledger()
+	for c := range l.Columns() {
+		column := columnOf(c)
+		m.Resources = append(m.Resources, &mobulav1.Quantity{Name: l.Name(column), Units: l.Total(column)})
+	}
+	slices.SortFunc(m.Resources, func(a, b *mobulav1.Quantity) int { return strings.Compare(a.GetName(), b.GetName()) })
+	for _, name := range slices.Sorted(maps.Keys(ns.labels)) {
+		m.Labels = append(m.Labels, &mobulav1.NodeLabel{Name: name, Value: ns.labels[name]})
+	}
+	ns.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_RegisterNode{RegisterNode: m}}, func(*mobulav1.CommandResult, *mobulav1.ErrorValue) { ns.signalHeartbeat() })
+}
+
+// quantities returns the total and the free amount of each resource, by name.
+func (ns *nodeStatus) quantities() (total, free map[string]int64) {
+	l := ns.sched.Ledger()
+	total, free = make(map[string]int64), make(map[string]int64)
+	for i := range l.Columns() {
+		c := columnOf(i)
+		total[l.Name(c)], free[l.Name(c)] = l.Total(c), l.Free(c)
+	}
+	return total, free
+}

@@ -1,0 +1,95 @@
+package service
+
+import (
+	"fmt"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/descriptor"
+	"github.com/mobula-dev/mobula/internal/segment"
+	"github.com/mobula-dev/mobula/nodemanager/objectstore"
+)
+
+// A client that cannot create shared memory, such as one on Node.js, asks the node to create a segment for each object. The client opens the
+// segment through the node's descriptor in /proc, and writes it as a file. When the client sends the object, the node seals the segment
+// against further writes. Until then no other client knows the segment.
+
+// nodeSegments holds the segments that the node has created for a session, and the session's requests for more.
+type nodeSegments struct {
+	asked    map[uint64]bool
+	segments map[uint32]segment.NodeAllocated
+}
+
+// ask notes a request.
+func (l *nodeSegments) ask(request uint64) {
+	if l.asked == nil {
+		l.asked, l.segments = make(map[uint64]bool), make(map[uint32]segment.NodeAllocated)
+	}
+	l.asked[request] = true
+}
+
+// grant returns the frame that grants a request for room. It creates the segment if the client has asked for that.
+func (sd *storeDriver) grant(s *session, e objectstore.Effect) *mobulav1.Grant {
+	g := &mobulav1.Grant{Id: e.Request, Bytes: e.Length, Segment: e.Segment}
+	if !s.nodeSegments.asked[e.Request] {
+		return g
+	}
+	delete(s.nodeSegments.asked, e.Request)
+	l, err := segment.AllocateForWriter(fmt.Sprintf("mobula-%d", e.Segment), e.Length)
+	if err == nil {
+		// The store keeps the file open until the client has sealed the segment or given it back.
+		if g.NodeFd, err = descriptor.Publish(l.File()); err == nil {
+			err = sd.store.Register(objectstore.Session(s.id), e.Segment, e.Length, l.File())
+		}
+		if err != nil {
+			_ = l.File().Close() // Nothing was written.
+		}
+	}
+	if err != nil {
+		sd.afterwards = append(sd.afterwards, func() { sd.returnNodeSegment(s, e.Segment) })
+		return &mobulav1.Grant{Id: e.Request, Error: &mobulav1.ErrorValue{
+			Kind: mobulav1.ErrorKind_ERROR_KIND_STORE_FULL, Message: err.Error(), Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
+		}}
+	}
+	s.nodeSegments.segments[e.Segment] = l
+	return g
+}
+
+// finishNodeSegment seals the segment of a block against writes, if the node created that segment.
+func (sd *storeDriver) finishNodeSegment(s *session, b segment.Block) error {
+	l, ok := s.nodeSegments.segments[b.Segment]
+	if !ok || l.File() == nil {
+		return nil
+	}
+	s.nodeSegments.segments[b.Segment] = segment.NodeAllocated{} // The entry stays as long as the object lives.
+	return l.Finish()
+}
+
+// sendFreed tells a writer which of its blocks are free again. A segment that the node created is instead freed together with its object. s is
+// nil if the writer's session has closed.
+func (sd *storeDriver) sendFreed(s *session, blocks []segment.Block, giveBack bool) {
+	if s == nil {
+		return
+	}
+	var rest []segment.Block
+	for _, b := range blocks {
+		if _, ok := s.nodeSegments.segments[b.Segment]; ok {
+			sd.afterwards = append(sd.afterwards, func() { sd.returnNodeSegment(s, b.Segment) })
+		} else {
+			rest = append(rest, b)
+		}
+	}
+	if len(rest) > 0 || giveBack {
+		sd.loop.send(s, mobulav1.FrameKind_FRAME_KIND_FREED, freedFrame(rest, giveBack))
+	}
+}
+
+// returnNodeSegment returns a segment to the store on behalf of its session.
+func (sd *storeDriver) returnNodeSegment(s *session, number uint32) {
+	delete(s.nodeSegments.segments, number)
+	if sd.loop.session(s.id) != s {
+		return // The store freed the session's segments when the session closed.
+	}
+	if err := sd.store.GiveBack(objectstore.Session(s.id), number); err != nil {
+		sd.log.Error("a segment that the node created could not be freed", "segment", number, "session", s.String(), "error", err)
+	}
+}

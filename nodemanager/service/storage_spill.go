@@ -1,0 +1,130 @@
+package service
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"time"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/wire"
+	"github.com/mobula-dev/mobula/nodemanager/errorreason"
+	"github.com/mobula-dev/mobula/nodemanager/objectstore"
+	"github.com/mobula-dev/mobula/nodemanager/ownership"
+	"github.com/mobula-dev/mobula/nodemanager/spill"
+)
+
+// diskBytes returns how many bytes the object store may spill.
+func (c *Config) diskBytes() uint64 {
+	switch {
+	case c.SpillDir == "":
+		return 0
+	case c.SpillBytes == 0:
+		return math.MaxInt64
+	default:
+		return c.SpillBytes
+	}
+}
+
+// spill writes values to a spill file. The store gets the outcome in a later event, even after an immediate error, because its effects are
+// still being applied.
+func (sd *storeDriver) spill(e objectstore.Effect) {
+	source, err := wire.Dup(fileOf(e.Descriptor)) // The segment may be closed during the write.
+	parts := make([]spill.Part, len(e.Moves))
+	for i, m := range e.Moves {
+		parts[i] = spill.Part{From: m.From, To: m.To}
+	}
+	sd.loop.goBackground(func() {
+		var f *spill.File
+		var sums []uint32
+		if err == nil {
+			f, sums, err = sd.disk.Write(source, e.Length, parts)
+			err = errors.Join(err, source.Close())
+		}
+		sd.loop.locked(func() {
+			if f != nil {
+				sd.store.Spilled(e.Segment, f, sums)
+				return
+			}
+			sd.log.Warn("values cannot be spilled to disk", "error", err)
+			sd.store.SpillFailed(time.Now(), e.Segment, &objectstore.DiskError{Full: errors.Is(err, spill.ErrFull), Reason: err.Error()})
+		})
+		if f != nil {
+			sd.disk.StartWriteback(f)
+		}
+	})
+}
+
+// punch frees the disk space of deleted values in a spill file.
+func (sd *storeDriver) punch(e objectstore.Effect) {
+	f, ok := e.Descriptor.(*spill.File)
+	if !ok {
+		panic(fmt.Sprintf("invariant: a %T is not a spill file", e.Descriptor))
+	}
+	sd.loop.goBackground(func() {
+		if err := f.Punch(e.Blocks); err != nil {
+			sd.log.Debug("disk space will be freed when the spill file is closed", "error", err) // The file may be closed already.
+		}
+	})
+}
+
+// verifySpilled checks a spilled value against its checksum, if that has not been done yet. In that case it returns true, and calls then when
+// the check has finished.
+func (sd *storeDriver) verifySpilled(o *ownership.Object, then func()) bool {
+	p, unread := sd.store.Unverified(o.ID)
+	if !unread {
+		return false
+	}
+	if then == nil {
+		then = func() {}
+	}
+	waiting, begun := sd.reads[o.ID]
+	sd.reads[o.ID] = append(waiting, then)
+	if begun {
+		return true
+	}
+	f, ok := p.Descriptor.(*spill.File)
+	if !ok {
+		panic(fmt.Sprintf("invariant: a %T is not a spill file", p.Descriptor))
+	}
+	sd.dir.Retain(o) // The object must not be freed during the check.
+	sd.loop.goBackground(func() {
+		intact, err := f.Intact(p.Block, p.Sum)
+		sd.loop.locked(func() {
+			if !intact {
+				sd.log.Warn("a spilled value is corrupt", "object", o.ID, "error", err)
+			}
+			sd.store.Verified(o.ID, intact)
+			waiting := sd.reads[o.ID]
+			delete(sd.reads, o.ID)
+			for _, then := range waiting {
+				then()
+			}
+			sd.dir.Drop(o)
+		})
+	})
+	return true
+}
+
+// unreadable returns the error for a spilled value that a client cannot read.
+func unreadable(oid id.Object, state objectstore.FileState) *mobulav1.ErrorValue {
+	if state == objectstore.Damaged {
+		e := errorreason.ObjectLost(oid, "was spilled to disk, and the file is corrupt")
+		e.Hint = "see the node's log, then repair the disk or give the node another one"
+		return e
+	}
+	return &mobulav1.ErrorValue{
+		Kind:    mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE,
+		Message: fmt.Sprintf("object %v was spilled to disk, and this program cannot read spilled values because it was built with an earlier version of Mobula", oid),
+		Hint:    "build the program with the node's version of Mobula",
+	}
+}
+
+// fullKind returns the kind of error for a value that finds no room. It blames the disk if spilling failed because the disk was full.
+func fullKind(e *objectstore.FullError) mobulav1.ErrorKind {
+	if e.DiskErr != nil && e.DiskErr.Full && e.Reason != objectstore.TooLarge {
+		return mobulav1.ErrorKind_ERROR_KIND_OUT_OF_DISK
+	}
+	return mobulav1.ErrorKind_ERROR_KIND_STORE_FULL
+}

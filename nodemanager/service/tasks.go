@@ -1,0 +1,467 @@
+package service
+
+import (
+	"fmt"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/errorvalue"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/wire"
+	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
+	"github.com/mobula-dev/mobula/nodemanager/ownership"
+)
+
+// taskTable follows a task from its submission until it has finished: it enters the results, holds the arguments, and passes the task to the
+// lifecycle machine, to its actor or to a peer. It also cancels tasks and enforces their deadlines.
+//
+// Invariants:
+//   - finish is called exactly once for every task that enter has accepted. It returns all that the task took: the holds on its arguments, its
+//     share of the job's budget, and its use of the template.
+//   - Every result is resolved, to a value or to an error, before finish is called.
+type taskTable struct {
+	*shared
+	loop      *eventLoop
+	running   *runningTasks
+	history   *taskHistory
+	jobs      *jobTable
+	objects   *objectTable
+	envs      *envBuilder
+	templates *templateTable
+
+	actors         actorSubmitter
+	remote         remoteResults
+	reconstruction lineageRetainer
+	spillback      taskForwarder
+	lineageRecords lineageRecorder
+
+	children map[uint64][]*task    // the unfinished tasks, by the handle of the task that submitted them
+	paused   map[*task]*time.Timer // tasks that wait before their retry after an out-of-memory kill
+
+	// Scratch messages are reused, so that frequent frames need no allocation.
+	scratchSubmit mobulav1.Submit
+	scratchValue  mobulav1.Value
+}
+
+// actorSubmitter takes the tasks that create or call an actor.
+type actorSubmitter interface {
+	call(s *session, t *task, actorID []byte)
+	create(t *task)
+	failBeforeStart(t *task, e *mobulav1.ErrorValue)
+}
+
+// remoteResults handles the arguments and results of a task that involve other nodes.
+type remoteResults interface {
+	adoptResult(t *task, index uint32, o *ownership.Object) bool
+	count() int
+	get(key id.Object) *remoteObject
+	requestFromOwner(o *ownership.Object)
+	returnResult(t *task, o *ownership.Object, failure []byte) bool
+}
+
+// lineageRetainer is told of a finishing task while its spec still exists, so that it can retain the lineage.
+type lineageRetainer interface {
+	taskFailed(t *task, encoded []byte)
+	taskFinished(t *task)
+}
+
+// taskForwarder may forward a task before it is queued on this node. Each method reports whether it did.
+type taskForwarder interface {
+	forwardByLocality(t *task) bool
+	forwardBySpread(t *task) bool
+}
+
+// lineageRecorder is told of a finishing task that this node owns for a remote job, while its spec still exists.
+type lineageRecorder interface {
+	taskFinished(t *task)
+}
+
+// onSubmit accepts a task. If the spec cannot be run, the task's results resolve to an error. Only a protocol violation closes the session.
+func (ts *taskTable) onSubmit(s *session, payload []byte) error {
+	if err := s.spend(len(payload)); err != nil {
+		return err
+	}
+	m := &ts.scratchSubmit
+	resetSubmit(m)
+	raw := append(make([]byte, 0, len(payload)), payload...)
+	if err := m.UnmarshalVTUnsafe(raw); err != nil {
+		return err
+	}
+	if m.GetSequence() != s.sequence+1 {
+		return &wire.ProtocolError{Reason: fmt.Sprintf("submission %d after %d", m.GetSequence(), s.sequence)}
+	}
+	s.sequence++
+	tid, err := id.FromBytes[id.Task](m.GetTaskId())
+	if err != nil {
+		return &wire.ProtocolError{Reason: err.Error()}
+	}
+	tmpl := s.template(m.GetTemplate())
+	if tmpl == nil {
+		return &wire.ProtocolError{Reason: fmt.Sprintf("unknown template %d", m.GetTemplate())}
+	}
+	if !tmpl.options.GetStreaming() && s.link == nil && ts.joinExisting(s, tid, tmpl, m.GetSequence()) { // A stream is never shared, because its items would have to be sent again.
+		return nil
+	}
+	t := &task{
+		first: ownership.Object{ID: tid.Object(0), CallSite: m.GetCallSite()}, tmpl: tmpl, from: s, raw: raw,
+		submitted: ts.loop.now(), parent: ts.parentOf(s, m.GetParent()),
+	}
+	t.Sched.Record = t
+	t.Init(&tmpl.lifecycle)
+	t.OutlivesDriver = s.worker != nil && s.worker.OutlivesDriver(&s.job.Job, ts.parentTask(t.parent))
+	if tmpl.options.GetStreaming() {
+		t.extend().Stream = &lifecycle.Stream{Sequence: m.GetSequence(), Reader: s.caller()}
+	}
+	if err := ts.enter(s, t, m.GetSequence()); err != nil {
+		return err
+	}
+	ts.start(s, t, m)
+	return nil
+}
+
+// parentOf checks the handle that a session names as a task's parent. It returns 0 unless the session's worker has that task now. So a parent
+// is always older than its children, and parents form no cycle.
+func (ts *taskTable) parentOf(s *session, handle uint64) uint64 {
+	if p := ts.running.get(handle); p == nil || s.worker == nil || p.worker() != s.worker {
+		return 0
+	}
+	return handle
+}
+
+// parentTask returns the task with that handle, or nil.
+func (ts *taskTable) parentTask(handle uint64) *lifecycle.Task {
+	if p := ts.running.get(handle); p != nil {
+		return &p.Task
+	}
+	return nil
+}
+
+// resetSubmit clears a message, and keeps the capacity of its lists.
+func resetSubmit(m *mobulav1.Submit) {
+	refs, keywords := m.RefArgs[:0], m.Keywords[:0]
+	*m = mobulav1.Submit{}
+	m.RefArgs, m.Keywords = refs, keywords
+}
+
+// joinExisting is for a task that its parent submits again in a retry. If the earlier task is joinable, the session gets its results and
+// joinExisting returns true.
+func (ts *taskTable) joinExisting(s *session, tid id.Task, tmpl *template, sequence uint64) bool {
+	existing := ts.dir.Lookup(tid.Object(0))
+	if existing == nil {
+		return false
+	}
+	t, ok := existing.Producer.(*task)
+	if !ok || t.tmpl.returns != tmpl.returns || !t.joinable() {
+		return false // enter replaces the earlier task's objects.
+	}
+	for o := range t.results {
+		ts.dir.Hold(o, s.id)
+		ts.dir.Subscribe(o, s.id, sequence, false)
+	}
+	return true
+}
+
+// enter adds the results of a task to the directory. The submitter holds each result and is subscribed to it.
+func (ts *taskTable) enter(s *session, t *task, sequence uint64) error {
+	if extra := int(t.tmpl.returns) - 1; extra > 0 {
+		t.extend().more = make([]ownership.Object, extra)
+	}
+	for o := range t.results {
+		o.Producer, o.CallSite = t, t.first.CallSite
+	}
+	tid, index := t.id(), uint32(0)
+	for o := range t.results {
+		if old := ts.dir.Lookup(tid.Object(index)); old != nil && ts.remote.adoptResult(t, index, old) {
+			o = old
+		} else if err := ts.replace(old, o, tid.Object(index)); err != nil {
+			ts.abort(t)
+			return &wire.ProtocolError{Reason: err.Error()}
+		}
+		ts.dir.Hold(o, s.id)
+		ts.dir.Subscribe(o, s.id, sequence, false)
+		index++
+	}
+	t.tmpl.job.charge(len(t.raw))
+	t.tmpl.job.count(t, 1)
+	t.tmpl.uses++
+	if s.link != nil {
+		s.link.take(t.tmpl)
+	}
+	if t.parent != 0 {
+		ts.children[t.parent] = append(ts.children[t.parent], t)
+	}
+	return nil
+}
+
+// replace adds an object to the directory. If old is not nil, it is the object that an earlier attempt of the parent created with the same id,
+// and its holds move to the new object.
+func (ts *taskTable) replace(old, o *ownership.Object, oid id.Object) error {
+	if old != nil {
+		ts.dir.Supersede(old)
+	}
+	if err := ts.dir.Create(o, oid); err != nil {
+		return err
+	}
+	if old != nil {
+		ts.dir.MoveHolds(old, o)
+	}
+	return nil
+}
+
+// abort fails the results that were entered before the submission turned out to violate the protocol.
+func (ts *taskTable) abort(t *task) {
+	e := failedValue(ts.encodeError(t, t.invalid("the submission violates the protocol")))
+	for o := range t.results {
+		if o.Live() {
+			ts.objects.resolve(o, e)
+		}
+	}
+}
+
+// start holds a task's arguments, and passes the task to the scheduler or to its actor.
+func (ts *taskTable) start(s *session, t *task, m *mobulav1.Submit) {
+	if t.tmpl.refused != nil {
+		ts.fail(t, t.tmpl.refused)
+		return
+	}
+	if e := ts.holdArgs(s, t, m); e != nil {
+		ts.fail(t, e)
+		return
+	}
+	if m.GetTimeoutNs() > 0 {
+		t.extend().Deadline = ts.loop.now() + m.GetTimeoutNs()
+		ts.setDeadline(t, time.Duration(m.GetTimeoutNs()))
+	}
+	if e := ts.envs.await(t); e != nil && t.tmpl.kind != mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR {
+		ts.fail(t, e)
+		return
+	} else if e != nil {
+		ts.actors.failBeforeStart(t, e)
+		return
+	}
+	switch t.tmpl.kind {
+	case mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR:
+		if s.link != nil {
+			t.SetAttempt(m.GetIncarnation())
+		}
+		if m.GetSpared() > 0 && (s.link != nil || s.conn == nil) {
+			t.extend().UncountedRestarts = m.GetSpared()
+		}
+		ts.actors.create(t)
+	case mobulav1.TemplateKind_TEMPLATE_KIND_METHOD:
+		ts.actors.call(s, t, m.GetActorId())
+	default:
+		ts.schedule(t)
+	}
+}
+
+// holdArgs holds the objects that the arguments name or contain, and counts the arguments that are not ready.
+func (ts *taskTable) holdArgs(s *session, t *task, m *mobulav1.Submit) *mobulav1.ErrorValue {
+	args := &ts.scratchValue
+	resetValue(args)
+	if err := args.UnmarshalVTUnsafe(m.GetArgs()); err != nil {
+		return t.invalid("arguments cannot be read: " + err.Error())
+	}
+	inside, err := id.Objects(args.GetRefs())
+	if err != nil {
+		return t.invalid(err.Error())
+	}
+	if count := len(m.RefArgs) + len(args.GetRefs())/id.ObjectSize; count > 0 {
+		t.refs = make([]*ownership.Object, 0, count)
+	}
+	for _, r := range m.RefArgs {
+		oid, err := id.ObjectFromBytes(r.GetObjectId())
+		if err != nil {
+			return t.invalid(err.Error())
+		}
+		o := ts.objects.find(s, oid, true)
+		if o == nil {
+			return t.unknownArg(oid)
+		}
+		ts.dir.Retain(o)
+		t.refs = append(t.refs, o)
+		t.Args++
+		if s.link == nil {
+			ts.remote.requestFromOwner(o)
+		}
+		if ts.dir.Wait(o, t) {
+			t.Await()
+		} else if o.Value().Failed {
+			t.ArgFailed = true
+		}
+	}
+	for oid := range inside {
+		o := ts.objects.find(s, oid, false)
+		if o == nil {
+			return t.unknownArg(oid)
+		}
+		ts.dir.Retain(o)
+		t.refs = append(t.refs, o)
+	}
+	return nil
+}
+
+// schedule forwards a task to a peer if spreading or locality asks for that. Otherwise it queues the task on this node.
+func (ts *taskTable) schedule(t *task) {
+	if t.tmpl.routing.spread && !t.tmpl.routing.undecided && ts.spillback.forwardBySpread(t) || t.Missing() == 0 && ts.spillback.forwardByLocality(t) {
+		return
+	}
+	ts.lifecycle.Schedule(&t.Task, ts.loop.now())
+	ts.loop.applyLifecycleEffects()
+}
+
+// finish releases what a finished task holds, and its share of the job's budget. last is the task's last executor, or nil. ran is how many
+// nanoseconds the task ran there, or 0 if it did not run to completion.
+func (ts *taskTable) finish(t *task, last *lifecycle.Executor, ran int64) {
+	ts.history.add(t, last, ran)
+	ts.reconstruction.taskFinished(t)
+	if t.tmpl.job.driverLink != nil && !t.forwardedHere() {
+		ts.lineageRecords.taskFinished(t)
+	}
+	t.stopTimer()
+	if len(ts.paused) > 0 {
+		ts.endPause(t)
+	}
+	for _, o := range t.refs {
+		ts.dir.Drop(o)
+	}
+	if t.parent != 0 {
+		ts.unlinkFromParent(t)
+	}
+	t.tmpl.job.count(t, -1)
+	if t.from.link != nil {
+		t.from.link.give(t.tmpl)
+	}
+	t.tmpl.job.refund(len(t.raw))
+	t.refs, t.raw = nil, nil
+	ts.templates.release(t.tmpl)
+	ts.jobs.resumeCredit(t.tmpl.job)
+	if a := t.actor(); a != nil && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD {
+		ts.dir.Drop(a.handle) // The call held the actor.
+	}
+}
+
+// unlinkFromParent removes a finished task from its parent's list. The search is short, because a parent either has few unfinished children or
+// its children finish roughly in the order of their submission.
+func (ts *taskTable) unlinkFromParent(t *task) {
+	if left := without(ts.children[t.parent], t); len(left) > 0 {
+		ts.children[t.parent] = left
+	} else {
+		delete(ts.children, t.parent)
+	}
+}
+
+// fail fails a task that is not running.
+func (ts *taskTable) fail(t *task, e *mobulav1.ErrorValue) {
+	ts.lifecycle.Fail(&t.Task, e, ts.loop.now())
+	ts.loop.applyLifecycleEffects()
+}
+
+// setDeadline makes the task expire after d.
+func (ts *taskTable) setDeadline(t *task, d time.Duration) {
+	t.extend().timer = time.AfterFunc(d, func() {
+		ts.loop.locked(func() { ts.expire(t) })
+	})
+}
+
+// expire stops a task whose deadline has passed.
+func (ts *taskTable) expire(t *task) {
+	ts.lifecycle.Expire(&t.Task, ts.loop.now())
+	ts.loop.applyLifecycleEffects()
+}
+
+// onFailed resolves all results of a failed task to its error, and finishes the task.
+func (ts *taskTable) onFailed(t *task, e lifecycle.Effect) {
+	why := e.Error
+	if why == nil {
+		why = t.argFailedError()
+	}
+	encoded := ts.encodeError(t, why)
+	for o := range t.results {
+		if !ts.remote.returnResult(t, o, encoded) {
+			ts.objects.resolve(o, failedValue(encoded))
+		}
+	}
+	ts.reconstruction.taskFailed(t, encoded)
+	ts.finish(t, e.Executor, e.Ran)
+	if a := t.Actor(); a != nil && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR {
+		ts.lifecycle.CreationFailed(a, errorvalue.Decode(encoded), ts.loop.now())
+	}
+}
+
+// encodeError adds what the node knows about a task to an error, and encodes the error. The error that it is given says only whether the last
+// attempt ran. If an earlier attempt ran, the encoded error says that the task may have executed.
+func (ts *taskTable) encodeError(t *task, e *mobulav1.ErrorValue) []byte {
+	d := proto.CloneOf(e)
+	if x := d.GetExecution(); x == mobulav1.Execution_EXECUTION_UNSPECIFIED || x == mobulav1.Execution_EXECUTION_NOT_EXECUTED {
+		d.Execution = mobulav1.Execution_EXECUTION_NOT_EXECUTED
+		if t.HasRun() && !t.isForwardedCreation() {
+			d.Execution = mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED
+		}
+	}
+	d.Function, d.TaskId = t.tmpl.name, t.idBytes()
+	if d.GetNode() == "" { // Otherwise the error came from that node.
+		d.Node = ts.id.String()
+	}
+	if d.Attempt == 0 && d.GetExecution() != mobulav1.Execution_EXECUTION_NOT_EXECUTED {
+		d.Attempt = t.Attempt()
+	}
+	if d.GetCallSite() == "" {
+		d.CallSite = t.from.callSite(t.first.CallSite)
+	}
+	if d.SizeVT() > errorMax { // Drop the fields that explain least.
+		d.Chain, d.Cause, d.Stack = nil, nil, ""
+	}
+	return errorvalue.Encode(d)
+}
+
+// isForwardedCreation reports whether a task is the constructor that an actor's owner has sent to this node. Its errors say only whether it
+// ran here, even if it starts a later incarnation, because the owner must be able to tell that this node has declined it.
+func (t *task) isForwardedCreation() bool {
+	return t.forwardedHere() && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR && (t.actor() == nil || t.actor().creation == t)
+}
+
+// errorMax is the largest size of an encoded error. The error must fit into a frame together with the frame's other fields.
+const errorMax = 512 << 10
+
+// resubmit submits a task again through an internal session. attempt is the number of the new attempt, or of the actor's new incarnation. It
+// returns nil if the spec cannot be decoded or its results cannot be entered.
+func (ts *taskTable) resubmit(s *session, tmpl *template, spec []byte, attempt uint32) *task {
+	m := new(mobulav1.Submit)
+	if m.UnmarshalVT(spec) != nil || len(m.GetTaskId()) != id.TaskSize {
+		return nil
+	}
+	t := &task{first: ownership.Object{ID: id.Task(m.GetTaskId()).Object(0)}, tmpl: tmpl, from: s, raw: spec, submitted: ts.loop.now()}
+	t.Sched.Record = t
+	t.Init(&tmpl.lifecycle)
+	t.SetAttempt(attempt)
+	if ts.enter(s, t, 0) != nil {
+		return nil
+	}
+	m.TimeoutNs = 0
+	ts.start(s, t, m)
+	return t
+}
+
+// pause delays the retry of a task whose worker was killed because memory was short.
+func (ts *taskTable) pause(t *task, d time.Duration) {
+	ts.paused[t] = time.AfterFunc(d, func() {
+		ts.loop.locked(func() {
+			if ts.paused[t] == nil {
+				return // The task has finished meanwhile.
+			}
+			delete(ts.paused, t)
+			ts.lifecycle.Resume(&t.Task, ts.loop.now())
+		})
+	})
+}
+
+// endPause stops the pause timer of a finished task.
+func (ts *taskTable) endPause(t *task) {
+	if timer := ts.paused[t]; timer != nil {
+		timer.Stop()
+		delete(ts.paused, t)
+	}
+}

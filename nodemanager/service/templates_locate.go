@@ -1,0 +1,89 @@
+package service
+
+import (
+	"fmt"
+	"maps"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/labels"
+	"github.com/mobula-dev/mobula/nodemanager/resource"
+	"github.com/mobula-dev/mobula/nodemanager/scheduler"
+)
+
+// noLabel says that no node matches a label condition.
+func noLabel(label, expression string) string {
+	return fmt.Sprintf("no node has a label %s that is %s", label, expression)
+}
+
+// locate decides on which nodes a template's tasks run. It returns an error if they can never run. Tasks that ask for a missing label wait,
+// because a node with that label may join.
+func (tp *templateTable) locate(t *template, j *job, spec *scheduler.Spec) *mobulav1.ErrorValue {
+	o := t.options
+	t.routing.undecided = false
+	if label, expression := labels.Unmet(tp.labels, o.GetLabelSelector()); label != "" && !labels.MeetsAny(tp.labels, o.GetFallbackStrategy()) {
+		spec.UnmetConstraint = noLabel(label, expression)
+	}
+	switch k := o.GetSchedulingStrategy().GetKind().(type) {
+	case *mobulav1.SchedulingStrategy_NodeAffinity_:
+		wanted, err := id.FromBytes[id.Node](k.NodeAffinity.GetNodeId())
+		if err != nil {
+			return badRequest(err.Error())
+		}
+		return tp.locateAt(t, spec, wanted, k.NodeAffinity.GetSoft())
+	case *mobulav1.SchedulingStrategy_Spread:
+		t.routing.spread = k.Spread && tp.cfg.Network != nil && !t.routing.localOnly
+		if t.routing.spread && !t.job.spillback.spread.ready {
+			t.routing.undecided, spec.UnmetConstraint = true, "the job is being connected to other nodes"
+			tp.spillback.connectForSpread(t.job)
+		}
+	case *mobulav1.SchedulingStrategy_NodeLabels_:
+		if label, expression := labels.Unmet(tp.labels, k.NodeLabels.GetHard()); label != "" {
+			spec.UnmetConstraint = noLabel(label, expression)
+		}
+	case *mobulav1.SchedulingStrategy_PlacementGroup_:
+		return tp.groups.locate(t, j, spec, k.PlacementGroup)
+	}
+	return nil
+}
+
+// locateAt handles node affinity. If soft is set, the tasks may run on any node once the wanted node is dead.
+func (tp *templateTable) locateAt(t *template, spec *scheduler.Spec, wanted id.Node, soft bool) *mobulav1.ErrorValue {
+	switch {
+	case wanted == tp.id:
+		t.routing.localOnly = !soft || t.routing.localOnly
+	case t.routing.noNode != nil:
+		return t.routing.noNode
+	case tp.cfg.Network != nil && !t.routing.localOnly && !t.routing.anywhere:
+		t.routing.targets, spec.UnmetConstraint = []id.Node{wanted}, fmt.Sprintf("it must run on node %v", wanted)
+	case !soft:
+		return (&noNodeError{node: wanted}).refusal(t)
+	}
+	return nil
+}
+
+// groupOwner returns the peer that must decide where a template's tasks run in their placement group. It returns false if this node decides. p
+// is this node's record of the group, or nil.
+func (t *template) groupOwner(p *placementGroup, g *mobulav1.SchedulingStrategy_PlacementGroup, shape *resource.Shape) (id.Node, bool) {
+	bundle := int(g.GetBundleIndex())
+	elsewhere := p != nil && (p.isRemoteBundle(bundle) || p.partial && bundle == -1 && !t.routing.fromPeer && !fitsBundle(p.pool, bundle, shape))
+	if owner, known := t.job.groups[string(g.GetPlacementGroupId())]; known {
+		return owner, p == nil || elsewhere || p.partial && !t.routing.fromPeer
+	}
+	if driverLink := t.job.driverLink; driverLink != nil {
+		return driverLink.node, elsewhere || p == nil && !t.routing.fromPeer
+	}
+	return id.Node{}, false
+}
+
+// isRemoteBundle reports whether a bundle is on another node. Only the group's owner knows on which.
+func (p *placementGroup) isRemoteBundle(bundle int) bool {
+	return p.partial && bundle >= 0 && bundle < len(p.info.GetBundles()) && len(p.info.GetBundles()[bundle].GetResources()) == 0
+}
+
+// nodeLabels returns the configured labels of a node, together with the labels that every node has.
+func nodeLabels(cfg Config) map[string]string {
+	all := map[string]string{"ray.io/node-id": cfg.NodeID.String(), "mobula.dev/node-id": cfg.NodeID.String()}
+	maps.Copy(all, cfg.Labels)
+	return all
+}

@@ -1,0 +1,135 @@
+package service
+
+import (
+	"slices"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
+)
+
+// replayTarget is the ownertransfer.Node on which one transfer replays its records.
+type replayTarget struct {
+	transfers *ownerTransfers
+	transfer  *ownerTransfer
+}
+
+// Has implements ownertransfer.Node.
+func (r replayTarget) Has(oid id.Object) bool { return r.transfers.has(oid) }
+
+// InOtherTransfer implements ownertransfer.Node.
+func (r replayTarget) InOtherTransfer(oid id.Object) bool {
+	return r.transfers.inOtherTransfer(r.transfer, oid)
+}
+
+// PutValue implements ownertransfer.Node.
+func (r replayTarget) PutValue(oid id.Object, value []byte) bool {
+	return r.transfers.replayValue(r.transfer, oid, value)
+}
+
+// ResubmitTask implements ownertransfer.Node.
+func (r replayTarget) ResubmitTask(tid id.Task, m *mobulav1.Template, spec []byte) bool {
+	return r.transfers.replayTask(r.transfer, tid, m, spec)
+}
+
+// RestartActor implements ownertransfer.Node.
+func (r replayTarget) RestartActor(aid id.Actor, incarnation uint32, m *mobulav1.Template, spec []byte) bool {
+	return r.transfers.replayActor(r.transfer, aid, incarnation, m, spec)
+}
+
+// has reports whether this node knows an object that does not wait for a new owner.
+func (ow *ownerTransfers) has(oid id.Object) bool {
+	o := ow.dir.Lookup(oid)
+	return o != nil && !awaitingOwner(o)
+}
+
+// inOtherTransfer reports whether an object waits for a new owner in an active transfer other than x.
+func (ow *ownerTransfers) inOtherTransfer(x *ownerTransfer, oid id.Object) bool {
+	o := ow.dir.Lookup(oid)
+	return o != nil && awaitingOwner(o) && slices.ContainsFunc(ow.active, func(other *ownerTransfer) bool {
+		return other != x && slices.Contains(other.objects, o)
+	})
+}
+
+// replayValue puts a recorded value, and reports whether that has succeeded.
+func (ow *ownerTransfers) replayValue(x *ownerTransfer, oid id.Object, encoded []byte) bool {
+	v, err := ow.objects.decode(x.submitter, oid, encoded)
+	if err != nil {
+		return false
+	}
+	o, err := ow.objects.enterPut(x.submitter, oid, 0)
+	if err == nil {
+		ow.objects.resolve(o, v)
+	}
+	return err == nil
+}
+
+// restoreValue provides an argument or the code of a durable actor. If another job on this node has the value, the two jobs share it.
+func (ow *ownerTransfers) restoreValue(x *ownerTransfer, oid id.Object, encoded []byte) {
+	old := ow.dir.Lookup(oid)
+	if old != nil && old.Value() != nil && !old.Value().Failed {
+		old.SharedAcrossJobs = true
+		return
+	}
+	if old != nil {
+		ow.dir.Supersede(old)
+	}
+	ow.replayValue(x, oid, encoded) // If this fails, the constructor fails and reports the missing object.
+}
+
+// replayTask submits a task of the lost owner again, as its second attempt, and reports whether it did.
+func (ow *ownerTransfers) replayTask(x *ownerTransfer, tid id.Task, m *mobulav1.Template, spec []byte) bool {
+	tmpl := ow.acquireTemplate(x, m)
+	defer ow.templates.release(tmpl)
+	for i := range tmpl.returns {
+		if o := ow.dir.Lookup(tid.Object(i)); o != nil && o.Value() == nil && !awaitingOwner(o) {
+			return false // The result already has a producer.
+		}
+	}
+	ow.log.Info("resubmitting a task because its owner was lost", "function", tmpl.name, "task", tid)
+	return ow.tasks.resubmit(x.submitter, tmpl, spec, 2) != nil
+}
+
+// replayActor submits the next incarnation of an actor, gives it the calls that wait, and reports whether it did.
+func (ow *ownerTransfers) replayActor(x *ownerTransfer, aid id.Actor, incarnation uint32, m *mobulav1.Template, spec []byte) bool {
+	tmpl := ow.acquireTemplate(x, m)
+	defer ow.templates.release(tmpl)
+	previous := ow.actors.get(aid)
+	if previous != nil && !previous.Remote() && previous.State() != lifecycle.Dead {
+		return false // This node already owns the actor.
+	}
+	if handle := ow.dir.Lookup(aid.Object(0)); handle != nil {
+		// A handle that has a link belongs to another owner. Only a durable actor is taken from that owner.
+		if state := borrowState(handle); state == nil || state.Stopped() || ow.remote.get(handle.ID) != nil && x.link != nil {
+			return false
+		}
+		ow.remote.release(handle.ID)
+	}
+	if previous != nil && previous.State() == lifecycle.Alive { // Its calls go through a node that has not noticed the loss.
+		ow.lifecycle.Suspend(&previous.Actor, ow.loop.now())
+	}
+	ow.actors.unset(aid)
+	t := ow.tasks.resubmit(x.submitter, tmpl, spec, incarnation)
+	if t == nil || t.actor() == nil {
+		if previous != nil {
+			ow.lifecycle.Unclaimed(&previous.Actor, x.cause, ow.loop.now())
+			ow.loop.applyLifecycleEffects()
+		}
+		return false
+	}
+	ow.log.Info("restarting an actor because its owner was lost", "actor", t.actor().String())
+	if previous != nil {
+		ow.remoteActors.redirectCalls(previous, t.actor(), tmpl.options, x.cause)
+	}
+	return true
+}
+
+// acquireTemplate registers a recorded template on this node. The caller must release it.
+func (ow *ownerTransfers) acquireTemplate(x *ownerTransfer, m *mobulav1.Template) *template {
+	if env := m.GetOptions().GetRuntimeEnv(); env != "" {
+		m.Options.RuntimeEnv = ow.artifacts.Localize(env)
+	}
+	tmpl := ow.templates.intern(x.submitter, m)
+	tmpl.uses++
+	return tmpl
+}

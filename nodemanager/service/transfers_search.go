@@ -1,0 +1,122 @@
+package service
+
+import (
+	"cmp"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/ownership"
+	"github.com/mobula-dev/mobula/nodemanager/ownertransfer"
+)
+
+// A borrowed handle is routed over one link of one job. The actor may outlive that link, the peer and the job. This node then searches for
+// the actor by its id, and routes the handle over a new link.
+
+// search separates a borrowed object from a link, and looks for an actor with that handle on behalf of job j. Calls wait in the meantime.
+// If there is no such actor, the object is lost.
+func (ow *ownerTransfers) search(o *ownership.Object, j *job, lost *link, cause *mobulav1.ErrorValue) {
+	b, ok := o.Producer.(*borrowedObject)
+	if !ok {
+		return
+	}
+	b.state.Apply(ownertransfer.DetachedOwnerLost)
+	ow.suspend(o, b)
+	if b.job != j && (b.job == lost.job || b.job.Ended()) {
+		ow.moveHandle(o, b, j)
+	}
+	x := ow.activate(lost, cause, o)
+	ow.resolver.reresolve(o, j, lost.node, func() { ow.failUnowned(x) })
+}
+
+// moveHandle makes a borrowed handle part of another job, so that it does not end with its first job.
+func (ow *ownerTransfers) moveHandle(o *ownership.Object, b *borrowedObject, to *job) {
+	if v := o.Value(); v != nil {
+		b.job.refund(len(v.Encoded))
+		to.charge(len(v.Encoded))
+	}
+	b.job, o.SharedAcrossJobs = to, true
+	if a := ow.remoteActors.ofHandle(o); a != nil {
+		a.job, a.tmpl.job = to, to
+	}
+}
+
+// searchDetached is for a link that has closed and whose peer has written no lineage records. It searches for the detached actors that
+// were found by name. If detached actors keep the link's job alive, it also searches for every other object that may be a handle.
+func (ow *ownerTransfers) searchDetached(l *link, cause *mobulav1.ErrorValue) {
+	if l.job.Ended() || ow.loop.closing() {
+		return
+	}
+	for _, oid := range ow.remote.objectsAt(l) {
+		o := ow.remote.get(oid).object
+		b, ok := o.Producer.(*borrowedObject)
+		if !ok || !o.Live() {
+			continue
+		}
+		if mayBeHandle := oid.Index() == 0 && (o.Value() == nil || ow.remoteActors.ofHandle(o) != nil); b.name != nil || mayBeHandle && l.job.HasDetached() {
+			ow.search(o, cmp.Or(ow.otherJobOf(o, l.job), l.job), l, cause)
+		}
+	}
+	ow.loop.applyLifecycleEffects()
+}
+
+// handOver is called before a job ends on this node. Other jobs may use actors that the job has found by name, over the job's links.
+func (ow *ownerTransfers) handOver(j *job) {
+	if ow.loop.closing() {
+		return
+	}
+	for _, l := range j.links {
+		for _, oid := range ow.remote.objectsAt(l) {
+			o := ow.remote.get(oid).object
+			if b, ok := o.Producer.(*borrowedObject); !ok || !o.Live() || b.found == nil {
+				continue
+			}
+			if next := ow.otherJobOf(o, j); next != nil {
+				ow.search(o, next, l, &mobulav1.ErrorValue{
+					Kind: mobulav1.ErrorKind_ERROR_KIND_NODE_LOST, Message: "the job through which the actor was reached has ended", Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
+				})
+			}
+		}
+	}
+	ow.loop.applyLifecycleEffects()
+}
+
+// otherJobOf returns a running job other than j that uses a handle, directly or through an alias. It returns nil if there is none.
+func (ow *ownerTransfers) otherJobOf(o *ownership.Object, j *job) *job {
+	users := []*job{jobOf(o)}
+	holders, _ := o.Holders()
+	for _, number := range holders {
+		if s := ow.loop.session(number); s != nil {
+			users = append(users, s.job)
+		}
+	}
+	if a := ow.remoteActors.ofHandle(o); a != nil {
+		for _, alias := range a.route.aliases {
+			users = append(users, alias.job)
+		}
+	}
+	for _, user := range users {
+		if user != j && !user.Ended() {
+			return user
+		}
+	}
+	return nil
+}
+
+// restoreHandle provides an object that the constructor of a durable actor refers to and whose value was not stored. lost stands for the
+// node with which that actor has died.
+func (ow *ownerTransfers) restoreHandle(x *ownerTransfer, oid id.Object, lost *link) {
+	o := ow.dir.Lookup(oid)
+	if o == nil {
+		b := &borrowedObject{job: lost.job}
+		o, b.object.Producer = &b.object, b
+		if err := ow.dir.Create(o, oid); err != nil {
+			panic("invariant: " + err.Error())
+		}
+		defer ow.dir.Drop(o) // Create has added a hold for a producer, and this node has none.
+	}
+	ow.dir.Hold(o, x.submitter.id)
+	o.SharedAcrossJobs = true
+	if borrowState(o) != nil && ow.remote.get(oid) == nil && !ownerLost(o) && (o.Value() == nil || !o.Value().Stored) {
+		ow.search(o, lost.job, lost, x.cause)
+	}
+}

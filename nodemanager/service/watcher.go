@@ -1,0 +1,83 @@
+package service
+
+import (
+	"errors"
+	"fmt"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/backoff"
+)
+
+// nodeWatcher follows the control plane's table of nodes. When a node is declared dead, it closes the links to that node, warns the
+// drivers, and starts the search for durable actors that have lost their node. It is needed because an idle connection to a machine that
+// is frozen or disconnected can stay open indefinitely.
+//
+// It has no state. run and watch run on one background goroutine, without the lock.
+type nodeWatcher struct {
+	*shared
+	loop    *eventLoop
+	jobs    *jobTable
+	peers   *peerLinks
+	durable *durableActors
+}
+
+// run watches the nodes until this node closes, and opens the watch again whenever it fails.
+func (nw *nodeWatcher) run() {
+	retry := backoff.New(recordRetry, recordRetryMax)
+	for nw.ctx.Err() == nil {
+		err := nw.watch(retry.Reset)
+		if nw.ctx.Err() != nil {
+			return
+		}
+		nw.log.Debug("the watch of the node table has failed; opening it again", "error", err)
+		retry.Wait(nw.ctx)
+	}
+}
+
+// watch handles the events of one watch until it fails. It calls progress for each message.
+func (nw *nodeWatcher) watch(progress func()) error {
+	stream, err := nw.cfg.ControlPlane.WatchRecords(nw.ctx, &mobulav1.WatchRecordsRequest{
+		Prefix: &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NODES}, IncludeExisting: true,
+	})
+	if err != nil {
+		return err
+	}
+	for synced := false; ; {
+		m, err := stream.Recv()
+		if err != nil {
+			return err
+		}
+		if m.GetCut() {
+			return errors.New("the control plane has closed the watch, because this node read it too slowly")
+		}
+		progress()
+		epochEnded := false // If a node has died or restarted, durable actors may be ownerless.
+		for _, e := range m.GetEvents() {
+			r := e.GetRecord().GetNode()
+			dead := r.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DEAD
+			if dead {
+				nw.loop.locked(func() { nw.peers.closeLinksTo(r) })
+			}
+			if dead && synced {
+				nw.loop.locked(func() { nw.warnDrivers(r) })
+			}
+			epochEnded = epochEnded || dead || r.GetRef().GetEpoch() > 1
+		}
+		if epochEnded {
+			nw.loop.locked(func() { nw.loop.goBackground(nw.durable.claimAllOwnerless) })
+		}
+		synced = synced || m.GetSynced()
+	}
+}
+
+// warnDrivers warns the drivers on this node that another node is dead, unless that node has exited gracefully.
+func (nw *nodeWatcher) warnDrivers(r *mobulav1.NodeRecord) {
+	if r.GetCause().GetKind() == mobulav1.CauseKind_CAUSE_KIND_EXITED {
+		return
+	}
+	for _, j := range nw.jobs.all() {
+		if j.driverLink == nil && j.driver != nil {
+			nw.jobs.warn(j, fmt.Sprintf("node %x on %s is lost: %s.", r.GetRef().GetNodeId(), r.GetHostname(), r.GetCause().GetMessage()))
+		}
+	}
+}

@@ -1,0 +1,106 @@
+package service
+
+import (
+	"context"
+	"time"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/artifact"
+	"github.com/mobula-dev/mobula/nodemanager/oom"
+	"github.com/mobula-dev/mobula/nodemanager/ownership"
+	"github.com/mobula-dev/mobula/nodemanager/recorder"
+	"github.com/mobula-dev/mobula/nodemanager/stateapi"
+)
+
+// wire creates the components, lowest layer first. stop cancels the context of the node.
+func (n *Node) wire(stop context.CancelFunc) {
+	n.loop = &eventLoop{shared: n.shared, stop: stop, sessions: make(map[ownership.Session]*session)}
+	n.recorder = recorder.New(n.ctx, n.cfg.ControlPlane, nodeLock{n.loop}, n.log)
+	n.status = &nodeStatus{shared: n.shared, reserved: make(chan struct{}, 1), recorder: n.recorder}
+	n.fanout = stateapi.NewPeers(n.ctx, n.id, n.stateDialer(), n.recorder, nodeLock{n.loop})
+	n.artifacts = artifact.New(artifact.Config{NodeDir: n.directory(), Logger: n.log, Connect: func(node id.Node, address string) artifact.Peer { return n.transferClient(node, address) }})
+	n.running = new(runningTasks)
+	n.history = &taskHistory{loop: n.loop, running: n.running}
+	n.tracing = &taskTracer{shared: n.shared, loop: n.loop}
+	n.storage = &storeDriver{shared: n.shared, loop: n.loop, reads: make(map[id.Object][]func())}
+	n.jobs = &jobTable{shared: n.shared, loop: n.loop, recorder: n.recorder, artifacts: n.artifacts, byID: make(map[id.Job]*job)}
+	n.queries = &queryServer{shared: n.shared, loop: n.loop, recorder: n.recorder}
+	n.objects = &objectTable{shared: n.shared, loop: n.loop, storage: n.storage}
+	n.workers = &workerTable{shared: n.shared, loop: n.loop, byID: make(map[id.Worker]*worker), startErrors: make(map[id.Job]*mobulav1.ErrorValue)}
+	n.output = &workerOutput{shared: n.shared, loop: n.loop, workers: n.workers}
+	n.oomHost = &oomHost{shared: n.shared, loop: n.loop, running: n.running, workers: n.workers}
+	n.oom = oom.New(n.cfg.Memory, nodeLock{n.loop}, n.oomHost, n.log)
+	n.envs = &envBuilder{shared: n.shared, loop: n.loop, artifacts: n.artifacts, workers: n.workers}
+	n.templates = &templateTable{shared: n.shared, loop: n.loop, artifacts: n.artifacts, objects: n.objects, workers: n.workers, envs: n.envs}
+	n.tasks = &taskTable{shared: n.shared, loop: n.loop, running: n.running, history: n.history, jobs: n.jobs, objects: n.objects, envs: n.envs, templates: n.templates, children: make(map[uint64][]*task), paused: make(map[*task]*time.Timer)}
+	n.streams = &streamRouter{shared: n.shared, loop: n.loop, running: n.running, storage: n.storage, objects: n.objects, workers: n.workers}
+	n.actors = &actorTable{shared: n.shared, loop: n.loop, recorder: n.recorder, jobs: n.jobs, objects: n.objects, templates: n.templates, tasks: n.tasks, byID: make(map[id.Actor]*actor), created: make(chan struct{}, 1)}
+	n.peers = &peerLinks{shared: n.shared, loop: n.loop, storage: n.storage, jobs: n.jobs, unavailable: make(map[id.Node]string), bulk: make(map[id.Node]bulkClient)}
+	n.shipper = &codeShipper{shared: n.shared, loop: n.loop, artifacts: n.artifacts, queries: n.queries, peers: n.peers}
+	n.groupSearch = &groupSearch{loop: n.loop, fanout: n.fanout, peers: n.peers}
+	n.locations = &locationTracker{shared: n.shared, loop: n.loop, objects: n.objects, peers: n.peers, byID: make(map[id.Object]*trackedValue), downloads: make(map[*pull]struct{})}
+	n.remote = &remoteObjects{shared: n.shared, loop: n.loop, storage: n.storage, objects: n.objects, actors: n.actors, peers: n.peers, locations: n.locations, byID: make(map[id.Object]*remoteObject)}
+	n.remoteActors = &remoteActors{shared: n.shared, loop: n.loop, objects: n.objects, actors: n.actors, remote: n.remote}
+	n.reconstruction = &reconstructor{shared: n.shared, loop: n.loop, objects: n.objects, templates: n.templates, tasks: n.tasks, actors: n.actors, remote: n.remote}
+	n.spillback = &spillback{shared: n.shared, loop: n.loop, tracing: n.tracing, jobs: n.jobs, objects: n.objects, templates: n.templates, tasks: n.tasks, streams: n.streams, actors: n.actors, peers: n.peers, remote: n.remote, remoteActors: n.remoteActors, reconstruction: n.reconstruction}
+	n.groups = &placementGroups{shared: n.shared, loop: n.loop, recorder: n.recorder, status: n.status, jobs: n.jobs, queries: n.queries, tasks: n.tasks, actors: n.actors, peers: n.peers, spillback: n.spillback, search: n.groupSearch, byID: make(map[[16]byte]*placementGroup)}
+	n.detachedGroups = &detachedGroups{shared: n.shared, loop: n.loop, recorder: n.recorder, jobs: n.jobs, spillback: n.spillback, groups: n.groups, records: make(map[[16]byte]*mobulav1.DetachedGroup)}
+	n.collector = &handleCollector{shared: n.shared, loop: n.loop, actors: n.actors, groups: n.groups}
+	n.barrier = &commitBarrier{shared: n.shared, loop: n.loop, recorder: n.recorder}
+	n.lineageRecords = &lineageRecords{shared: n.shared, recorder: n.recorder, jobs: n.jobs, barrier: n.barrier}
+	n.resolver = &actorResolver{shared: n.shared, loop: n.loop, recorder: n.recorder, objects: n.objects, actors: n.actors, peers: n.peers, remote: n.remote, remoteActors: n.remoteActors}
+	n.fencer = &fencer{shared: n.shared, loop: n.loop, recorder: n.recorder, jobs: n.jobs, workers: n.workers, actors: n.actors}
+	n.transfers = &ownerTransfers{shared: n.shared, loop: n.loop, recorder: n.recorder, artifacts: n.artifacts, objects: n.objects, templates: n.templates, tasks: n.tasks, actors: n.actors, remote: n.remote, remoteActors: n.remoteActors, reconstruction: n.reconstruction, lineageRecords: n.lineageRecords, resolver: n.resolver, fencer: n.fencer}
+	n.durableFiles = &durableFiles{shared: n.shared, loop: n.loop, recorder: n.recorder, artifacts: n.artifacts, jobs: n.jobs}
+	n.durable = &durableActors{shared: n.shared, loop: n.loop, recorder: n.recorder, detachedGroups: n.detachedGroups, files: n.durableFiles, jobs: n.jobs, actors: n.actors, peers: n.peers, spillback: n.spillback, transfers: n.transfers}
+	n.relinker = &driverRelinker{shared: n.shared, loop: n.loop, jobs: n.jobs, actors: n.actors, peers: n.peers, groups: n.groups}
+	n.watcher = &nodeWatcher{shared: n.shared, loop: n.loop, jobs: n.jobs, peers: n.peers, durable: n.durable}
+	n.dispatcher = &dispatcher{shared: n.shared, loop: n.loop, running: n.running, tracing: n.tracing, storage: n.storage, objects: n.objects, workers: n.workers, oom: n.oom, envs: n.envs, tasks: n.tasks, streams: n.streams, actors: n.actors, remote: n.remote}
+	n.drainer = &drainer{shared: n.shared, durable: n.durable, loop: n.loop, recorder: n.recorder, jobs: n.jobs, actors: n.actors, remote: n.remote}
+	n.explainer = &explainer{shared: n.shared, loop: n.loop, fanout: n.fanout, running: n.running, jobs: n.jobs, objects: n.objects, envs: n.envs, actors: n.actors, remote: n.remote}
+	n.lister = &lister{shared: n.shared, loop: n.loop, running: n.running, history: n.history, jobs: n.jobs, workers: n.workers, actors: n.actors, locations: n.locations, remote: n.remote, groups: n.groups, drainer: n.drainer}
+	n.sessions = &sessionServer{shared: n.shared, loop: n.loop, artifacts: n.artifacts, storage: n.storage, jobs: n.jobs, workers: n.workers, output: n.output, peers: n.peers}
+}
+
+// wireUpward gives each component the interfaces and functions through which it calls higher layers.
+func (n *Node) wireUpward() {
+	n.loop.applyEffects = n.applyEffects
+	n.loop.lifecycleEffect = n.lifecycleEffect
+	n.storage.locations = n.locations
+	n.storage.dispatcher = n.dispatcher
+	n.jobs.drainer = n.drainer
+	n.objects.remote = n.remote
+	n.workers.envs = n.envs
+	n.oomHost.remote = n.remote
+	n.envs.tasks = n.tasks
+	n.envs.shipper = n.shipper
+	n.templates.spillback = n.spillback
+	n.templates.groups = n.groups
+	n.tasks.actors = n.actors
+	n.tasks.remote = n.remote
+	n.tasks.reconstruction = n.reconstruction
+	n.tasks.spillback = n.spillback
+	n.tasks.lineageRecords = n.lineageRecords
+	n.streams.remote = n.remote
+	n.streams.reconstruction = n.reconstruction
+	n.actors.remote = n.remote
+	n.actors.remoteActors = n.remoteActors
+	n.actors.lineageRecords = n.lineageRecords
+	n.actors.durable = n.durable
+	n.actors.fencer = n.fencer
+	n.actors.resolver = n.resolver
+	n.peers.spillback = n.spillback
+	n.peers.sessions = n.sessions
+	n.locations.remote = n.remote
+	n.remote.reconstruction = n.reconstruction
+	n.remote.spillback = n.spillback
+	n.remote.lineageRecords = n.lineageRecords
+	n.spillback.drainer = n.drainer
+	n.groups.endJob = n.endJob
+	n.groups.detached = n.detachedGroups
+	n.dispatcher.explainer = n.explainer
+	n.sessions.applyEffects = n.applyEffects
+	n.sessions.frames = n.frames
+	n.sessions.sessionEnded = n.sessionEnded
+}

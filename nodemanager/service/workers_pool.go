@@ -1,0 +1,46 @@
+package service
+
+import (
+	"context"
+	"net"
+	"time"
+
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/takeover"
+	"github.com/mobula-dev/mobula/nodemanager/workerpool"
+)
+
+// process is a worker process: a *workerpool.Process, or a fake in tests.
+type process interface {
+	Worker() id.Worker
+	PID() int
+	Secret() takeover.Secret
+	Conn() *net.UnixConn
+	Served()
+	Orphaned() bool
+	Signal()
+}
+
+// processes is the part of workerpool.Pool that the node uses. Tests replace it with a fake.
+type processes interface {
+	Start(ctx context.Context, spec workerpool.Spec) (process, error)
+	Stop(worker id.Worker, grace time.Duration, cause workerpool.Cause) error
+	Kill(worker id.Worker, cause workerpool.Cause) error
+	FlushOutput(worker id.Worker)
+	Forget(job id.Job)
+	Preload(spec workerpool.Spec)
+	Lease(d time.Duration) (renew func())
+	Close() error
+}
+
+// pool adapts a workerpool.Pool to processes.
+type pool struct{ *workerpool.Pool }
+
+// Start implements processes.
+func (p pool) Start(ctx context.Context, spec workerpool.Spec) (process, error) {
+	pr, err := p.Pool.Start(ctx, spec)
+	if err != nil {
+		return nil, err // A nil *Process in an interface would not be nil.
+	}
+	return pr, nil
+}

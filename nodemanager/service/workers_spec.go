@@ -1,0 +1,144 @@
+package service
+
+import (
+	"cmp"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/nodemanager/resource"
+	"github.com/mobula-dev/mobula/nodemanager/scheduler"
+	"github.com/mobula-dev/mobula/nodemanager/workerpool"
+)
+
+const (
+	// envThreads limits the threads of numerical libraries. Without it, they start one thread per core in every worker.
+	envThreads = "OMP_NUM_THREADS"
+	// envOwnThreads tells a worker that the node has set envThreads, and not the user. The worker then adjusts it to the CPUs of each task.
+	envOwnThreads = "MOBULA_OWN_THREADS"
+	// envPreload names the large packages that a Python driver uses. Only zygotes get it.
+	envPreload = "MOBULA_PRELOAD"
+)
+
+// workerSpec says how a worker of a job is started. The caller adds the worker's id.
+func (wt *workerTable) workerSpec(j *job, env string, isolated bool) workerpool.Spec {
+	spec := workerpool.Spec{
+		Job: j.id, Node: wt.id, Dir: j.workers.dir, LogName: logOfWorker, Isolated: isolated, Env: wt.workerEnv(j, isolated, env),
+	}
+	preload := spec.Env[envPreload]
+	delete(spec.Env, envPreload)
+	language := workerLanguage(j, env)
+	if language == mobulav1.Language_LANGUAGE_GO && j.language == language {
+		spec.Dir = cmp.Or(strings.TrimPrefix(j.runtimeOf(env).WorkingDir, "file://"), spec.Dir)
+	}
+	if executable := j.workers.envs[env][envExecutable]; executable != "" {
+		spec.Path, spec.Args = executable, []string{filepath.Base(executable)}
+		spec.Executable = j.code.shipped.programs[executable]
+		return spec
+	}
+	switch language { //nolint:exhaustive // what is left is the driver's own program
+	case mobulav1.Language_LANGUAGE_TYPESCRIPT:
+		nodeWorker(j, env, &spec)
+		return spec
+	case mobulav1.Language_LANGUAGE_PYTHON:
+		args := j.workers.args
+		if j.language != language {
+			args = []string{crossLanguagePython(j, &spec)}
+		}
+		// -P keeps the working directory off the module path until the worker has imported what it needs. Otherwise a user's random.py would replace
+		// the standard module.
+		spec.Path, spec.Args, spec.Fork = args[0], slices.Concat(args, []string{"-P", "-m", "mobula._zygote"}), true
+		if preload != "" && j.workers.preloaded {
+			spec.Preload = map[string]string{envPreload: preload}
+		}
+		r := j.runtimeOf(env)
+		r.apply(&spec, wt.directory())
+		return spec
+	}
+	spec.Executable, spec.Path = j.code.executable, j.code.path
+	spec.Args = append([]string{filepath.Base(j.program)}, j.workers.args...)
+	return spec
+}
+
+// workerEnv returns the variables that a worker gets in addition to those that it inherits. A shared Go worker uses all of the node's CPUs. An
+// isolated one uses one CPU, as most tasks do.
+func (wt *workerTable) workerEnv(j *job, isolated bool, env string) map[string]string {
+	vars := make(map[string]string)
+	if workerLanguage(j, env) == mobulav1.Language_LANGUAGE_GO {
+		vars["GOMAXPROCS"] = strconv.Itoa(wt.cpus)
+		if isolated {
+			vars["GOMAXPROCS"] = "1"
+		}
+	}
+	maps.Copy(vars, j.workers.env)
+	maps.Copy(vars, j.workers.envs[env])
+	r := j.runtimeOf(env)
+	r.setVariables(vars)
+	if _, set := vars[envThreads]; !set && os.Getenv(envThreads) == "" && workerLanguage(j, env) == mobulav1.Language_LANGUAGE_PYTHON {
+		vars[envThreads], vars[envOwnThreads] = "1", "1"
+	}
+	return vars
+}
+
+// prestartFirst starts a job's first worker before it is needed, if the job can have one.
+func (wt *workerTable) prestartFirst(j *job) {
+	switch {
+	case j.language == mobulav1.Language_LANGUAGE_PYTHON:
+		e := wt.envs.get(j, "")
+		switch {
+		case e == nil:
+			wt.sched.Prestart(j.sched, scheduler.Isolated, "", 1, wt.loop.now())
+		case e.runtime.Config.EagerInstall == nil || *e.runtime.Config.EagerInstall:
+			e.prestart = true
+			wt.envs.setUp(e)
+		}
+	case j.language == mobulav1.Language_LANGUAGE_GO && len(j.code.functions) > 0 && (j.code.executable != nil || j.code.path != ""):
+		wt.sched.Prestart(j.sched, scheduler.Shared, "", 1, wt.loop.now())
+	case j.language == mobulav1.Language_LANGUAGE_TYPESCRIPT && len(j.code.functions) > 0 && len(j.workers.args) > 0:
+		if e := wt.envs.get(j, ""); e != nil {
+			e.prestart = true
+			wt.envs.setUp(e)
+			return
+		}
+		wt.sched.Prestart(j.sched, scheduler.Isolated, "", 1, wt.loop.now())
+	}
+}
+
+// prestart starts one worker per CPU for a Python or TypeScript job, when the job's first task runs. It waits for that task because each
+// worker is a process, and a driver that only queries the cluster or calls other languages needs none.
+func (wt *workerTable) prestart(j *job, called mobulav1.Language) {
+	if j.workers.prestarted || j.Ended() {
+		return
+	}
+	switch j.language {
+	case mobulav1.Language_LANGUAGE_PYTHON:
+	case mobulav1.Language_LANGUAGE_TYPESCRIPT:
+		if e := j.workers.environments[""]; called != j.language || len(j.code.shipped.directories) > 0 || (e == nil || e.state != environmentReady) && j.runtimeOf("").NPM {
+			return
+		}
+	default: // Go workers are shared.
+		return
+	}
+	j.workers.prestarted = true
+	given := int(wt.sched.Ledger().Total(resource.CPU) / unit) // The user or a container may have limited the node's CPUs.
+	wt.sched.Prestart(j.sched, scheduler.Isolated, "", min(wt.cpus, max(1, given), prestartMax), wt.loop.now())
+}
+
+// preload imports the large packages of a Python driver into a zygote for later workers. It waits until a task has succeeded, so that the
+// imports do not delay the first result.
+func (wt *workerTable) preload(j *job) {
+	if j.workers.preloaded {
+		return
+	}
+	j.workers.preloaded = true
+	if j.workers.env[envPreload] != "" && !j.Ended() {
+		wt.pool.Preload(wt.workerSpec(j, "", true))
+	}
+}
+
+// prestartMax limits how many workers are started before they are needed.
+const prestartMax = 32

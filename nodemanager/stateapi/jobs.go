@@ -1,0 +1,80 @@
+package stateapi
+
+import (
+	"context"
+	"sync"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+)
+
+// ListJobs implements mobulav1.NodeServiceServer. The newest job comes first.
+func (s *Server) ListJobs(ctx context.Context, r *mobulav1.ListJobsRequest) (*mobulav1.ListJobsResponse, error) {
+	n, err := s.attached()
+	if err != nil {
+		return nil, err
+	}
+	list, err := newShortlist(r.GetLimit(), r.GetPageToken())
+	if err != nil {
+		return nil, err
+	}
+	add := func(row *mobulav1.JobInfo) {
+		if j := row.GetRecord(); r.GetStatus() == mobulav1.JobStatus_JOB_STATUS_UNSPECIFIED || r.GetStatus() == j.GetStatus() {
+			list.add(-j.GetStartedUnixNs(), j.GetJobId(), row)
+		}
+	}
+	local := make(map[id.Job]bool)
+	err = n.Source.Jobs(ctx, func(j Job) {
+		if j.Remote && r.GetScope() == scopeCluster {
+			return // the control plane's record is more complete
+		}
+		if r.GetScope() == scopeShare {
+			j.Info.Tasks = j.OwnedTasks
+		}
+		local[id.Job(j.Info.GetRecord().GetJobId())] = true
+		add(j.Info)
+	}, list.trim)
+	if err == nil && r.GetScope() != scopeShare { // for a share, the calling node reads the control plane itself
+		err = n.Recorder.List(ctx, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_JOBS}, nil, func(records []*mobulav1.Record) {
+			for _, record := range records {
+				if jid, err := id.FromBytes[id.Job](record.GetJob().GetJobId()); err == nil && !local[jid] {
+					add(&mobulav1.JobInfo{Record: record.GetJob()})
+				}
+			}
+		})
+	}
+	if err != nil {
+		return nil, err
+	}
+	rows, next, err := n.page(ctx, list)
+	resp := &mobulav1.ListJobsResponse{Jobs: typed[*mobulav1.JobInfo](rows), Total: list.total, NextPageToken: next}
+	if err == nil && r.GetScope() == scopeCluster {
+		resp.Coverage, err = s.sumJobs(ctx, n, resp.GetJobs())
+	}
+	return resp, err
+}
+
+// sumJobs replaces the counts in the rows of jobs with the sums over all nodes.
+func (s *Server) sumJobs(ctx context.Context, n *Node, rows []*mobulav1.JobInfo) (*mobulav1.Coverage, error) {
+	byID := make(map[string]*mobulav1.JobInfo)
+	for _, j := range rows {
+		j.Tasks, j.Workers, j.InlineBytes = 0, 0, 0
+		byID[string(j.GetRecord().GetJobId())] = j
+	}
+	var mu sync.Mutex
+	add := func(share *mobulav1.ListJobsResponse, err error) error {
+		mu.Lock()
+		defer mu.Unlock()
+		for _, j := range share.GetJobs() {
+			if row := byID[string(j.GetRecord().GetJobId())]; row != nil {
+				row.Tasks, row.Workers, row.InlineBytes = row.Tasks+j.GetTasks(), row.Workers+j.GetWorkers(), row.InlineBytes+j.GetInlineBytes()
+			}
+		}
+		return err
+	}
+	q := &mobulav1.ListJobsRequest{Scope: scopeShare, Limit: limitMax}
+	if err := add(s.ListJobs(ctx, q)); err != nil {
+		return nil, err
+	}
+	return n.Peers.askAll(ctx, func(ctx context.Context, p *peer) error { return add(p.ListJobs(ctx, q)) }), nil
+}

@@ -1,0 +1,6 @@
+//go:build !linux
+
+package stateapi
+
+// residentBytes returns 0, because only Linux reports the resident memory in a file.
+func residentBytes() uint64 { return 0 }

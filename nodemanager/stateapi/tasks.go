@@ -1,0 +1,157 @@
+package stateapi
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"sync"
+
+	"google.golang.org/protobuf/proto"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+)
+
+// ListTasks implements mobulav1.NodeServiceServer. The oldest task comes first.
+func (s *Server) ListTasks(ctx context.Context, r *mobulav1.ListTasksRequest) (*mobulav1.ListTasksResponse, error) {
+	n, err := s.attached()
+	if err != nil {
+		return nil, err
+	}
+	if r.GetScope() == scopeCluster {
+		return s.clusterTasks(ctx, n, r)
+	}
+	list, err := newShortlist(r.GetLimit(), r.GetPageToken())
+	if err := cmp.Or(err, checkJob(r.GetJobId()), checkText("function", r.GetFunction()), checkID("task", r.GetTaskId(), id.TaskSize)); err != nil {
+		return nil, err
+	}
+	ids, err := idSet("task", r.GetTaskIds())
+	if err != nil {
+		return nil, err
+	}
+	ownedOnly := r.GetScope() == scopeShare && len(ids) == 0 // an owner asks for its forwarded tasks by id
+	err = n.Source.Tasks(ctx, func(t Task) {
+		if (len(ids) == 0 || ids[string(t.ID)]) && matches(r.GetTaskId(), t.ID) && matches(r.GetJobId(), t.JobID) && (!ownedOnly || !t.OwnedByPeer) &&
+			(r.GetState() == mobulav1.TaskState_TASK_STATE_UNSPECIFIED || r.GetState() == t.State) && strings.Contains(t.Function, r.GetFunction()) {
+			list.add(t.SubmittedUnixNs, t.ID, t.Item)
+		}
+	}, list.trim)
+	if err != nil {
+		return nil, err
+	}
+	rows, next, err := n.page(ctx, list)
+	return &mobulav1.ListTasksResponse{Tasks: typed[*mobulav1.TaskInfo](rows), Total: list.total, NextPageToken: next}, err
+}
+
+func (s *Server) clusterTasks(ctx context.Context, n *Node, r *mobulav1.ListTasksRequest) (*mobulav1.ListTasksResponse, error) {
+	q := proto.CloneOf(r)
+	q.Scope, q.TaskIds = scopeShare, nil
+	m := &merger[*mobulav1.ListTasksResponse, *mobulav1.TaskInfo]{
+		rows: (*mobulav1.ListTasksResponse).GetTasks,
+		key:  func(t *mobulav1.TaskInfo) (int64, []byte) { return t.GetSubmittedUnixNs(), t.GetTaskId() },
+	}
+	coverage, err := gather(ctx, n.Peers, m, q, s.ListTasks, mobulav1.NodeServiceClient.ListTasks)
+	if err != nil {
+		return nil, err
+	}
+	rows, next := m.page()
+	s.completeForwardedTasks(ctx, n, rows, r.GetState() == mobulav1.TaskState_TASK_STATE_UNSPECIFIED, coverage)
+	return &mobulav1.ListTasksResponse{Tasks: rows, Total: m.total, NextPageToken: next, Coverage: coverage}, nil
+}
+
+// completeForwardedTasks asks the nodes that execute forwarded tasks for each task's worker, start time and end time. If withStates is set, it
+// also takes the task's state from that node, because an owner reports every forwarded task as running. It skips the nodes that coverage lists
+// as missing. If a node does not answer, its rows stay as they are.
+func (s *Server) completeForwardedTasks(ctx context.Context, n *Node, rows []*mobulav1.TaskInfo, withStates bool, coverage *mobulav1.Coverage) {
+	forwarded := make(map[id.Node][][]byte)
+	byID := make(map[string]*mobulav1.TaskInfo)
+	for _, t := range rows {
+		if node, err := id.FromBytes[id.Node](t.GetNodeId()); err == nil && len(t.GetWorkerId()) == 0 {
+			forwarded[node] = append(forwarded[node], t.GetTaskId())
+			byID[string(t.GetTaskId())] = t
+		}
+	}
+	var mu sync.Mutex
+	complete := func(resp *mobulav1.ListTasksResponse, err error) error {
+		mu.Lock()
+		defer mu.Unlock()
+		for _, t := range resp.GetTasks() {
+			if row := byID[string(t.GetTaskId())]; bytes.Equal(t.GetNodeId(), row.GetNodeId()) {
+				row.WorkerId, row.Pid, row.BegunUnixNs = t.GetWorkerId(), t.GetPid(), t.GetBegunUnixNs()
+				switch finished := row.GetEndedUnixNs() > 0; {
+				case finished && t.GetEndedUnixNs() > 0:
+					row.EndedUnixNs = t.GetEndedUnixNs()
+				case !finished && t.GetEndedUnixNs() == 0 && withStates:
+					row.State = t.GetState()
+				}
+			}
+		}
+		return err
+	}
+	if ids := forwarded[n.ID]; ids != nil {
+		_ = complete(s.ListTasks(ctx, &mobulav1.ListTasksRequest{Scope: scopeShare, TaskIds: ids, Limit: limitMax})) // the details are optional
+		delete(forwarded, n.ID)
+	}
+	for _, m := range coverage.GetMissing() {
+		if node, err := id.FromBytes[id.Node](m.GetNodeId()); err == nil {
+			delete(forwarded, node)
+		}
+	}
+	if len(forwarded) == 0 {
+		return
+	}
+	n.Peers.askAll(ctx, func(ctx context.Context, p *peer) error {
+		if ids := forwarded[p.id]; ids != nil {
+			return complete(p.ListTasks(ctx, &mobulav1.ListTasksRequest{Scope: scopeShare, TaskIds: ids, Limit: limitMax}))
+		}
+		return nil
+	})
+}
+
+// SummarizeTasks implements mobulav1.NodeServiceServer.
+func (s *Server) SummarizeTasks(ctx context.Context, r *mobulav1.SummarizeTasksRequest) (*mobulav1.SummarizeTasksResponse, error) {
+	n, err := s.attached()
+	if err != nil {
+		return nil, err
+	}
+	counts := make(map[summaryKey]uint64)
+	err = n.Source.Tasks(ctx, func(t Task) {
+		if r.GetScope() == scopeNode || !t.OwnedByPeer {
+			counts[summaryKey{t.Function, t.Kind, t.State}]++
+		}
+	}, nil)
+	if err != nil {
+		return nil, err
+	}
+	resp := new(mobulav1.SummarizeTasksResponse)
+	if r.GetScope() == scopeCluster {
+		var mu sync.Mutex
+		resp.Coverage = n.Peers.askAll(ctx, func(ctx context.Context, p *peer) error {
+			share, err := p.SummarizeTasks(ctx, &mobulav1.SummarizeTasksRequest{Scope: scopeShare})
+			mu.Lock()
+			defer mu.Unlock()
+			for _, row := range share.GetRows() {
+				counts[summaryKey{row.GetFunction(), row.GetKind(), row.GetState()}] += row.GetCount()
+			}
+			return err
+		})
+	}
+	for k, count := range counts {
+		resp.Total += count
+		resp.Rows = append(resp.Rows, &mobulav1.TaskSummary{Function: k.function, Kind: k.kind, State: k.state, Count: count})
+	}
+	slices.SortFunc(resp.Rows, func(a, b *mobulav1.TaskSummary) int {
+		return cmp.Or(cmp.Compare(a.GetFunction(), b.GetFunction()), cmp.Compare(a.GetKind(), b.GetKind()), cmp.Compare(a.GetState(), b.GetState()))
+	})
+	resp.Rows = resp.Rows[:min(len(resp.Rows), limitMax)]
+	return resp, nil
+}
+
+// summaryKey identifies a row of a summary of tasks.
+type summaryKey struct {
+	function string
+	kind     mobulav1.TemplateKind
+	state    mobulav1.TaskState
+}
