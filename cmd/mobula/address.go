@@ -6,92 +6,111 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/mobula-dev/mobula/head"
+	"github.com/mobula-dev/mobula/agent"
+	"github.com/mobula-dev/mobula/internal/registry"
 )
 
-// addressVariable names the node for programs and for these commands.
+// addressVariable is the environment variable that selects the node, for programs and for these commands.
 const addressVariable = "MOBULA_ADDRESS"
 
 // callTimeout bounds a request to a node.
 const callTimeout = 30 * time.Second
 
-// defaultDir is the directory of a node that is started without one: the same for all commands of a user on a machine.
+// defaultDir returns the directory of a node that is started without --dir. It is the same for all commands of one user on one machine.
 func defaultDir() (string, error) {
-	if dir := os.Getenv("XDG_RUNTIME_DIR"); dir != "" {
-		return filepath.Join(dir, "mobula"), nil
-	}
-	dir, err := os.UserCacheDir()
+	dir, err := registry.DefaultDir()
 	if err != nil {
 		return "", fmt.Errorf("find a directory for the node: %w; name one with --dir", err)
 	}
-	return filepath.Join(dir, "mobula"), nil
+	return dir, nil
 }
 
-// defaultDataDir is where the node in that directory has what may be large: a runtime directory is often a small one in memory. Machines may share a
-// user's home, so each has its own. It is empty where there is no other place.
+// defaultDataDir returns where the node in the default directory stores large files, because a runtime directory is often small and in
+// memory. Each machine has its own, because machines may share a home directory. It is empty if no separate directory is needed or
+// available.
 func defaultDataDir() string {
 	if os.Getenv("XDG_RUNTIME_DIR") == "" {
 		return ""
 	}
-	state := os.Getenv("XDG_STATE_HOME")
-	if !filepath.IsAbs(state) {
-		home, err := os.UserHomeDir()
-		if err != nil {
-			return ""
-		}
-		state = filepath.Join(home, ".local", "state")
-	}
-	host, err := os.Hostname()
-	if err != nil {
-		return ""
-	}
-	return filepath.Join(state, "mobula", filepath.Base(host))
+	return registry.StateDir()
 }
 
-// target is the node that a command asks.
+const addressHelp = `Print the directory of this machine's node in a cluster.
+
+The address is the HOST:PORT of a server of the cluster, or of the node itself. With no address, or
+with "auto", the command finds the node in the default directory, or else the node of the only
+cluster that this user runs on this machine. Programs find their node in the same way.
+
+  mobula address 10.0.0.1:6380`
+
+func newAddress() *cobra.Command {
+	return &cobra.Command{
+		Use: "address [HOST:PORT]", Short: "Print the directory of this machine's node in a cluster", Long: addressHelp, Args: cobra.MaximumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			address := cmp.Or(append(args, registry.Auto)...)
+			if address != registry.Auto && !registry.NeedsLookup(address) {
+				return &usageError{err: fmt.Errorf("%q is neither HOST:PORT nor %q", address, registry.Auto), command: cmd.CommandPath()}
+			}
+			node, err := registry.Find(cmd.Context(), address)
+			if err != nil {
+				return err
+			}
+			_, err = fmt.Fprintln(cmd.OutOrStdout(), node.Dir)
+			return err
+		},
+	}
+}
+
+// target is the node that a command connects to.
 type target struct {
 	address string
-	timeout time.Duration // of ask; 0 is callTimeout
+	timeout time.Duration // for ask; 0 means callTimeout
+	exact   bool          // do not resolve another node's address to this machine's node
 }
 
-// flags adds the flag that names the node.
+// flags adds the --address flag.
 func (t *target) flags(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&t.address, "address", "",
-		"node to ask: its address or its directory (default: $"+addressVariable+", else the node of a plain mobula up)")
+		"node to connect to: its directory, its cluster's host:port, or auto (default: $"+addressVariable+", or else the node in the default directory)")
 }
 
-// resolve returns the address of the node.
-func (t *target) resolve() (string, error) {
-	if t.address != "" {
-		return t.address, nil
+// resolve returns the address of the node as a path.
+func (t *target) resolve(ctx context.Context) (string, error) {
+	address := cmp.Or(t.address, os.Getenv(addressVariable))
+	if address == "" {
+		dir, err := defaultDir()
+		return "unix:" + dir, err
 	}
-	if address := os.Getenv(addressVariable); address != "" {
+	if !registry.NeedsLookup(address) {
 		return address, nil
 	}
-	dir, err := defaultDir()
-	return "unix:" + dir, err
+	node, err := registry.Find(ctx, address)
+	if err == nil && node.Indirect && t.exact {
+		return "", fmt.Errorf("%s is another node's address: run this command on that node's machine, or name this machine's node with --address %s",
+			address, quote(node.Dir))
+	}
+	return "unix:" + node.Dir, err
 }
 
 // dial connects to the node.
-func (t *target) dial(ctx context.Context) (*head.Client, error) {
-	address, err := t.resolve()
+func (t *target) dial(ctx context.Context) (*agent.Client, error) {
+	address, err := t.resolve(ctx)
 	if err != nil {
 		return nil, err
 	}
-	c, err := head.Dial(ctx, address)
-	if _, missing := errors.AsType[*head.NotRunningError](err); missing {
+	c, err := agent.Dial(ctx, address)
+	if _, missing := errors.AsType[*agent.NotRunningError](err); missing {
 		return nil, fmt.Errorf("%w\nStart one with %q, or name one with --address or in %s", err, "mobula up", addressVariable)
 	}
 	return c, err
 }
 
 // ask calls a function with a connection to the node.
-func (t *target) ask(cmd *cobra.Command, call func(context.Context, *head.Client) error) error {
+func (t *target) ask(cmd *cobra.Command, call func(context.Context, *agent.Client) error) error {
 	ctx, cancel := context.WithTimeout(cmd.Context(), cmp.Or(t.timeout, callTimeout))
 	defer cancel()
 	c, err := t.dial(ctx)

@@ -17,17 +17,20 @@ import (
 	schemav1 "github.com/mobula-dev/mobula/gen/mobula/schema/v1"
 )
 
-// newCall makes the command that calls a function.
+// newCall returns the command that calls a function.
 func newCall() *cobra.Command {
 	var at, text, program string
 	cmd := &cobra.Command{
 		Use:   "call {SOURCE.FUNCTION | SOURCE FUNCTION}",
-		Short: "Call a function, with arguments and result in JSON",
-		Long: `Calls a function as a task and prints its result as JSON. The arguments are an object by the names of the parameters. Bytes are text in base64, times
-as in RFC 3339, durations as "1.5s".
+		Short: "Call a function, with JSON arguments and a JSON result",
+		Long: `Call a function as a task, and print its result as JSON.
+
+The arguments are a JSON object keyed by parameter name. Write bytes in base64, times in RFC 3339
+format, and durations like "1.5s".
 
 ` + sourceHelp + `
-Without a node at --address or MOBULA_ADDRESS, one is started for the call.
+
+If neither --address nor MOBULA_ADDRESS names a node, the command starts one for the call.
 
   mobula call ./examples/hello.Add --json '{"a": 3, "b": 4}'
   mobula call statistics.json mean --json '{"data": [1, 2, 6]}'`,
@@ -50,7 +53,7 @@ Without a node at --address or MOBULA_ADDRESS, one is started for the call.
 				return &usageError{err: err, command: cmd.CommandPath()}
 			}
 			if len(f.GetResults()) > 1 || f.GetStream() {
-				return fmt.Errorf("%s has several results or a stream: call it from a program", f.GetName())
+				return fmt.Errorf("%s returns several results or a stream: call it from a program", f.GetName())
 			}
 			call, remove, err := functionOf(cmd.Context(), s, f, source, program)
 			if err != nil {
@@ -79,18 +82,18 @@ Without a node at --address or MOBULA_ADDRESS, one is started for the call.
 			return nil
 		},
 	}
-	cmd.Flags().StringVar(&at, "address", os.Getenv(addressVariable), "the node's directory, as mobula up prints it")
-	cmd.Flags().StringVar(&text, "json", "{}", "the arguments, as a JSON object by the names of the parameters")
-	cmd.Flags().StringVar(&program, "program", "", "the program that serves a Go function (default: built from the package)")
+	cmd.Flags().StringVar(&at, "address", os.Getenv(addressVariable), "node to connect to: its directory, its cluster's host:port, or auto")
+	cmd.Flags().StringVar(&text, "json", "{}", "arguments, as a JSON object keyed by parameter name")
+	cmd.Flags().StringVar(&program, "program", "", "program that serves a Go function (default: build it from the package)")
 	return cmd
 }
 
-// sourceAndFunction reads both from two words, or from one in which a dot joins them.
+// sourceAndFunction parses the source and the function from two arguments, or from one argument in which a dot separates them.
 func sourceAndFunction(args []string) (source, name string, err error) {
 	if len(args) == 2 {
 		return args[0], args[1], nil
 	}
-	plain, _, _ := strings.Cut(args[0], "[") // type arguments have dots of their own
+	plain, _, _ := strings.Cut(args[0], "[") // Type arguments may contain dots.
 	dot := strings.LastIndexByte(plain, '.')
 	if dot <= strings.LastIndexByte(plain, '/')+1 || dot == len(plain)-1 || plain[dot:] == ".json" {
 		return "", "", fmt.Errorf("%s names no function: write it as in ./shop.Total, or as a second argument", args[0])
@@ -101,7 +104,7 @@ func sourceAndFunction(args []string) (source, name string, err error) {
 // caller submits a call.
 type caller func(ctx context.Context, args []any) mobula.Ref[any]
 
-// functionOf returns what calls a function, and what removes what was built for that.
+// functionOf returns a caller for f, and a function that removes any program that was built for it.
 func functionOf(ctx context.Context, s *schemav1.Schema, f *schemav1.Function, source, program string) (caller, func(), error) {
 	switch s.GetLanguage() {
 	case schemav1.Language_LANGUAGE_PYTHON:
@@ -120,7 +123,7 @@ func functionOf(ctx context.Context, s *schemav1.Schema, f *schemav1.Function, s
 	}
 }
 
-// programOf returns the program that serves a Go package: the one that was named, or one that is built from it.
+// programOf returns the program that serves a Go package: the given program, or else one that it builds from the package.
 func programOf(ctx context.Context, source, program string) (path string, remove func(), err error) {
 	if program != "" {
 		return program, func() {}, nil
@@ -130,9 +133,9 @@ func programOf(ctx context.Context, source, program string) (path string, remove
 	}
 	dir, err := os.MkdirTemp("", "mobula-call-")
 	if err != nil {
-		return "", nil, fmt.Errorf("make a directory for the program: %w", err)
+		return "", nil, fmt.Errorf("create a directory for the program: %w", err)
 	}
-	remove = func() { _ = os.RemoveAll(dir) } // what is left there does no harm
+	remove = func() { _ = os.RemoveAll(dir) } // leftover files are harmless
 	path = filepath.Join(dir, "program")
 	if out, err := exec.CommandContext(ctx, "go", "build", "-o", path, source).CombinedOutput(); err != nil {
 		remove()
@@ -140,7 +143,7 @@ func programOf(ctx context.Context, source, program string) (path string, remove
 	}
 	if info, err := os.Stat(path); err != nil || info.Mode()&0o111 == 0 {
 		remove()
-		return "", nil, fmt.Errorf("%s is no program: name one that imports it with --program", source)
+		return "", nil, fmt.Errorf("%s is not a program: use --program to name a program that imports it", source)
 	}
 	return path, remove, nil
 }

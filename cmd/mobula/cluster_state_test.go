@@ -151,9 +151,11 @@ func TestLogsAndExplanationsAreFoundFromAnyNode(t *testing.T) {
 	if r := execute(t, "logs", "node.log", "--node", "xyz", "--address", a); r.code != exitFailed || !strings.Contains(r.stderr, "no node has an id") {
 		t.Errorf("the log of a node that is none: exit status %d, %q", r.code, r.stderr)
 	}
-	followed := []<-chan string{followLog(t, a, running[0].Worker), followLog(t, b, running[0].Worker)}
+	// The log of the actor has files, so a follower finds it even if it starts after the worker has ended.
+	worker := regexp.MustCompile(`worker-([0-9a-f]{32})`).FindStringSubmatch(out)[1]
+	followed := []<-chan string{followLog(t, a, worker), followLog(t, b, worker)}
 	end()
-	if first, second := <-followed[0], <-followed[1]; first != second {
+	if first, second := <-followed[0], <-followed[1]; first != out || second != out {
 		t.Errorf("followers at two nodes have seen\n%s\nand\n%s", first, second)
 	}
 }
@@ -177,8 +179,8 @@ func TestLogsOfANodeThatHasEndedAreSaidToBeOnItsMachine(t *testing.T) {
 			t.Errorf("logs %v: exit status %d, %q; want %q", which, r.code, r.stderr, want)
 		}
 	}
-	member(t, join, b) // its next life, at another port
-	if log := must(t, "logs", "node.log", "--node", id, "--address", a); !strings.Contains(log, "life=2") {
+	member(t, join, b) // its next epoch, on another port
+	if log := must(t, "logs", "node.log", "--node", id, "--address", a); !strings.Contains(log, "epoch=2") {
 		t.Errorf("the log of a node that is back:\n%s", log)
 	}
 }

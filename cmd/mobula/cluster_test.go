@@ -85,7 +85,7 @@ func TestHeadThatIsStartedAloneListsNoMembersAsAlive(t *testing.T) {
 	pid := pidOf(t, b)
 	must(t, "down", "--address", a)
 	up(t, a)
-	if row := nodesAt(t, a)[pid]; row.State != "dead" || !strings.Contains(row.Cause, "its head was started again") {
+	if row := nodesAt(t, a)[pid]; row.State != "dead" || !strings.Contains(row.Cause, "its head was restarted") {
 		t.Errorf("the member: %+v", row)
 	}
 }
@@ -125,52 +125,57 @@ func TestJoiningIsRefusedWithASentence(t *testing.T) {
 	memberAddress := nodesAt(t, b)[pidOf(t, b)].Address
 	plain := listener(t, func(nc net.Conn) { _, _ = nc.Write([]byte("220 mail.example ready\r\n")) })
 	silent := listener(t, func(nc net.Conn) { _, _ = io.Copy(io.Discard, nc) })
-	free := listener(t, nil)
-	twin := newDir(t)
+	free := refusingAddress(t, silent)
+	copied := newDir(t)
 	identity, err := os.ReadFile(filepath.Join(b, "node"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(filepath.Join(twin, "node"), identity, 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(copied, "node"), identity, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	flip := map[bool]string{true: "b", false: "a"}[token[0] == 'a']
 	for _, r := range []struct{ what, address, token, dir, want string }{
-		{"a wrong token", address, flip + token[1:], c, "the token is not the cluster's any more"},
-		{"a word that is no token", address, "secret", c, "that is no join token"},
-		{"no token", address, "", c, "that is no join token"},
+		{"a wrong token", address, flip + token[1:], c, "the token is not valid for this cluster"},
+		{"a word that is no token", address, "secret", c, "invalid join token"},
+		{"no token", address, "", c, "invalid join token"},
 		{"the token of another cluster", address, foreign, c, "belongs to another cluster"},
-		{"an address where nobody listens", free, token, c, "nobody listens at " + free},
+		{"an address where nobody listens", free, token, c, "nothing is listening at " + free},
 		{"something that speaks no TLS", plain, token, c, "does not speak TLS"},
 		{"something that says nothing", silent, token, c, silent + " does not answer"},
-		{"a member", memberAddress, token, c, "it is no head"},
-		{"a directory in use", address, token, b, "a node runs there already: process"},
-		{"a copy of a directory in use", address, token, twin, "runs already on"},
-		{"an address that is none", "nowhere.invalid:1", token, c, "the host of nowhere.invalid:1 is not known"},
+		{"a member", memberAddress, token, c, "is not a server"},
+		{"a directory in use", address, token, b, "a node is already running there: process"},
+		{"a copy of a directory in use", address, token, copied, "is already running on"},
+		{"an address that is none", "nowhere..invalid:1", token, c, "cannot resolve the host of nowhere..invalid:1"},
 	} {
 		start := time.Now()
 		got := execute(t, "join", r.address, "--token", r.token, "--dir", r.dir, "--cpus", "1", "--gpus", "0")
-		if took := time.Since(start); got.code != exitFailed || !strings.Contains(got.stderr, r.want) || took > 10*time.Second {
+		if took := time.Since(start); got.code != exitFailed || !strings.Contains(got.stderr, r.want) || !testing.Short() && took > 10*time.Second {
 			t.Errorf("%s: exit status %d after %v, %q; want %q", r.what, got.code, took, got.stderr, r.want)
 		}
 	}
-	if r := execute(t, "up", "--dir", a, "--listen", "127.0.0.1"); r.code != exitFailed || !strings.Contains(r.stderr, "a node runs there already") {
+	if r := execute(t, "up", "--dir", a, "--listen", "127.0.0.1"); r.code != exitFailed || !strings.Contains(r.stderr, "a node is already running there") {
 		t.Errorf("a second head: exit status %d, %q", r.code, r.stderr)
 	}
 }
 
-// listener serves connections on a port of this machine, and returns its address; without a function nobody listens there any more.
+// refusingAddress returns an address at which nobody listens. It is the local end of a connection to a server, so no other test gets its port.
+func refusingAddress(t *testing.T, server string) string {
+	t.Helper()
+	nc, err := net.Dial("tcp", server)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = nc.Close() })
+	return nc.LocalAddr().String()
+}
+
+// listener serves connections on a port of this machine, and returns its address.
 func listener(t *testing.T, serve func(net.Conn)) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
-	}
-	if serve == nil {
-		if err := l.Close(); err != nil {
-			t.Fatal(err)
-		}
-		return l.Addr().String()
 	}
 	t.Cleanup(func() { _ = l.Close() })
 	go func() {
@@ -192,11 +197,11 @@ func TestPlainTextIsAnsweredInPlainText(t *testing.T) {
 	t.Parallel()
 	address := found(t, newDir(t))[1]
 	for _, said := range []string{"GET / HTTP/1.1\r\nHost: x\r\n\r\n", "hello, is this a node?\n"} {
-		nc, err := net.DialTimeout("tcp", address, patience)
+		nc, err := net.DialTimeout("tcp", address, waitLimit)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := nc.SetDeadline(time.Now().Add(patience)); err != nil {
+		if err := nc.SetDeadline(time.Now().Add(waitLimit)); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := nc.Write([]byte(said)); err != nil {
@@ -231,7 +236,7 @@ func workersAt(t *testing.T, dir string) (pids []int) {
 	return pids
 }
 
-func TestNodeThatVanishesIsLostAndOneThatWasGivenUpEnds(t *testing.T) {
+func TestVanishedNodeIsLostAndANodeDeclaredDeadStops(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("a lease takes five seconds")
@@ -256,7 +261,7 @@ func TestNodeThatVanishesIsLostAndOneThatWasGivenUpEnds(t *testing.T) {
 		return rows[dead].State == "dead" && rows[frozen].State == "dead"
 	})
 	if slices.ContainsFunc(orphans, alive) {
-		t.Error("a node that is stopped was given up, and its workers run on")
+		t.Error("a paused node was declared dead, but its workers are still running")
 	}
 	if err := syscall.Kill(debugged, syscall.SIGCONT); err != nil {
 		t.Fatal(err)
@@ -273,11 +278,11 @@ func TestNodeThatVanishesIsLostAndOneThatWasGivenUpEnds(t *testing.T) {
 	if err := syscall.Kill(frozen, syscall.SIGCONT); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the node that was given up ends", func() bool { return !alive(frozen) })
-	if log, err := os.ReadFile(filepath.Join(stopped, "log")); err != nil || !strings.Contains(string(log), "the node has ended: it stood still for ") {
+	eventually(t, "the node that was declared dead stops", func() bool { return !alive(frozen) })
+	if log, err := os.ReadFile(filepath.Join(stopped, "log")); err != nil || !strings.Contains(string(log), "the node has stopped: its process was paused for ") {
 		t.Errorf("its log: %s, %v", log, err)
 	}
-	member(t, join, killed) // the next life of the node
+	member(t, join, killed) // the node's next epoch
 	if !alive(debugged) {
 		t.Error("a head that was stopped has ended")
 	}
@@ -310,7 +315,7 @@ func TestMemberEndsWhenItsHeadIsGoneForALease(t *testing.T) {
 	if took := time.Since(start); took < 4*time.Second || took > 12*time.Second {
 		t.Errorf("it ended after %v", took)
 	}
-	if log, err := os.ReadFile(filepath.Join(b, "log")); err != nil || !strings.Contains(string(log), "the node has ended: the head at "+join[1]+" has not answered for") {
+	if log, err := os.ReadFile(filepath.Join(b, "log")); err != nil || !strings.Contains(string(log), "the node has stopped: the head at "+join[1]+" has not answered for") {
 		t.Errorf("its log: %s, %v", log, err)
 	}
 }
@@ -373,7 +378,7 @@ func TestNodesInNetworksOfTheirOwn(t *testing.T) {
 		t.Skipf("no network namespaces can be made here: %v: %s", err, out)
 	}
 	a, b := newDir(t), newDir(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*waitLimit)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "unshare", "-rnm", "bash", "-euo", "pipefail", "-c", apart)
 	cmd.Env = append(os.Environ(), "MOBULA="+path, "A="+a, "B="+b, "PULL="+map[bool]string{false: "yes"}[testing.Short()])

@@ -12,17 +12,17 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// This file says what the lists show. A fact that is in a table has the same value in JSON, there written for programs.
+// This file defines the columns of the lists. A value in a table also appears in the JSON output, in a machine-readable form.
 
-// titleNode heads the column that says at which node something is.
+// titleNode is the title of the column that shows a row's node.
 const titleNode = "ON NODE"
 
-// nodeID is the id of a node, in hexadecimal: in tables its first digits.
+// nodeID is a node's id in hexadecimal. Tables show only its first digits.
 type nodeID string
 
 func nodeIDOf(id []byte) nodeID { return nodeID(hex.EncodeToString(id)) }
 
-// String writes it for a table.
+// String formats the id for a table.
 func (n nodeID) String() string {
 	if n == "" {
 		return "-"
@@ -93,7 +93,7 @@ func objectColumns() []column[*mobulav1.ObjectInfo] {
 	}
 }
 
-// where says in which memory an object's value is, or that it is on disk.
+// where says where an object's value is stored.
 func where(o *mobulav1.ObjectInfo) string {
 	switch {
 	case o.GetState() == mobulav1.ObjectState_OBJECT_STATE_PENDING:
@@ -228,7 +228,7 @@ func groupColumns() []column[*mobulav1.PlacementGroupRow] {
 	}
 }
 
-// bundleList is the bundles of a placement group: their resources, and where they are.
+// bundleList lists the bundles of a placement group, with their resources and nodes.
 type bundleList []object
 
 func bundles(g *mobulav1.PlacementGroupInfo) bundleList {
@@ -307,10 +307,10 @@ func eventColumns() []column[*mobulav1.EventInfo] {
 	}
 }
 
-// process is a process id; 0 is none.
+// process is a process id; 0 means none.
 type process int32
 
-// String writes it for a table.
+// String formats the id for a table.
 func (p process) String() string {
 	if p == 0 {
 		return "-"

@@ -11,48 +11,56 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/mobula-dev/mobula/agent"
+	"github.com/mobula-dev/mobula/agent/cluster"
 	serversv1 "github.com/mobula-dev/mobula/gen/mobula/servers/v1"
-	"github.com/mobula-dev/mobula/head"
-	"github.com/mobula-dev/mobula/head/cluster"
 )
 
-const controlPlaneHelp = `Look after the servers of the control plane, at any one of them. "mobula join --control" adds a server.
+const controlPlaneHelp = `Manage the servers of the control plane. Run these commands on any server. To add a server, use
+"mobula join --control".
 
   mobula controlplane servers
   mobula controlplane remove 10.0.0.3:6380`
 
-const removeHelp = `Take a server out of the control plane for good. SERVER is its address, or the first digits of its node's id.
+const removeHelp = `Remove a server from the control plane permanently. SERVER is its address, or a prefix of its node
+id.
 
-A server that runs ends, with all work of its node: "mobula drain" it first. Delete its directory afterwards, which has the key of the cluster's authority.
+If the server is running, it stops and its node's work is lost, so run "mobula drain" first. Delete
+its directory afterwards, because it contains the key of the cluster's certificate authority.
 
   mobula controlplane remove 10.0.0.3:6380`
 
-const recoverHelp = `Go on with one server when a majority of them is lost for good. Without --yes this changes nothing, and says what may be lost.
+const recoverHelp = `Continue with one server after a majority of the servers is permanently lost. Without --yes, the
+command changes nothing and reports what may be lost.
 
-End the servers that are left, run this on each, and choose the one that knows most. Recover that one, start it, and let others join in empty
-directories. Never start the old ones again: together they would be a second cluster.
+  1. Stop the remaining servers.
+  2. Run this command on each of them, and choose the server with the most recent data.
+  3. Run it with --yes on that server, and start the server.
+  4. Let other servers join in empty directories.
+
+Never restart the other old servers: together they would form a second cluster.
 
   mobula controlplane recover --dir /var/lib/mobula
   mobula controlplane recover --dir /var/lib/mobula --yes`
 
-// changeTimeout bounds requests that move or copy all that the control plane knows.
+// changeTimeout limits requests that move or copy all of the control plane's data.
 const changeTimeout = 10 * time.Minute
 
-// newGroup makes a command that only has others below it.
+// newGroup returns a command that only groups subcommands.
 func newGroup(name, short, long string, below ...*cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{Use: name, Short: short, Long: long, Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
 	cmd.AddCommand(below...)
 	return cmd
 }
 
-// atServer has a command run a function with a connection to a node, which must be a server.
-func atServer(cmd *cobra.Command, timeout time.Duration, run func(ctx context.Context, c *head.Client, args []string) error) *cobra.Command {
+// atServer makes a command call run with a connection to a node, which must be a server.
+func atServer(cmd *cobra.Command, timeout time.Duration, run func(ctx context.Context, c *agent.Client, args []string) error) *cobra.Command {
 	t := &target{timeout: timeout}
 	t.flags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		err := t.ask(cmd, func(ctx context.Context, c *head.Client) error { return run(ctx, c, args) })
-		if answer, ok := errors.AsType[*head.APIError](err); ok && answer.NotServed() {
-			return errors.New(`this node is no server of a cluster, or is older than this command: ask one that "mobula status" lists as a head`)
+		err := t.ask(cmd, func(ctx context.Context, c *agent.Client) error { return run(ctx, c, args) })
+		if answer, ok := errors.AsType[*agent.APIError](err); ok && answer.NotServed() {
+			return errors.New(`this node is not a server of a cluster, or is too old for this command: use a node that "mobula status" lists as a head`)
 		}
 		return err
 	}
@@ -60,10 +68,10 @@ func atServer(cmd *cobra.Command, timeout time.Duration, run func(ctx context.Co
 }
 
 func newControlPlane() *cobra.Command {
-	return newGroup("controlplane", "List and remove servers, add shards, recover", controlPlaneHelp, newServers(), newRemove(), newShards(), newRecover())
+	return newGroup("controlplane", "List and remove servers, add shards, and recover from quorum loss", controlPlaneHelp, newServers(), newRemove(), newShards(), newRecover())
 }
 
-func serversOf(c *head.Client) serversv1.ServersServiceClient {
+func serversOf(c *agent.Client) serversv1.ServersServiceClient {
 	return serversv1.NewServersServiceClient(c.Conn())
 }
 
@@ -87,11 +95,11 @@ func serverColumns() []column[*serversv1.ServerHealth] {
 
 func newServers() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "servers", Short: "List the servers, and the shards that each leads", Args: cobra.NoArgs,
-		Long: "List the servers and the shards that each leads. Any node tells it, without a majority too.\n\n  mobula controlplane servers --json | jq .majority",
+		Use: "servers", Short: "List the servers and the shards that each one leads", Args: cobra.NoArgs,
+		Long: "List the servers and the shards that each one leads. Any node can answer, even without a quorum.\n\n  mobula controlplane servers --json | jq .majority",
 	}
 	asJSON := cmd.Flags().Bool("json", false, "print JSON")
-	return atServer(cmd, callTimeout, func(ctx context.Context, c *head.Client, _ []string) error {
+	return atServer(cmd, callTimeout, func(ctx context.Context, c *agent.Client, _ []string) error {
 		got, err := serversOf(c).ListServers(ctx, new(serversv1.ListServersRequest))
 		if err != nil {
 			return err
@@ -103,14 +111,14 @@ func newServers() *cobra.Command {
 		if err := writeTable(w, serverColumns(), got.GetServers()); err != nil || got.GetMajority() {
 			return err
 		}
-		_, err = fmt.Fprintln(w, "\nNot every shard has a leader. If that lasts, start the silent servers again, or see \"mobula controlplane recover --help\".")
+		_, err = fmt.Fprintln(w, "\nNot every shard has a leader. If this persists, restart the silent servers, or see \"mobula controlplane recover --help\".")
 		return err
 	})
 }
 
 func newRemove() *cobra.Command {
-	cmd := &cobra.Command{Use: "remove SERVER", Short: "Take a server out for good", Long: removeHelp, Args: cobra.ExactArgs(1)}
-	return atServer(cmd, changeTimeout, func(ctx context.Context, c *head.Client, args []string) error {
+	cmd := &cobra.Command{Use: "remove SERVER", Short: "Remove a server permanently", Long: removeHelp, Args: cobra.ExactArgs(1)}
+	return atServer(cmd, changeTimeout, func(ctx context.Context, c *agent.Client, args []string) error {
 		got, err := serversOf(c).ListServers(ctx, new(serversv1.ListServersRequest))
 		if err != nil {
 			return err
@@ -120,9 +128,9 @@ func newRemove() *cobra.Command {
 		})
 		switch {
 		case len(found) != 1:
-			return fmt.Errorf(`%q names %d servers: "mobula controlplane servers" lists them`, args[0], len(found))
+			return fmt.Errorf(`%q matches %d servers: "mobula controlplane servers" lists them`, args[0], len(found))
 		case found[0].GetSelf():
-			return errors.New("a server cannot remove itself: ask one that stays")
+			return errors.New("a server cannot remove itself: run this command on a server that stays")
 		}
 		server := found[0].GetRecord()
 		if _, err := serversOf(c).RemoveServer(ctx, &serversv1.RemoveServerRequest{Server: server.GetId()}); err != nil {
@@ -136,14 +144,14 @@ func newRemove() *cobra.Command {
 func newShards() *cobra.Command {
 	shards := 0
 	cmd := &cobra.Command{
-		Use: "shards NUMBER", Short: "Raise the number of shards",
-		Long: "Raise the number of shards while the cluster runs. It cannot be lowered.\n\n  mobula controlplane shards 4",
+		Use: "shards NUMBER", Short: "Increase the number of shards",
+		Long: "Increase the number of shards while the cluster is running. The number cannot be decreased.\n\n  mobula controlplane shards 4",
 		Args: cobra.MatchAll(cobra.ExactArgs(1), func(_ *cobra.Command, args []string) error {
-			shards, _ = strconv.Atoi(args[0]) // what is no number is none of shards
+			shards, _ = strconv.Atoi(args[0]) // Invalid text gives 0, which checkShards rejects.
 			return checkShards(shards)
 		}),
 	}
-	return atServer(cmd, changeTimeout, func(ctx context.Context, c *head.Client, _ []string) error {
+	return atServer(cmd, changeTimeout, func(ctx context.Context, c *agent.Client, _ []string) error {
 		if _, err := serversOf(c).SetShards(ctx, &serversv1.SetShardsRequest{Shards: uint32(shards)}); err != nil {
 			return err
 		}
@@ -160,8 +168,8 @@ func checkShards(n int) error {
 }
 
 func newRecover() *cobra.Command {
-	cmd := &cobra.Command{Use: "recover", Short: "Go on with one server when a majority is lost", Long: recoverHelp, Args: cobra.NoArgs}
-	yes, asJSON := cmd.Flags().Bool("yes", false, "do it"), cmd.Flags().Bool("json", false, "print JSON")
+	cmd := &cobra.Command{Use: "recover", Short: "Continue with one server after a majority is lost", Long: recoverHelp, Args: cobra.NoArgs}
+	yes, asJSON := cmd.Flags().Bool("yes", false, "perform the recovery instead of only reporting"), cmd.Flags().Bool("json", false, "print JSON")
 	return inDirectory(cmd, func(dir string, _ []string) error {
 		report, err := cluster.Recover(dir, !*yes)
 		if err != nil {
@@ -170,18 +178,18 @@ func newRecover() *cobra.Command {
 		if *asJSON {
 			return writeJSON(cmd.OutOrStdout(), report)
 		}
-		next := "To go on with this server alone, run this again with --yes."
+		next := "To continue with only this server, run this command again with --yes."
 		if *yes {
-			next = "This is the only server now. Start it as before, and let others join with --control in empty directories."
+			next = "This is the only server now. Start it as before, and let other servers join with --control in empty directories."
 		}
 		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s\n\n%s\n", cleanLines(strings.TrimSpace(report.String())), next)
 		return err
 	})
 }
 
-// inDirectory has a command run a function on the directory of a node that does not run.
+// inDirectory makes a command call run with the directory of a stopped node.
 func inDirectory(cmd *cobra.Command, run func(dir string, args []string) error) *cobra.Command {
-	dir := cmd.Flags().String("dir", "", "directory of the node (default: that of a plain mobula up)")
+	dir := cmd.Flags().String("dir", "", "directory of the node (default: the default directory of mobula up)")
 	cmd.RunE = func(_ *cobra.Command, args []string) (err error) {
 		if *dir == "" {
 			if *dir, err = defaultDir(); err != nil {
@@ -189,8 +197,8 @@ func inDirectory(cmd *cobra.Command, run func(dir string, args []string) error) 
 			}
 		}
 		err = run(*dir, args)
-		if _, runs := errors.AsType[*head.LockedError](err); runs {
-			return fmt.Errorf("%w\nEnd it first: mobula down --address %s", err, quote(*dir))
+		if _, runs := errors.AsType[*agent.LockedError](err); runs {
+			return fmt.Errorf("%w\nStop it first: mobula down --address %s", err, quote(*dir))
 		}
 		return err
 	}

@@ -11,16 +11,19 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/mobula-dev/mobula/agent"
 	"github.com/mobula-dev/mobula/codegen/schema"
 	schemav1 "github.com/mobula-dev/mobula/gen/mobula/schema/v1"
-	"github.com/mobula-dev/mobula/head"
 	"github.com/mobula-dev/mobula/internal/contract"
 )
 
-const sourceHelp = `The source is a Go package, as ./shop or example.com/shop, whose module has mobula-gen as a tool; a Python module, as shop.prices; or a
-file with a schema, as shop.json.`
+const sourceHelp = `SOURCE is one of:
 
-// newDescribe makes the command that shows what can be called.
+  a Go package, such as ./shop or example.com/shop, whose module has mobula-gen as a tool
+  a Python module, such as shop.prices
+  a schema file, such as shop.json`
+
+// newDescribe returns the command that shows the remote functions and actors of a source.
 func newDescribe() *cobra.Command {
 	var t target
 	var job string
@@ -28,9 +31,10 @@ func newDescribe() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "describe {SOURCE | --job ID}",
 		Short: "Show the functions and actors of a program, a module or a job",
-		Long: `Shows what can be called remotely in a program or a module: functions, actors, and the types that they mention.
+		Long: `Show the remote functions and actors of a program or a module, and the types that they use. With
+--job, show the schemas that the cluster has stored for a job.
 
-` + sourceHelp + ` With --job it shows the schemas that the cluster keeps of a job.
+` + sourceHelp + `
 
   mobula describe ./examples/hello`,
 		Args: cobra.MaximumNArgs(1),
@@ -51,23 +55,23 @@ func newDescribe() *cobra.Command {
 		},
 	}
 	t.flags(cmd)
-	cmd.Flags().StringVar(&job, "job", "", "describe the job with this id, as mobula list jobs shows it")
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print the whole schema, which mobula-gen reads")
+	cmd.Flags().StringVar(&job, "job", "", "describe the job with this id, as shown by mobula list jobs")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print the full schema as JSON, which mobula-gen can read")
 	return cmd
 }
 
-// schemas returns those that the cluster keeps of a job.
+// schemas returns the schemas that the cluster has stored for a job.
 func (t *target) schemas(cmd *cobra.Command, job string) (schemas []*schemav1.Schema, err error) {
 	jobID, err := parseJob(job)
 	if err != nil {
 		return nil, &usageError{err: err, command: cmd.CommandPath()}
 	}
-	err = t.ask(cmd, func(ctx context.Context, c *head.Client) (err error) {
+	err = t.ask(cmd, func(ctx context.Context, c *agent.Client) (err error) {
 		schemas, err = c.Schemas(ctx, jobID)
 		return err
 	})
 	if err == nil && len(schemas) == 0 {
-		err = fmt.Errorf("the cluster has no schema of a job %s: it keeps those of annotated Go, and of modules that are called through generated stubs (TypeScript: after mobula-gen --beside)", job)
+		err = fmt.Errorf("the cluster has no schema for job %s: it stores schemas only for annotated Go, and for modules that are called through generated stubs (TypeScript: after mobula-gen --beside)", job)
 	}
 	return schemas, err
 }
@@ -89,7 +93,7 @@ func printSchemas(w io.Writer, schemas []*schemav1.Schema, asJSON bool) error {
 	return nil
 }
 
-// loadSchemas has a source described by the generator of its language.
+// loadSchemas reads the schemas of a source from a file, or runs the generator of its language.
 func loadSchemas(ctx context.Context, source string) ([]*schemav1.Schema, error) {
 	var command []string
 	switch {

@@ -13,31 +13,31 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/mobula-dev/mobula/head"
+	"github.com/mobula-dev/mobula/agent"
 )
 
 const (
-	// readyVariable tells a detached node the number of the descriptor on which it says that it is ready.
+	// readyVariable tells a detached node which descriptor to use to report that it is ready.
 	readyVariable = "MOBULA_READY_FD"
 	// readyFD is that number: the first after standard input, output and error.
 	readyFD = 3
 	// detachTimeout bounds the start of a detached node.
 	detachTimeout = time.Minute
-	// logMax is the size at which the log of a former life makes room for that of the next, in bytes.
+	// logMax is the size in bytes above which the log is rotated when the node starts.
 	logMax = 16 << 20
-	// tailMax is how much of the log is shown of a node that did not start, in bytes.
+	// tailMax is how many bytes of the log are shown if a node fails to start.
 	tailMax = 2 << 10
 )
 
-// detach starts this command again in a session of its own, and returns when the node is ready.
+// detach runs this command again in a new session, and returns when the node is ready.
 func detach(cmd *cobra.Command, dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	if pid, held, err := head.Holder(dir); err != nil {
+	if pid, held, err := agent.Holder(dir); err != nil {
 		return err
 	} else if held {
-		return fmt.Errorf("open head in %s: %w", dir, &head.LockedError{Dir: dir, PID: pid})
+		return fmt.Errorf("start node in %s: %w", dir, &agent.LockedError{Dir: dir, PID: pid})
 	}
 	log, err := openLog(filepath.Join(dir, "log"))
 	if err != nil {
@@ -62,7 +62,7 @@ func detach(cmd *cobra.Command, dir string) error {
 	return err
 }
 
-// openLog opens the log for appending; a long one of former lives makes room.
+// openLog opens the log for appending, and rotates it first if it is large.
 func openLog(path string) (*os.File, error) {
 	if info, err := os.Stat(path); err == nil && info.Size() > logMax {
 		if err := os.Rename(path, path+".old"); err != nil {
@@ -72,8 +72,8 @@ func openLog(path string) (*os.File, error) {
 	return os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_APPEND, 0o600)
 }
 
-// startDetached starts this program with its own arguments; what it writes goes to the log, and ready is the end of the pipe on which it
-// will say that it is ready.
+// startDetached starts this program again with the same arguments, and sends its output to the log. The child reports on the pipe ready
+// when it is ready.
 func startDetached(log *os.File) (process *os.Process, ready *os.File, err error) {
 	null, err := os.Open(os.DevNull)
 	if err != nil {
@@ -84,7 +84,7 @@ func startDetached(log *os.File) (process *os.Process, ready *os.File, err error
 	if err != nil {
 		return nil, nil, err
 	}
-	self := "/proc/self/exe" // still this program when its file was replaced
+	self := "/proc/self/exe" // This is still the running program even if its file was replaced.
 	if _, err := os.Stat(self); err != nil {
 		if self, err = os.Executable(); err != nil {
 			return nil, nil, errors.Join(err, ready.Close(), theirs.Close())
@@ -101,14 +101,14 @@ func startDetached(log *os.File) (process *os.Process, ready *os.File, err error
 	return process, ready, nil
 }
 
-// awaitReady reads what a detached node says; one that has not said it in time, or whose start the user interrupts, is ended.
+// awaitReady waits for a detached node to report that it is ready. It stops the node if that takes too long or the user interrupts.
 func awaitReady(process *os.Process, ready *os.File) (banner string, err error) {
 	interrupted := make(chan os.Signal, 1)
 	signal.Notify(interrupted, syscall.SIGINT, syscall.SIGTERM)
 	defer signal.Stop(interrupted)
 	said := make(chan string, 1)
 	go func() {
-		b, _ := io.ReadAll(ready) // what is missing shows in what was read
+		b, _ := io.ReadAll(ready) // A failed read leaves readyMark missing.
 		said <- string(b)
 	}()
 	why := "was not ready in time"
@@ -133,7 +133,7 @@ func awaitReady(process *os.Process, ready *os.File) (banner string, err error) 
 	return "", errors.Join(errors.New("the start of the node "+why), err)
 }
 
-// readyMark begins what a node that is ready says; the banner follows.
+// readyMark starts the report of a node that is ready. The banner follows.
 const readyMark = "ready\n"
 
 // tail returns the end of what was logged since start.
@@ -148,7 +148,7 @@ func tail(log *os.File, start int64) string {
 	return cleanLines(strings.TrimSpace(string(b[:n])))
 }
 
-// takeReadyPipe returns the pipe on which this node shall say that it is ready, nil if it was not started detached.
+// takeReadyPipe returns the pipe on which this node must report that it is ready, or nil if the node is not detached.
 func takeReadyPipe() *os.File {
 	if os.Getenv(readyVariable) == "" || os.Unsetenv(readyVariable) != nil {
 		return nil
@@ -157,10 +157,10 @@ func takeReadyPipe() *os.File {
 	return os.NewFile(readyFD, "ready")
 }
 
-// serveDetached runs a node that says on the pipe when it serves.
-func serveDetached(cmd *cobra.Command, cfg head.Config, ready *os.File) error {
+// serveDetached runs a node and reports on the pipe when it is serving.
+func serveDetached(cmd *cobra.Command, cfg agent.Config, ready *os.File) error {
 	return serve(cmd.Context(), cfg, func(banner string) error {
-		if err := os.Chdir(cfg.Dir); err != nil { // not to keep a file system busy that somebody wants to unmount
+		if err := os.Chdir(cfg.Dir); err != nil { // The old working directory could prevent a file system from being unmounted.
 			return errors.Join(err, ready.Close())
 		}
 		_, err := io.WriteString(ready, readyMark+banner)

@@ -10,14 +10,14 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/mobula-dev/mobula/agent"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/head"
 )
 
 const (
-	// shutdownTimeout is how long a node may take to answer that it ends; one that does not is sent a signal.
+	// shutdownTimeout is how long a node may take to acknowledge a shutdown request. After that it is sent a signal.
 	shutdownTimeout = 3 * time.Second
-	// pollInterval is how often the end of a node is looked for.
+	// pollInterval is how often the command checks whether the node has stopped.
 	pollInterval = 10 * time.Millisecond
 )
 
@@ -26,8 +26,9 @@ func newDown() *cobra.Command {
 	timeout, force := 30*time.Second, false
 	cmd := &cobra.Command{
 		Use:   "down",
-		Short: "End a node and wait until it has ended",
-		Long: `End a node in order, and wait until it has ended. Its jobs end with it. If no node runs there, nothing is done.
+		Short: "Stop a node and wait until it has exited",
+		Long: `Stop a node gracefully, and wait until it has exited. Its jobs stop with it. If no node is running,
+the command does nothing.
 
   mobula down
   mobula down --address /srv/mobula --timeout 10s --force`,
@@ -39,19 +40,20 @@ func newDown() *cobra.Command {
 		},
 	}
 	t.flags(cmd)
-	cmd.Flags().DurationVar(&timeout, "timeout", timeout, "how long the node may take")
-	cmd.Flags().BoolVar(&force, "force", false, "kill the node when it has not ended by then")
+	cmd.Flags().DurationVar(&timeout, "timeout", timeout, "how long to wait for the node to stop")
+	cmd.Flags().BoolVar(&force, "force", false, "kill the node if it has not stopped after --timeout")
 	return cmd
 }
 
-// down ends the node. The lock on its directory tells the truth about when it has ended, whatever else goes wrong.
+// down stops the node. The lock on its directory shows reliably when it has exited, whatever else fails.
 func (t *target) down(ctx context.Context, cmd *cobra.Command, force bool) error {
-	address, err := t.resolve()
+	t.exact = true // Someone who names the head must not stop a member instead.
+	address, err := t.resolve(ctx)
 	if err != nil {
 		return err
 	}
-	dir := head.DirOf(address)
-	pid, held, err := head.Holder(dir)
+	dir := agent.DirOf(address)
+	pid, held, err := agent.Holder(dir)
 	if err != nil {
 		return err
 	}
@@ -60,20 +62,20 @@ func (t *target) down(ctx context.Context, cmd *cobra.Command, force bool) error
 		return err
 	}
 	if err := shutdown(ctx, address); err != nil {
-		if answer, ok := errors.AsType[*head.APIError](err); ok && answer.Refused() {
+		if answer, ok := errors.AsType[*agent.APIError](err); ok && answer.Refused() {
 			return err
 		}
 		if pid == 0 {
 			return fmt.Errorf("the node does not answer, and its process is not known: %w", err)
 		}
 		if err := syscall.Kill(pid, syscall.SIGTERM); err != nil && !errors.Is(err, syscall.ESRCH) {
-			return fmt.Errorf("end process %d: %w", pid, err)
+			return fmt.Errorf("stop process %d: %w", pid, err)
 		}
 	}
 	err = awaitEnd(ctx, dir)
 	if errors.Is(err, context.DeadlineExceeded) {
 		if !force || pid == 0 {
-			return fmt.Errorf("process %d has not ended in time; %q kills it", pid, "mobula down --force")
+			return fmt.Errorf("process %d did not stop in time; %q kills it", pid, "mobula down --force")
 		}
 		if err := syscall.Kill(pid, syscall.SIGKILL); err != nil && !errors.Is(err, syscall.ESRCH) {
 			return fmt.Errorf("kill process %d: %w", pid, err)
@@ -85,15 +87,15 @@ func (t *target) down(ctx context.Context, cmd *cobra.Command, force bool) error
 	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(cmd.OutOrStdout(), "the node in %s has ended\n", dir)
+	_, err = fmt.Fprintf(cmd.OutOrStdout(), "the node in %s has stopped\n", dir)
 	return err
 }
 
-// shutdown asks the node to end.
+// shutdown asks the node to stop.
 func shutdown(ctx context.Context, address string) error {
 	ctx, cancel := context.WithTimeout(ctx, shutdownTimeout)
 	defer cancel()
-	c, err := head.Dial(ctx, address)
+	c, err := agent.Dial(ctx, address)
 	if err != nil {
 		return err
 	}
@@ -101,12 +103,12 @@ func shutdown(ctx context.Context, address string) error {
 	return errors.Join(err, c.Close())
 }
 
-// awaitEnd waits until no process has the directory.
+// awaitEnd waits until no process holds the directory's lock.
 func awaitEnd(ctx context.Context, dir string) error {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for {
-		_, held, err := head.Holder(dir)
+		_, held, err := agent.Holder(dir)
 		if err != nil || !held {
 			return err
 		}

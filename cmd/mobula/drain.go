@@ -10,20 +10,22 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/mobula-dev/mobula/agent"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/head"
 )
 
-const drainHelp = `Have a node leave its cluster, and wait until it has left. NODE is its id, of which the first digits will do.
+const drainHelp = `Stop scheduling on a node, move its objects and restartable actors away, then shut it down. The
+command waits until the node has left the cluster. NODE is a node id or a prefix of one.
 
-The node takes no new work. Its tasks end there, and other nodes fetch the values that they need. Actors with max_restarts are made again at other nodes,
-which does not count as one of these restarts; the node waits for others until they end, and for programs that are connected to it. "mobula status"
-shows it as draining until it has left.
+Running tasks finish on the node, and other nodes fetch the objects that they need. Actors with
+max_restarts restart on other nodes, which does not count against max_restarts. The node waits for
+its other actors to exit, and for connected programs to finish. Meanwhile, "mobula status" shows it
+as draining.
 
   mobula drain 5be0c38e --timeout 10m
   mobula drain 5be0c38e --timeout 1m --force`
 
-// drainPause is how long the command waits before it asks again, and drainNews how often it says at most what the node still has.
+// drainPause is the delay between two polls, and drainNews the minimum time between two progress reports.
 const drainPause, drainNews = 200 * time.Millisecond, 5 * time.Second
 
 // drainOptions are the flags of drain.
@@ -37,15 +39,15 @@ type drainOptions struct {
 func newDrain() *cobra.Command {
 	o := new(drainOptions)
 	cmd := &cobra.Command{
-		Use: "drain NODE", Short: "Have a node leave its cluster when it has nothing left that is needed", Long: drainHelp,
+		Use: "drain NODE", Short: "Stop scheduling on a node, move its work away, then shut it down", Long: drainHelp,
 		Args: func(_ *cobra.Command, args []string) error {
 			switch {
 			case len(args) != 1:
-				return errors.New("say which node is to leave: \"mobula status\" lists their ids")
+				return errors.New(`name the node to drain: "mobula status" lists the ids`)
 			case o.timeout < 0:
 				return fmt.Errorf("--timeout %v: want a duration above zero", o.timeout)
 			case o.force && o.timeout == 0:
-				return errors.New("--force ends the node after --timeout: say how long it may take")
+				return errors.New("--force stops the node after --timeout: give a timeout")
 			}
 			return nil
 		},
@@ -59,14 +61,14 @@ func newDrain() *cobra.Command {
 	}
 	o.target.flags(cmd)
 	f := cmd.Flags()
-	f.DurationVar(&o.timeout, "timeout", 0, "how long to wait; the node drains on after that (default: as long as it takes)")
-	f.BoolVar(&o.force, "force", false, "end the node after --timeout, whatever it still has")
-	f.StringVar(&o.reason, "reason", "", "why, for those who look at the node")
+	f.DurationVar(&o.timeout, "timeout", 0, "how long to wait; the node continues to drain after that (default: no limit)")
+	f.BoolVar(&o.force, "force", false, "stop the node after --timeout, even if it still has work")
+	f.StringVar(&o.reason, "reason", "", "reason for draining, shown by mobula status")
 	return cmd
 }
 
 // run drains a node and returns when it has left.
-func (o *drainOptions) run(cmd *cobra.Command, c *head.Client, digits string) error {
+func (o *drainOptions) run(cmd *cobra.Command, c *agent.Client, digits string) error {
 	ctx, cancel := context.WithTimeout(cmd.Context(), callTimeout)
 	node, err := findNode(ctx, c, digits)
 	cancel()
@@ -97,7 +99,7 @@ func (o *drainOptions) run(cmd *cobra.Command, c *head.Client, digits string) er
 		held = now
 		if o.timeout > 0 && time.Since(begun) >= o.timeout {
 			if !o.force {
-				return fmt.Errorf("node %s has not left within %v: it still has %s\nIt takes no new work, and leaves when it has nothing left; --force ends it at once",
+				return fmt.Errorf("node %s has not left within %v: it still has %s\nIt accepts no new work, and leaves when it is empty; --force stops it at once",
 					nodeIDOf(ref.GetNodeId()), o.timeout, clean(strings.Join(held, "; ")))
 			}
 			o.timeout = 0
@@ -113,8 +115,9 @@ func (o *drainOptions) run(cmd *cobra.Command, c *head.Client, digits string) er
 	}
 }
 
-// ask asks the node what it still has, and reports whether it has left. asked says that it was asked before: then it may have ended meanwhile.
-func (o *drainOptions) ask(ctx context.Context, c *head.Client, ref *mobulav1.NodeRef, asked bool) (left bool, held []string, err error) {
+// ask asks the node what it still holds, and reports whether it has left. If asked is true, the drain has started, so a failed call may
+// mean that the node has stopped.
+func (o *drainOptions) ask(ctx context.Context, c *agent.Client, ref *mobulav1.NodeRef, asked bool) (left bool, held []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	r, err := c.Drain(ctx, &mobulav1.DrainRequest{NodeId: ref.GetNodeId(), Reason: o.reason})
@@ -123,10 +126,10 @@ func (o *drainOptions) ask(ctx context.Context, c *head.Client, ref *mobulav1.No
 	}
 	nodes, unknown := listNodes(ctx, c, &query{limit: limitMax})
 	if unknown != nil {
-		if _, running, held := head.Holder(c.Dir()); !running && held == nil { // it was the node itself that was asked
+		if _, running, held := agent.Holder(c.Dir()); !running && held == nil { // The command was connected to the drained node itself.
 			return true, nil, nil
 		}
-		return false, nil, nil // it is about to end
+		return false, nil, nil // The node is about to stop.
 	}
 	for _, n := range nodes.rows {
 		if is := n.GetRecord(); string(is.GetRef().GetNodeId()) == string(ref.GetNodeId()) {

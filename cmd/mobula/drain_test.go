@@ -47,8 +47,8 @@ func TestDrainSaysWhatItCannotDo(t *testing.T) {
 	}{
 		{[]string{head, "--address", b}, exitFailed, "cannot leave"},
 		{[]string{"0123456789ab"}, exitFailed, "no node has an id"},
-		{nil, exitUsage, "say which node"},
-		{[]string{other, "--force"}, exitUsage, "say how long"},
+		{nil, exitUsage, "name the node"},
+		{[]string{other, "--force"}, exitUsage, "give a timeout"},
 	} {
 		if r := execute(t, append([]string{"drain", "--address", a}, c.args...)...); r.code != c.code || !strings.Contains(r.stderr, c.want) {
 			t.Errorf("drain %v: exit status %d, %q; want %d and %q", c.args, r.code, r.stderr, c.code, c.want)

@@ -5,8 +5,8 @@ import (
 	"encoding/hex"
 	"strings"
 
+	"github.com/mobula-dev/mobula/agent"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/head"
 )
 
 func functionColumns() []column[*mobulav1.FunctionRecord] {
@@ -22,7 +22,7 @@ func functionColumns() []column[*mobulav1.FunctionRecord] {
 	}
 }
 
-func listFunctions(ctx context.Context, c *head.Client, q *query) (*listing[*mobulav1.FunctionRecord], error) {
+func listFunctions(ctx context.Context, c *agent.Client, q *query) (*listing[*mobulav1.FunctionRecord], error) {
 	f := new(listing[*mobulav1.FunctionRecord])
 	err := c.EachFunction(ctx, q.job, func(r *mobulav1.FunctionRecord) {
 		if f.total++; f.total <= uint64(q.limit) || q.limit == 0 {

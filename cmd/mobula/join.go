@@ -5,23 +5,26 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/mobula-dev/mobula/head"
+	"github.com/mobula-dev/mobula/agent"
 )
 
-const joinHelp = `Start a node that joins the cluster of another one, which was started with "mobula up --listen". That one prints this command with its address
-and token.
+const joinHelp = `Start a node that joins an existing cluster. The cluster's first node, started with
+"mobula up --listen", prints this command with its address and token. ADDRESS may be a
+comma-separated list, and any server can admit the node.
 
-The node is used as any other: programs connect to its directory. It ends with "mobula down", and when it has lost its cluster for five seconds.
-On the machine of another node it needs a directory of its own. ADDRESS may be several, with commas between: any server lets it join.
+Programs connect to the node's directory, as they do with any node. Each node on a machine needs its
+own directory. The node stops on "mobula down", or when it has been cut off from its cluster for
+five seconds.
 
-With --control the node is one more server of the control plane. A cluster with three servers outlives the loss of any one, and one with five of any two.
-Give a server a directory on a disk. The same command starts it again, whichever of the others run.
+With --control, the node becomes an additional server of the control plane. A cluster with three
+servers survives the loss of one, and a cluster with five survives the loss of two. Put a server's
+directory on a disk. The same command restarts the server, whichever other servers are running.
 
   mobula join 10.0.0.1:6380 --token … --detach
   mobula join 127.0.0.1:6380 --token … --dir /var/lib/mobula --cpus 2
   mobula join 10.0.0.1:6380 --token … --dir /var/lib/mobula --control`
 
-// tokenVariable names the token for those who do not want it in the list of processes.
+// tokenVariable is the environment variable for the token. It keeps the token out of the process list.
 const tokenVariable = "MOBULA_JOIN_TOKEN"
 
 func newJoin() *cobra.Command {
@@ -33,13 +36,13 @@ func newJoin() *cobra.Command {
 			if token == "" {
 				token = os.Getenv(tokenVariable)
 			}
-			o.join = &head.Join{Address: args[0], Token: token, Control: control}
+			o.join = &agent.Join{Address: args[0], Token: token, Control: control}
 			return o.run(cmd)
 		},
 	}
-	cmd.Flags().StringVar(&token, "token", "", "the token that the head has printed (default: $"+tokenVariable+")")
-	cmd.Flags().StringVar(&o.listen, "listen", "", "where other nodes reach this one, `host[:port]` or host:first-last (default: the address from which it reaches the head)")
-	cmd.Flags().BoolVar(&control, "control", false, "be one more server of the control plane")
+	cmd.Flags().StringVar(&token, "token", "", "join token that the head printed (default: $"+tokenVariable+")")
+	cmd.Flags().StringVar(&o.listen, "listen", "", "address to listen on for other nodes, `host[:port]` or host:first-last (default: the local address that reaches the head)")
+	cmd.Flags().BoolVar(&control, "control", false, "join as an additional server of the control plane")
 	o.flags(cmd)
 	return cmd
 }

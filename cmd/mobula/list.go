@@ -11,25 +11,28 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/mobula-dev/mobula/agent"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/head"
 )
 
-const listHelp = `List what there is, at all nodes of a cluster: any of them tells of all. Each row was true at a moment of the call; the nodes work on
-meanwhile. A node that does not answer within three seconds is named on standard error, and its rows are missing.
+const listHelp = `List items from all nodes of a cluster. Any node can answer for the whole cluster.
+
+The nodes keep working during the call, so the rows may come from slightly different moments. If a
+node does not answer within three seconds, its rows are missing and a warning on standard error
+names it.
 
   mobula list tasks --state failed
   mobula list objects --min-size 100MiB
   mobula list actors --json | jq -r '.actors[].name'`
 
-// limitMax is the most rows that are answered with.
+// limitMax is the maximum number of rows in a response.
 const limitMax = 10_000
 
-// query is what a list asks for; each list has some of the filters.
+// query holds the parameters of a list. Each list uses only some of the filters.
 type query struct {
 	scope    mobulav1.Scope
 	limit    uint32
-	state    int32 // of the list's enum; 0 is any
+	state    int32 // a value of the list's enum; 0 matches any
 	job      []byte
 	function string
 	class    string
@@ -40,38 +43,38 @@ func newList() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "list", Aliases: []string{"ls"}, Short: "List tasks, actors, objects, nodes, jobs, workers, placement groups, runtime environments or events", Long: listHelp, Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return &usageError{err: errors.New("say what to list"), command: cmd.CommandPath()}
+			return &usageError{err: errors.New("name the kind of item to list"), command: cmd.CommandPath()}
 		},
 	}
 	cmd.AddCommand(
-		newListOf("tasks", "List tasks: those that have not ended, and the last 10,000 that have", taskColumns(), listTasks,
+		newListOf("tasks", "List unfinished tasks and the last 10,000 finished ones", taskColumns(), listTasks,
 			mobulav1.TaskState_name, "job", "function"),
-		newListOf("actors", "List actors, dead ones too", actorColumns(), listActors, mobulav1.ActorStatus_name, "job", "class"),
-		newListOf("objects", "List objects, the largest first", objectColumns(), listObjects, mobulav1.ObjectState_name, "job", "min-size"),
-		newListOf("nodes", "List nodes, dead ones too", nodeColumns(), listNodes, nil),
-		newListOf("jobs", "List jobs, ended ones too", jobColumns(), listJobs, mobulav1.JobStatus_name),
-		newListOf("functions", "List the functions, constructors and methods of jobs in Go, with their signatures", functionColumns(), listFunctions, nil, "job"),
+		newListOf("actors", "List actors, including dead ones", actorColumns(), listActors, mobulav1.ActorStatus_name, "job", "class"),
+		newListOf("objects", "List objects, largest first", objectColumns(), listObjects, mobulav1.ObjectState_name, "job", "min-size"),
+		newListOf("nodes", "List nodes, including dead ones", nodeColumns(), listNodes, nil),
+		newListOf("jobs", "List jobs, including finished ones", jobColumns(), listJobs, mobulav1.JobStatus_name),
+		newListOf("functions", "List the functions, constructors and methods of Go jobs, with their signatures", functionColumns(), listFunctions, nil, "job"),
 		newListOf("groups", "List placement groups", groupColumns(), listGroups, mobulav1.PlacementGroupInfo_State_name, "job"),
-		newListOf("runtime-envs", "List the runtime environments of jobs that have not ended", runtimeEnvColumns(), listRuntimeEnvs, nil),
-		newListOf("events", "List what has happened to nodes, jobs, workers and actors, the newest first", eventColumns(), listEvents, nil),
-		newListOf("workers", "List worker processes, those that ended lately too", workerColumns(), listWorkers, mobulav1.WorkerState_name, "job"),
+		newListOf("runtime-envs", "List the runtime environments of running jobs", runtimeEnvColumns(), listRuntimeEnvs, nil),
+		newListOf("events", "List the events of nodes, jobs, workers and actors, newest first", eventColumns(), listEvents, nil),
+		newListOf("workers", "List worker processes, including recently exited ones", workerColumns(), listWorkers, mobulav1.WorkerState_name, "job"),
 	)
 	return cmd
 }
 
-// lister asks for one list.
-type lister[T any] func(context.Context, *head.Client, *query) (*listing[T], error)
+// lister fetches one list.
+type lister[T any] func(context.Context, *agent.Client, *query) (*listing[T], error)
 
-// listing is a list as it was answered.
+// listing is the result of a list.
 type listing[T any] struct {
 	rows  []T
 	total uint64 // how many match
-	// nodes is how many nodes were asked, and missing are those that did not answer, by their ids.
+	// nodes is the number of nodes that were asked. missing maps each node that did not answer to the reason.
 	nodes   uint32
 	missing map[nodeID]string
 }
 
-// cover takes note of which nodes an answer tells.
+// cover records which nodes a response covers.
 func (f *listing[T]) cover(c *mobulav1.Coverage) {
 	f.nodes = max(f.nodes, c.GetNodes())
 	for _, m := range c.GetMissing() {
@@ -82,7 +85,7 @@ func (f *listing[T]) cover(c *mobulav1.Coverage) {
 	}
 }
 
-// missingObjects makes JSON of the nodes that did not answer.
+// missingObjects returns the nodes that did not answer, as JSON objects.
 func (f *listing[T]) missingObjects() []object {
 	objects := make([]object, 0, len(f.missing))
 	for _, node := range slices.Sorted(maps.Keys(f.missing)) {
@@ -91,7 +94,7 @@ func (f *listing[T]) missingObjects() []object {
 	return objects
 }
 
-// tellMissing says what is missing in a list for people.
+// tellMissing prints a warning for each node that did not answer.
 func (f *listing[T]) tellMissing(cmd *cobra.Command, noun string) error {
 	for _, node := range slices.Sorted(maps.Keys(f.missing)) {
 		who := "node " + string(node)
@@ -105,7 +108,7 @@ func (f *listing[T]) tellMissing(cmd *cobra.Command, noun string) error {
 	return nil
 }
 
-// newListOf makes the command of one list. states are those by which it can be filtered, extra its further filters.
+// newListOf returns the command for one list. states are the values of its --state filter, and extra names its other filters.
 func newListOf[T any](noun, short string, columns []column[T], list lister[T], states map[int32]string, extra ...string) *cobra.Command {
 	var t target
 	q := query{scope: mobulav1.Scope_SCOPE_CLUSTER}
@@ -118,12 +121,12 @@ func newListOf[T any](noun, short string, columns []column[T], list lister[T], s
 				q.job, err = parseJob(job)
 			}
 			if err == nil && q.limit > limitMax {
-				err = fmt.Errorf("--limit %d: at most %d rows are possible", q.limit, limitMax)
+				err = fmt.Errorf("--limit %d: the maximum is %d", q.limit, limitMax)
 			}
 			if err != nil {
 				return &usageError{err: err, command: cmd.CommandPath()}
 			}
-			return t.ask(cmd, func(ctx context.Context, c *head.Client) error {
+			return t.ask(cmd, func(ctx context.Context, c *agent.Client) error {
 				f, err := list(ctx, c, &q)
 				if err != nil {
 					return err
@@ -142,27 +145,27 @@ func newListOf[T any](noun, short string, columns []column[T], list lister[T], s
 	}
 	t.flags(cmd)
 	flags := cmd.Flags()
-	flags.Uint32Var(&q.limit, "limit", 100, fmt.Sprintf("most rows to show, up to %d", limitMax))
+	flags.Uint32Var(&q.limit, "limit", 100, fmt.Sprintf("maximum number of rows, up to %d", limitMax))
 	flags.BoolVar(&asJSON, "json", false, "print JSON")
 	if states != nil {
-		flags.StringVar(&state, "state", "", "only those in this state: "+strings.Join(stateNames(states), ", "))
+		flags.StringVar(&state, "state", "", "show only this state: "+strings.Join(stateNames(states), ", "))
 	}
 	for _, name := range extra {
 		switch name {
 		case "job":
-			flags.StringVar(&job, "job", "", "only those of the job with this id")
+			flags.StringVar(&job, "job", "", "show only the job with this id")
 		case "function":
-			flags.StringVar(&q.function, "function", "", "only functions whose name contains this")
+			flags.StringVar(&q.function, "function", "", "show only functions whose name contains this text")
 		case "class":
-			flags.StringVar(&q.class, "class", "", "only classes whose name contains this")
+			flags.StringVar(&q.class, "class", "", "show only classes whose name contains this text")
 		case "min-size":
-			flags.Var(&q.minSize, "min-size", "only objects of at least this size, such as 100MiB")
+			flags.Var(&q.minSize, "min-size", "show only objects of at least this size, such as 100MiB")
 		}
 	}
 	return cmd
 }
 
-// printList writes a table, and says so when there is more. Where there is one node, no column names it.
+// printList prints a table, and a note if rows were left out. It omits the node column if there is only one node.
 func printList[T any](cmd *cobra.Command, noun string, columns []column[T], f *listing[T]) error {
 	columns = slices.DeleteFunc(columns, func(c column[T]) bool { return c.title == titleNode && f.nodes < 2 })
 	if len(f.rows) == 0 {
@@ -179,7 +182,7 @@ func printList[T any](cmd *cobra.Command, noun string, columns []column[T], f *l
 	return nil
 }
 
-// stateNames lists the values of an enum as people write them.
+// stateNames returns the short names of an enum's values.
 func stateNames(names map[int32]string) []string {
 	var list []string
 	for _, number := range slices.Sorted(maps.Keys(names)) {
@@ -190,7 +193,7 @@ func stateNames(names map[int32]string) []string {
 	return list
 }
 
-// parseState reads a value of an enum as people write it; empty is any.
+// parseState parses the short name of an enum value. An empty text matches any state.
 func parseState(text string, names map[int32]string) (int32, error) {
 	if text == "" {
 		return 0, nil
@@ -203,10 +206,10 @@ func parseState(text string, names map[int32]string) (int32, error) {
 	return 0, fmt.Errorf("--state %q: want one of %s", text, strings.Join(stateNames(names), ", "))
 }
 
-// short returns the name of an enum's value as people write it.
+// short returns the short name of an enum value.
 func short(value fmt.Stringer) state { return state(shortName(value.String())) }
 
-// shortName takes the enum's own name off that of its value.
+// shortName removes the enum's prefix from the name of a value, and converts it to lower case.
 func shortName(name string) string {
 	name = strings.TrimPrefix(name, "STATE_") // an enum within a message
 	for _, mark := range []string{"_STATE_", "_STATUS_", "_KIND_", "LANGUAGE_", "ISOLATION_", "_SEVERITY_", "_SOURCE_", "EXIT_TYPE_"} {
@@ -218,7 +221,7 @@ func shortName(name string) string {
 	return strings.ToLower(name)
 }
 
-// parseJob reads the id of a job; empty is any.
+// parseJob parses a job id. An empty text matches any job.
 func parseJob(text string) ([]byte, error) {
 	id, err := hex.DecodeString(text)
 	if err != nil || len(id) != 0 && len(id) != 16 {
@@ -227,7 +230,7 @@ func parseJob(text string) ([]byte, error) {
 	return id, nil
 }
 
-// pages asks for a list in as many answers as it takes.
+// pages fetches the pages of a list until it has limit rows or the list ends.
 func pages[T any, R interface {
 	GetTotal() uint64
 	GetNextPageToken() []byte
@@ -248,7 +251,7 @@ func pages[T any, R interface {
 	}
 }
 
-func listTasks(ctx context.Context, c *head.Client, q *query) (*listing[*mobulav1.TaskInfo], error) {
+func listTasks(ctx context.Context, c *agent.Client, q *query) (*listing[*mobulav1.TaskInfo], error) {
 	return pages(q.limit, func(limit uint32, token []byte) (*mobulav1.ListTasksResponse, error) {
 		return c.ListTasks(ctx, &mobulav1.ListTasksRequest{
 			Limit: limit, PageToken: token, Scope: q.scope, State: mobulav1.TaskState(q.state), JobId: q.job, Function: q.function,
@@ -256,7 +259,7 @@ func listTasks(ctx context.Context, c *head.Client, q *query) (*listing[*mobulav
 	}, (*mobulav1.ListTasksResponse).GetTasks)
 }
 
-func listActors(ctx context.Context, c *head.Client, q *query) (*listing[*mobulav1.ActorInfo], error) {
+func listActors(ctx context.Context, c *agent.Client, q *query) (*listing[*mobulav1.ActorInfo], error) {
 	return pages(q.limit, func(limit uint32, token []byte) (*mobulav1.ListActorsResponse, error) {
 		return c.ListActors(ctx, &mobulav1.ListActorsRequest{
 			Limit: limit, PageToken: token, Scope: q.scope, Status: mobulav1.ActorStatus(q.state), JobId: q.job, Class: q.class,
@@ -264,7 +267,7 @@ func listActors(ctx context.Context, c *head.Client, q *query) (*listing[*mobula
 	}, (*mobulav1.ListActorsResponse).GetActors)
 }
 
-func listObjects(ctx context.Context, c *head.Client, q *query) (*listing[*mobulav1.ObjectInfo], error) {
+func listObjects(ctx context.Context, c *agent.Client, q *query) (*listing[*mobulav1.ObjectInfo], error) {
 	return pages(q.limit, func(limit uint32, token []byte) (*mobulav1.ListObjectsResponse, error) {
 		return c.ListObjects(ctx, &mobulav1.ListObjectsRequest{
 			Limit: limit, PageToken: token, Scope: q.scope, State: mobulav1.ObjectState(q.state), JobId: q.job, MinSizeBytes: uint64(q.minSize),
@@ -272,15 +275,15 @@ func listObjects(ctx context.Context, c *head.Client, q *query) (*listing[*mobul
 	}, (*mobulav1.ListObjectsResponse).GetObjects)
 }
 
-// listNodes takes what the nodes have said of themselves last: no node is waited for.
-func listNodes(ctx context.Context, c *head.Client, q *query) (*listing[*mobulav1.NodeInfo], error) {
+// listNodes uses the nodes' last heartbeats, so it does not wait for any node.
+func listNodes(ctx context.Context, c *agent.Client, q *query) (*listing[*mobulav1.NodeInfo], error) {
 	return pages(q.limit, func(limit uint32, token []byte) (*mobulav1.ListNodesResponse, error) {
 		return c.ListNodes(ctx, &mobulav1.ListNodesRequest{Limit: limit, PageToken: token})
 	}, (*mobulav1.ListNodesResponse).GetNodes)
 }
 
-// findNode returns the node whose id begins with some digits. Those that have ended count only when no other does.
-func findNode(ctx context.Context, c *head.Client, digits string) (*mobulav1.NodeInfo, error) {
+// findNode returns the node whose id starts with the given digits. Dead nodes match only if no live node does.
+func findNode(ctx context.Context, c *agent.Client, digits string) (*mobulav1.NodeInfo, error) {
 	l, err := listNodes(ctx, c, &query{limit: limitMax})
 	if err != nil {
 		return nil, err
@@ -297,7 +300,7 @@ func findNode(ctx context.Context, c *head.Client, digits string) (*mobulav1.Nod
 	}
 	switch len(named) {
 	case 0:
-		return nil, fmt.Errorf("no node has an id that begins with %q\n\"mobula list nodes\" lists those that there are", digits)
+		return nil, fmt.Errorf("no node has an id that begins with %q\n\"mobula list nodes\" lists the nodes", digits)
 	case 1:
 		return named[0], nil
 	default:
@@ -305,19 +308,19 @@ func findNode(ctx context.Context, c *head.Client, digits string) (*mobulav1.Nod
 	}
 }
 
-func listJobs(ctx context.Context, c *head.Client, q *query) (*listing[*mobulav1.JobInfo], error) {
+func listJobs(ctx context.Context, c *agent.Client, q *query) (*listing[*mobulav1.JobInfo], error) {
 	return pages(q.limit, func(limit uint32, token []byte) (*mobulav1.ListJobsResponse, error) {
 		return c.ListJobs(ctx, &mobulav1.ListJobsRequest{Limit: limit, PageToken: token, Scope: q.scope, Status: mobulav1.JobStatus(q.state)})
 	}, (*mobulav1.ListJobsResponse).GetJobs)
 }
 
-func listWorkers(ctx context.Context, c *head.Client, q *query) (*listing[*mobulav1.WorkerInfo], error) {
+func listWorkers(ctx context.Context, c *agent.Client, q *query) (*listing[*mobulav1.WorkerInfo], error) {
 	return pages(q.limit, func(limit uint32, token []byte) (*mobulav1.ListWorkersResponse, error) {
 		return c.ListWorkers(ctx, &mobulav1.ListWorkersRequest{Limit: limit, PageToken: token, Scope: q.scope, State: mobulav1.WorkerState(q.state), JobId: q.job})
 	}, (*mobulav1.ListWorkersResponse).GetWorkers)
 }
 
-func listGroups(ctx context.Context, c *head.Client, q *query) (*listing[*mobulav1.PlacementGroupRow], error) {
+func listGroups(ctx context.Context, c *agent.Client, q *query) (*listing[*mobulav1.PlacementGroupRow], error) {
 	return pages(q.limit, func(limit uint32, token []byte) (*mobulav1.ListPlacementGroupsResponse, error) {
 		return c.ListPlacementGroups(ctx, &mobulav1.ListPlacementGroupsRequest{
 			Limit: limit, PageToken: token, Scope: q.scope, State: mobulav1.PlacementGroupInfo_State(q.state), JobId: q.job,
@@ -325,14 +328,14 @@ func listGroups(ctx context.Context, c *head.Client, q *query) (*listing[*mobula
 	}, (*mobulav1.ListPlacementGroupsResponse).GetGroups)
 }
 
-func listRuntimeEnvs(ctx context.Context, c *head.Client, q *query) (*listing[*mobulav1.RuntimeEnvInfo], error) {
+func listRuntimeEnvs(ctx context.Context, c *agent.Client, q *query) (*listing[*mobulav1.RuntimeEnvInfo], error) {
 	r, err := c.ListRuntimeEnvs(ctx, &mobulav1.ListRuntimeEnvsRequest{Limit: q.limit, Scope: q.scope})
 	f := &listing[*mobulav1.RuntimeEnvInfo]{rows: r.GetRuntimeEnvs(), total: r.GetTotal()}
 	f.cover(r.GetCoverage())
 	return f, err
 }
 
-func listEvents(ctx context.Context, c *head.Client, q *query) (*listing[*mobulav1.EventInfo], error) {
+func listEvents(ctx context.Context, c *agent.Client, q *query) (*listing[*mobulav1.EventInfo], error) {
 	r, err := c.ListEvents(ctx, &mobulav1.ListEventsRequest{Limit: q.limit, Scope: q.scope})
 	f := &listing[*mobulav1.EventInfo]{rows: r.GetEvents(), total: r.GetTotal()}
 	f.cover(r.GetCoverage())

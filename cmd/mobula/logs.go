@@ -14,17 +14,21 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/mobula-dev/mobula/agent"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/head"
 )
 
-const logsHelp = `Show what workers have printed, and what nodes say. Without arguments, list the log files.
+const logsHelp = `Show worker output and node logs. Without arguments, list the log files.
 
-Name a file of the list, a worker's process, or the id of a worker, an actor or a task. Of a worker both outputs are shown, first the standard
-output and then the standard error; a task has only its own lines (of Go functions they cannot be told apart: name the worker).
-Logs stay after their worker's end, as long as there is room: 8 MiB and as much before them for each output, 512 MiB in all.
+Name a file from the list, a worker's process id, or the id of a worker, an actor or a task. For a
+worker, the command shows standard output and then standard error. For a task, it shows only that
+task's lines. The output of Go functions cannot be separated by task, so name their worker instead.
 
-In a cluster this finds the logs of all nodes. Where several have one of that name or process, that of the node that is asked is shown, or that of --node.
+Logs are kept after a worker exits, up to 512 MiB in total. Each stream keeps a current file and a
+previous file of 8 MiB each.
+
+In a cluster, the command searches all nodes. If several nodes have a log with that name or process
+id, it shows the log of the node that it is connected to, or of the node given by --node.
 
   mobula logs
   mobula logs node.log --tail 20 --node 5be0c38e
@@ -41,20 +45,20 @@ type logsOptions struct {
 	tail                int
 	follow              bool
 	json                bool
-	// guess is the id that an argument gave, of a worker, an actor or a task; empty when none did.
+	// guess is an id from the arguments, which may belong to a worker, an actor or a task. It is empty if there was none.
 	guess []byte
 }
 
-// logsHint says how to go on when there is no such log.
-const logsHint = `"mobula logs" lists the logs that there are`
+// logsHint is the advice for a log that does not exist.
+const logsHint = `"mobula logs" lists the available logs`
 
-// logsPause is how long a follower waits before it asks again.
+// logsPause is the delay between two polls with --follow.
 const logsPause = 200 * time.Millisecond
 
 func newLogs() *cobra.Command {
 	o := new(logsOptions)
 	cmd := &cobra.Command{
-		Use: "logs [FILE | PID | ID]", Short: "Show what workers have printed, and the node's log", Long: logsHelp, Args: cobra.ArbitraryArgs,
+		Use: "logs [FILE | PID | ID]", Short: "Show worker output and node logs", Long: logsHelp, Args: cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			requests, err := o.requests(args)
 			if err != nil {
@@ -62,7 +66,7 @@ func newLogs() *cobra.Command {
 			}
 			c, err := o.target.dial(cmd.Context())
 			if err != nil {
-				return o.target.logsOfTheDead(err)
+				return logsOfStoppedNode(err)
 			}
 			node, err := o.at(cmd.Context(), c)
 			switch {
@@ -77,33 +81,33 @@ func newLogs() *cobra.Command {
 	}
 	o.target.flags(cmd)
 	f := cmd.Flags()
-	f.StringVar(&o.worker, "worker", "", "the output of the worker with this id")
-	f.StringVar(&o.actor, "actor", "", "the output of the latest process of the actor with this id")
-	f.StringVar(&o.task, "task", "", "what the task with this id has printed in its latest attempt")
-	f.StringVar(&o.stream, "stream", "both", "which output of a worker: out, err, both")
-	f.IntVarP(&o.tail, "tail", "n", -1, "only so many `lines` from the end (default: all)")
-	f.Lookup("tail").DefValue = "0" // the -1 that stands for all is not shown
-	f.BoolVarP(&o.follow, "follow", "f", false, "go on with what comes, until the worker has ended")
-	f.StringVar(&o.node, "node", "", "only the logs of the node with this id, of which the first digits will do")
-	f.StringVar(&o.glob, "glob", "", `only files whose names match, such as "worker-*.err"; for the list`)
+	f.StringVar(&o.worker, "worker", "", "show the output of the worker with this id")
+	f.StringVar(&o.actor, "actor", "", "show the output of the latest process of the actor with this id")
+	f.StringVar(&o.task, "task", "", "show the output of the latest attempt of the task with this id")
+	f.StringVar(&o.stream, "stream", "both", "worker stream to show: out, err or both")
+	f.IntVarP(&o.tail, "tail", "n", -1, "show only this many `lines` from the end (default: all)")
+	f.Lookup("tail").DefValue = "0" // Hide the -1 that means all lines.
+	f.BoolVarP(&o.follow, "follow", "f", false, "keep printing new output until the worker exits")
+	f.StringVar(&o.node, "node", "", "show only the logs of the node with this id or id prefix")
+	f.StringVar(&o.glob, "glob", "", `list only files that match a pattern, such as "worker-*.err"`)
 	f.BoolVar(&o.json, "json", false, "print the list as JSON")
 	return cmd
 }
 
-// logsOfTheDead says where the logs of a node are that does not run.
-func (t *target) logsOfTheDead(err error) error {
-	address, unknown := t.resolve()
-	if _, missing := errors.AsType[*head.NotRunningError](err); !missing || unknown != nil {
+// logsOfStoppedNode adds the location of the logs to the error for a node that is not running.
+func logsOfStoppedNode(err error) error {
+	notRunning, missing := errors.AsType[*agent.NotRunningError](err)
+	if !missing {
 		return err
 	}
-	dir := filepath.Join(head.DirOf(address), "logs")
+	dir := filepath.Join(agent.DirOf(notRunning.Address), "logs")
 	if _, gone := os.Stat(dir); gone != nil {
 		return err
 	}
-	return fmt.Errorf("%w\nThe logs that it left are in %s", err, dir)
+	return fmt.Errorf("%w\nIts logs are in %s", err, dir)
 }
 
-// requests are the first questions for the logs that the command line names, one for each output; nil when it names none.
+// requests returns the first request for each stream of the log that the command line names, or nil if it names no log.
 func (o *logsOptions) requests(args []string) ([]*mobulav1.ReadLogRequest, error) {
 	named, err := o.named(args)
 	if err == nil {
@@ -114,7 +118,7 @@ func (o *logsOptions) requests(args []string) ([]*mobulav1.ReadLogRequest, error
 	}
 	streams := logStreams[o.stream]
 	if named.GetName() != "" {
-		streams = streams[:1] // it is a file: which output is in its name
+		streams = streams[:1] // A file name already selects the stream.
 	}
 	var requests []*mobulav1.ReadLogRequest
 	for _, stream := range streams {
@@ -130,7 +134,7 @@ func (o *logsOptions) requests(args []string) ([]*mobulav1.ReadLogRequest, error
 	return requests, nil
 }
 
-// logStreams are the outputs by what --stream calls them.
+// logStreams maps the values of --stream to streams.
 var logStreams = map[string][]mobulav1.LogStream{
 	"out": {mobulav1.LogStream_LOG_STREAM_OUT}, "err": {mobulav1.LogStream_LOG_STREAM_ERR},
 	"both": {mobulav1.LogStream_LOG_STREAM_OUT, mobulav1.LogStream_LOG_STREAM_ERR},
@@ -164,7 +168,7 @@ func (o *logsOptions) named(args []string) (*mobulav1.ReadLogRequest, error) {
 	}
 }
 
-// check refuses flags that cannot be, or that do not go with whether a log is named.
+// check rejects invalid flags, and flags that do not apply with or without a named log.
 func (o *logsOptions) check(named bool) error {
 	switch {
 	case logStreams[o.stream] == nil:
@@ -172,7 +176,7 @@ func (o *logsOptions) check(named bool) error {
 	case o.tail < -1 || o.tail > tailLinesMax:
 		return fmt.Errorf("--tail %d: want a number of lines from 0 to %d", o.tail, tailLinesMax)
 	case !named && (o.follow || o.tail >= 0):
-		return errors.New("say which log: a file, a process or an id")
+		return errors.New("name a log: a file, a process or an id")
 	case named && (o.json || o.glob != ""):
 		return errors.New("--json and --glob are for the list of all logs")
 	}
@@ -182,11 +186,11 @@ func (o *logsOptions) check(named bool) error {
 const (
 	// idSize is the length of the ids of workers, actors and tasks.
 	idSize = 16
-	// tailLinesMax is the most lines from the end that a node gives.
+	// tailLinesMax is the largest value of --tail that a node accepts.
 	tailLinesMax = 1_000_000
 )
 
-// requestOf asks for the log of something with an id; kind "" is not known yet.
+// requestOf returns the request for the log of a worker, an actor or a task.
 func requestOf(kind string, id []byte) *mobulav1.ReadLogRequest {
 	switch kind {
 	case "worker":
@@ -198,7 +202,7 @@ func requestOf(kind string, id []byte) *mobulav1.ReadLogRequest {
 	}
 }
 
-// requestOfArgument asks for the log that an argument names: by a number of a process, by an id, or by a file's name.
+// requestOfArgument returns the request for the log that an argument names: a process id, an id, or a file name.
 func requestOfArgument(arg string) *mobulav1.ReadLogRequest {
 	if pid, err := strconv.ParseInt(arg, 10, 32); err == nil && pid > 0 {
 		return &mobulav1.ReadLogRequest{Pid: int32(pid)}
@@ -210,7 +214,7 @@ func requestOfArgument(arg string) *mobulav1.ReadLogRequest {
 }
 
 // at returns the id of the node that --node names, nil for none.
-func (o *logsOptions) at(ctx context.Context, c *head.Client) ([]byte, error) {
+func (o *logsOptions) at(ctx context.Context, c *agent.Client) ([]byte, error) {
 	if o.node == "" {
 		return nil, nil
 	}
@@ -220,8 +224,8 @@ func (o *logsOptions) at(ctx context.Context, c *head.Client) ([]byte, error) {
 	return node.GetRecord().GetRef().GetNodeId(), err
 }
 
-// list prints which logs there are.
-func (o *logsOptions) list(cmd *cobra.Command, c *head.Client, node []byte) error {
+// list prints the list of logs.
+func (o *logsOptions) list(cmd *cobra.Command, c *agent.Client, node []byte) error {
 	ctx, cancel := context.WithTimeout(cmd.Context(), callTimeout)
 	defer cancel()
 	r, err := c.ListLogs(ctx, &mobulav1.ListLogsRequest{Glob: o.glob, Scope: mobulav1.Scope_SCOPE_CLUSTER, NodeId: node})
@@ -246,8 +250,8 @@ type feed struct {
 	over    bool
 }
 
-// show prints logs, one after the other, and goes on with all of them if they are to be followed.
-func (o *logsOptions) show(cmd *cobra.Command, c *head.Client, requests []*mobulav1.ReadLogRequest, node []byte) error {
+// show prints the logs one after another. With --follow it keeps polling all of them.
+func (o *logsOptions) show(cmd *cobra.Command, c *agent.Client, requests []*mobulav1.ReadLogRequest, node []byte) error {
 	var feeds []*feed
 	for _, r := range requests {
 		r.Scope, r.NodeId = mobulav1.Scope_SCOPE_CLUSTER, node
@@ -273,8 +277,8 @@ func (o *logsOptions) show(cmd *cobra.Command, c *head.Client, requests []*mobul
 	}
 }
 
-// advance prints what a log has more of, to its present end.
-func (o *logsOptions) advance(ctx context.Context, c *head.Client, f *feed, p *feedPrinter) error {
+// advance prints a log's new output, up to its current end.
+func (o *logsOptions) advance(ctx context.Context, c *agent.Client, f *feed, p *feedPrinter) error {
 	for !f.over {
 		page, err := o.read(ctx, c, f.request)
 		if err != nil {
@@ -286,7 +290,7 @@ func (o *logsOptions) advance(ctx context.Context, c *head.Client, f *feed, p *f
 		}
 		f.over = page.GetEnd() && !page.GetLive()
 		f.request.NodeId = page.GetNodeId()
-		if page.GetNextOffset() > 0 { // else it has no file yet
+		if page.GetNextOffset() > 0 { // Otherwise the log has no file yet.
 			f.request = &mobulav1.ReadLogRequest{
 				Name: f.name, TaskId: f.request.GetTaskId(), Offset: page.GetNextOffset(), Inside: page.GetInside(), NodeId: page.GetNodeId(),
 			}
@@ -298,8 +302,8 @@ func (o *logsOptions) advance(ctx context.Context, c *head.Client, f *feed, p *f
 	return nil
 }
 
-// read asks for a part of a log. An id of which the argument did not say what has it is what the node knows by it.
-func (o *logsOptions) read(ctx context.Context, c *head.Client, r *mobulav1.ReadLogRequest) (*mobulav1.ReadLogResponse, error) {
+// read fetches a part of a log. If the argument was a bare id, it tries the id as a worker, an actor and a task.
+func (o *logsOptions) read(ctx context.Context, c *agent.Client, r *mobulav1.ReadLogRequest) (*mobulav1.ReadLogResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	page, err := c.ReadLog(ctx, r)
@@ -325,7 +329,7 @@ func (o *logsOptions) read(ctx context.Context, c *head.Client, r *mobulav1.Read
 }
 
 func isNotFound(err error) bool {
-	e, ok := errors.AsType[*head.APIError](err)
+	e, ok := errors.AsType[*agent.APIError](err)
 	return ok && e.NotFound()
 }
 
@@ -339,7 +343,7 @@ type feedPrinter struct {
 
 func (p *feedPrinter) print(f *feed, page *mobulav1.ReadLogResponse) error {
 	if lost := page.GetLostBytes(); lost > 0 {
-		if _, err := fmt.Fprintf(p.err, "%d bytes before this are gone: newer ones of %s took their place\n", lost, f.name); err != nil {
+		if _, err := fmt.Fprintf(p.err, "%d earlier bytes were dropped when %s was rotated\n", lost, f.name); err != nil {
 			return err
 		}
 	}
@@ -356,7 +360,7 @@ func (p *feedPrinter) print(f *feed, page *mobulav1.ReadLogResponse) error {
 	return err
 }
 
-// finish says so when there was nothing.
+// finish prints a note if there was no output.
 func (p *feedPrinter) finish(f *feed) error {
 	if p.any {
 		return nil

@@ -75,7 +75,7 @@ func followLog(t *testing.T, dir, id string) <-chan string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
 	t.Cleanup(cancel)
 	text := make(chan string, 1)
 	go func() {
@@ -106,7 +106,7 @@ func TestLogsThatAreNotThereAreRefusedWithAWayOut(t *testing.T) {
 		{[]string{"--worker", "short"}, exitUsage, "32 hexadecimal digits"},
 		{[]string{"a", "b"}, exitUsage, "one log at a time"},
 		{[]string{"a", "--task", id}, exitUsage, "one log at a time"},
-		{[]string{"--follow"}, exitUsage, "say which log"},
+		{[]string{"--follow"}, exitUsage, "name a log"},
 		{[]string{"a", "--stream", "in"}, exitUsage, "out, err or both"},
 		{[]string{"a", "--tail", "10000000"}, exitUsage, "0 to 1000000"},
 		{[]string{"a", "--json"}, exitUsage, "the list"},

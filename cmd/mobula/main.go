@@ -1,7 +1,6 @@
-// Mobula is the one binary of Mobula: it runs nodes and tells what they do. See docs/cli.md.
+// Mobula runs nodes and shows their state. See docs/cli.md.
 //
-// This package turns flags into configurations and requests, and prints the answers; everything else is done by the packages that
-// it starts.
+// This package converts flags to configurations and requests, and prints the responses. The packages that it calls do everything else.
 package main
 
 import (
@@ -12,13 +11,13 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/mobula-dev/mobula/head"
-	"github.com/mobula-dev/mobula/head/cluster"
+	"github.com/mobula-dev/mobula/agent"
+	"github.com/mobula-dev/mobula/agent/cluster"
 	"github.com/mobula-dev/mobula/internal/takeover"
-	"github.com/mobula-dev/mobula/metrics"
+	"github.com/mobula-dev/mobula/services/metrics"
 )
 
-// Exit statuses; 0 is done.
+// Exit statuses other than success.
 const (
 	exitFailed = 1
 	exitUsage  = 2
@@ -36,12 +35,12 @@ func main() {
 	os.Exit(run())
 }
 
-// embedded is the role in which this process was started: the node of a driver whose program is no Go program, and so cannot be one itself.
+// embedded runs this process as the node of a Python or TypeScript driver, which cannot embed a node itself.
 func embedded(child *takeover.Child) int {
 	if child.Kind != takeover.KindNode {
 		takeover.Exit(errors.Join(fmt.Errorf("the mobula binary cannot be a %s", child.Kind), child.Refuse("the mobula binary cannot be a "+string(child.Kind))))
 	}
-	if err := head.ServeEmbedded(child, head.Config{Metrics: metrics.Serve, Cluster: cluster.Open}); err != nil {
+	if err := agent.ServeEmbedded(child, agent.Config{Metrics: metrics.Serve, Cluster: cluster.Open}); err != nil {
 		fmt.Fprintln(os.Stderr, "mobula:", err)
 		return exitFailed
 	}
@@ -67,30 +66,31 @@ type usageError struct {
 	command string
 }
 
-// Error says what was wrong and where to read more.
+// Error describes the mistake and points to the help.
 func (e *usageError) Error() string {
 	return fmt.Sprintf("%v\nSee %q.", e.err, e.command+" --help")
 }
 
-// Unwrap returns what was wrong.
+// Unwrap returns the underlying error.
 func (e *usageError) Unwrap() error { return e.err }
 
-const rootHelp = `Mobula runs the functions and actors of your program as tasks, on this machine.
+const rootHelp = `Mobula runs your program's functions and actors on one machine or on a cluster.
 
-A program in Go or Python starts a node of its own, and needs nothing of this. Start one here to share it between programs,
-or to keep what it knows:
+A program starts its own node and does not need these commands. Start a node yourself to share it
+between programs, to keep its state across runs, or to form a cluster:
 
   mobula up --detach                 start a node in the background
-  export MOBULA_ADDRESS=…            as it prints; your programs use that node now
-  mobula status                      what it has and does
-  mobula list tasks --state running
-  mobula explain ID                  why something is not ready
-  mobula logs                        what workers have printed
-  mobula down                        end it
+  export MOBULA_ADDRESS=…            use the printed address in your programs
+  mobula status                      show its resources and work
+  mobula list tasks --state running  list the running tasks
+  mobula explain ID                  explain why something is not ready
+  mobula logs                        show worker output
+  mobula down                        stop the node
 
-With the Python package there is "mobula compare" besides: a program on an installed Ray and on Mobula, in turn.`
+The Python package adds "mobula compare", which runs a program on an installed Ray and then on
+Mobula.`
 
-// newRoot makes the command with all below it.
+// newRoot returns the root command with all subcommands.
 func newRoot() *cobra.Command {
 	root := &cobra.Command{
 		Use:           "mobula",
@@ -105,15 +105,15 @@ func newRoot() *cobra.Command {
 	root.SetVersionTemplate("mobula {{.Version}}\n")
 	root.SetOut(os.Stdout)
 	root.SetErr(os.Stderr)
-	root.AddGroup(&cobra.Group{ID: "node", Title: "Run a node:"}, &cobra.Group{ID: "state", Title: "See what it does:"}, &cobra.Group{ID: "call", Title: "Call functions:"})
-	root.AddGroup(&cobra.Group{ID: "care", Title: "Look after a cluster:"})
+	root.AddGroup(&cobra.Group{ID: "node", Title: "Run a node:"}, &cobra.Group{ID: "state", Title: "Inspect nodes and their work:"}, &cobra.Group{ID: "call", Title: "Call functions:"})
+	root.AddGroup(&cobra.Group{ID: "care", Title: "Manage a cluster:"})
 	add := func(group string, commands ...*cobra.Command) {
 		for _, c := range commands {
 			c.GroupID = group
 		}
 		root.AddCommand(commands...)
 	}
-	add("node", newUp(), newJoin(), newDrain(), newDown())
+	add("node", newUp(), newJoin(), newDrain(), newDown(), newAddress())
 	add("state", newStatus(), newList(), newLogs(), newExplain(), newTimeline())
 	add("call", newDescribe(), newCall(), newServe())
 	add("care", newControlPlane(), newToken(), newBackup(), newRestore())
@@ -123,7 +123,7 @@ func newRoot() *cobra.Command {
 	return root
 }
 
-// markUsage makes the errors of a command's checks of its arguments usage errors, and so for all commands below it.
+// markUsage makes argument errors usage errors, for a command and all its subcommands.
 func markUsage(cmd *cobra.Command) {
 	if check := cmd.Args; check != nil {
 		cmd.Args = func(cmd *cobra.Command, args []string) error {

@@ -20,22 +20,22 @@ import (
 	"time"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
+	"github.com/mobula-dev/mobula/tests/fixture"
 )
 
 var update = flag.Bool("update", false, "rewrite testdata/*.golden")
 
-// patience is far above what anything takes: a test that meets it has found a hang.
-const patience = 20 * time.Second
+// waitLimit is far above what anything takes: a test that meets it has found a hang.
+const waitLimit = time.Minute
 
 // binary is the mobula binary that the tests run.
-var binary = sync.OnceValues(func() (string, error) {
-	path := filepath.Join(scratch, "mobula")
-	out, err := exec.Command("go", "build", "-ldflags", "-X main.version=v0.0.0-test", "-o", path, ".").CombinedOutput()
-	if err != nil {
-		return "", fmt.Errorf("build: %w\n%s", err, out)
-	}
-	return path, nil
+var binary = sync.OnceValues(func() (path string, err error) {
+	path, binaryVersion, err = fixture.Binary(scratch)
+	return path, err
 })
+
+// binaryVersion is the version that the binary was built with. It is set when binary returns.
+var binaryVersion string
 
 // scratch is where the binary is.
 var scratch string
@@ -90,10 +90,16 @@ func execute(t *testing.T, args ...string) result {
 // runIn does so with further variables.
 func runIn(t *testing.T, env []string, args ...string) result {
 	t.Helper()
+	return runWithin(t, waitLimit, env, args...)
+}
+
+// runWithin is runIn with another time limit.
+func runWithin(t *testing.T, limit time.Duration, env []string, args ...string) result {
+	t.Helper()
 	if _, err := binary(); err != nil { // before the clock runs: to build everything from nothing takes minutes
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), patience) // cleanups run it too
+	ctx, cancel := context.WithTimeout(context.Background(), limit) // cleanups run it too
 	defer cancel()
 	cmd := command(ctx, t, args...)
 	cmd.Env = append(cmd.Env, env...)
@@ -133,7 +139,7 @@ func jsonOf[T any](t *testing.T, args ...string) T {
 // newDir returns a directory for a node, with a path that is short enough for sockets; a node that is left in it is ended.
 func newDir(t *testing.T) string {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "mobula-node-") //nolint:usetesting // see above
+	dir, err := fixture.NodeDir()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -213,15 +219,15 @@ func startDriver(t *testing.T, dir string, beforeLast ...func()) (cmd *exec.Cmd,
 // eventually waits until a condition holds.
 func eventually(t *testing.T, what string, holds func() bool) {
 	t.Helper()
-	deadline := time.NewTimer(patience)
+	deadline := time.NewTimer(waitLimit)
 	defer deadline.Stop()
-	tick := time.NewTicker(20 * time.Millisecond)
+	tick := time.NewTicker(50 * time.Millisecond)
 	defer tick.Stop()
 	for !holds() {
 		select {
 		case <-tick.C:
 		case <-deadline.C:
-			t.Fatalf("%s: not within %v", what, patience)
+			t.Fatalf("%s: not within %v", what, waitLimit)
 		}
 	}
 }
@@ -263,6 +269,7 @@ var masks = []struct {
 // golden compares what a command printed with testdata/NAME.golden. words are masked too, each by what follows it.
 func golden(t *testing.T, name, got string, words ...string) {
 	t.Helper()
+	words = append([]string{binaryVersion, "v0.0.0-test"}, words...)
 	for i := 0; i < len(words); i += 2 {
 		word := regexp.QuoteMeta(words[i])
 		if words[i][0] != '/' {

@@ -40,15 +40,15 @@ func TestMistakesInTheCommandLineAreSaid(t *testing.T) {
 		{"up --cpus -1", "negative"},
 		{"up --resource disk", "want name=quantity"},
 		{"up --resource =1", "want name=quantity"},
-		{"up --resource disk=1 --resource disk=2", "given before"},
+		{"up --resource disk=1 --resource disk=2", "given twice"},
 		{"up --log-level loud", "want debug, info, warn or error"},
 		{"up --log-format xml", "want text or json"},
-		{"list", "say what to list"},
+		{"list", "name the kind of item"},
 		{"list widgets", `unknown command "widgets"`},
 		{"list tasks --state sleeping", "want one of waiting, queued, running, blocked, finished, failed"},
-		{"list tasks --limit 10001", "at most 10000"},
+		{"list tasks --limit 10001", "the maximum is 10000"},
 		{"list objects --job xyz", "32 hexadecimal digits"},
-		{"explain", "say what to explain"},
+		{"explain", "give the id of one task"},
 		{"explain xyz", "is not an id"},
 		{"explain abcd", "is not an id"},
 	} {
@@ -96,7 +96,7 @@ func TestUpServesUntilASignalAndLeavesNothingBehind(t *testing.T) {
 			t.Errorf("%v: %v\n%s", s, err, stderr.String())
 		}
 		golden(t, "up", stdout.String(), dir, "DIR")
-		if !strings.Contains(stderr.String(), `"msg":"node ends","reason":"signal: `+s.String()) {
+		if !strings.Contains(stderr.String(), `"msg":"node is stopping","reason":"signal: `+s.String()) {
 			t.Errorf("%v: log: %s", s, stderr.String())
 		}
 		for _, name := range []string{"node.sock", "api.sock"} {
@@ -148,7 +148,7 @@ func TestDetachTellsWhyTheNodeDidNotStart(t *testing.T) {
 	dir := newDir(t)
 	for _, c := range []struct{ flags, want string }{
 		{"--gpus 1000", "too many different resources"},
-		{"--resource CPU=1", "not a name for a custom resource"},
+		{"--resource CPU=1", "invalid name for a custom resource"},
 	} {
 		r := execute(t, append([]string{"up", "--detach", "--dir", dir}, strings.Fields(c.flags)...)...)
 		if r.code != exitFailed || r.stdout != "" || !strings.Contains(r.stderr, "the node did not start: exit status 1") || !strings.Contains(r.stderr, c.want) {
@@ -191,7 +191,7 @@ func TestNodeLetsInOnlyWhoHasItsToken(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, c := range []struct{ token, want string }{
-		{strings.Repeat("0", 64), "token is not that of this node"}, {"", "token is not that of this node"}, {"xyz", "read the node's token"},
+		{strings.Repeat("0", 64), "does not match this node's token"}, {"", "does not match this node's token"}, {"xyz", "read the node's token"},
 	} {
 		if err := os.WriteFile(token, []byte(c.token), 0o600); err != nil {
 			t.Fatal(err)
@@ -291,14 +291,14 @@ func TestNodeThatWasKilledSaysWhatDiedWithIt(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !strings.Contains(string(log), "ended without a word") || !strings.Contains(string(log), "jobs=1 actors=1") {
+	if !strings.Contains(string(log), "did not shut down cleanly") || !strings.Contains(string(log), "jobs=1 actors=1") {
 		t.Errorf("log:\n%s", log)
 	}
 	must(t, "down", "--address", dir)
 
 	up(t, dir)
-	if log, err := os.ReadFile(filepath.Join(dir, "log")); err != nil || strings.Count(string(log), "ended without a word") != 1 {
-		t.Errorf("a life that ended in order is reported: %v\n%s", err, log)
+	if log, err := os.ReadFile(filepath.Join(dir, "log")); err != nil || strings.Count(string(log), "did not shut down cleanly") != 1 {
+		t.Errorf("a clean shutdown is reported: %v\n%s", err, log)
 	}
 }
 
@@ -308,7 +308,7 @@ func TestDirectoryThatOthersMayWriteToIsRefused(t *testing.T) {
 	if err := os.Chmod(dir, 0o777); err != nil {
 		t.Fatal(err)
 	}
-	if r := execute(t, "up", "--dir", dir); r.code != exitFailed || !strings.Contains(r.stderr, "others may write") {
+	if r := execute(t, "up", "--dir", dir); r.code != exitFailed || !strings.Contains(r.stderr, "other users can write") {
 		t.Errorf("exit status %d, %q", r.code, r.stderr)
 	}
 	if r := execute(t, "up", "--dir", "/"+strings.Repeat("x", 200)); r.code != exitFailed || !strings.Contains(r.stderr, "choose a shorter directory") {

@@ -11,31 +11,35 @@ import (
 
 	"github.com/spf13/cobra"
 
-	serving "github.com/mobula-dev/mobula/serve"
+	serving "github.com/mobula-dev/mobula/services/serve"
 )
 
-// newServe makes the commands for applications of mobula.serve.
+// newServe returns the commands for mobula.serve applications.
 func newServe() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "serve",
 		Short: "Serve Python applications over HTTP",
-		Long: `Runs applications of mobula.serve or ray.serve, with the Python that MOBULA_PYTHON names, or else python3.
+		Long: `Run mobula.serve or ray.serve applications. The commands use the Python interpreter in
+MOBULA_PYTHON, or python3 by default.
 
   mobula serve run module:app --port 8000`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(
-		servedByPython("run", "Serve an application, or those of a YAML file, until interrupted"),
-		servedByPython("deploy", "Do the same on a node that stays, and return"),
-		servedByPython("status", "Show the applications of a node"),
-		servedByPython("shutdown", "Delete all applications of a node, and close its port"),
+		servedByPython("run", "Serve an application, or the applications in a YAML file, until interrupted"),
+		servedByPython("deploy", "Deploy applications to a running node and return"),
+		servedByPython("build", "Write a YAML file for applications"),
+		servedByPython("start", "Start Serve on a running node, without applications"),
+		servedByPython("config", "Show the deployed entries of YAML files"),
+		servedByPython("status", "Show the applications and proxies of a cluster"),
+		servedByPython("shutdown", "Delete all applications of a cluster, and close the HTTP ports"),
 		newServeProxy(),
 	)
 	return cmd
 }
 
-// servedByPython makes a command that turns this process into the Python that carries it out.
+// servedByPython returns a command that replaces this process with the Python interpreter that implements it.
 func servedByPython(name, short string) *cobra.Command {
 	return &cobra.Command{
 		Use:                name,
@@ -44,7 +48,7 @@ func servedByPython(name, short string) *cobra.Command {
 		RunE: func(_ *cobra.Command, args []string) error {
 			python, err := exec.LookPath(cmp.Or(os.Getenv("MOBULA_PYTHON"), "python3"))
 			if err != nil {
-				return fmt.Errorf("%w: name a Python that has the package mobula in MOBULA_PYTHON", err)
+				return fmt.Errorf("%w: set MOBULA_PYTHON to a Python that has the mobula package", err)
 			}
 			err = syscall.Exec(python, append([]string{python, "-m", "mobula.ray", "-m", "mobula.serve", name}, args...), os.Environ())
 			return fmt.Errorf("run %s: %w", python, err)
@@ -52,7 +56,7 @@ func servedByPython(name, short string) *cobra.Command {
 	}
 }
 
-// newServeProxy makes the command by which mobula.serve starts its proxy.
+// newServeProxy returns the hidden command with which mobula.serve starts its proxy.
 func newServeProxy() *cobra.Command {
 	return &cobra.Command{
 		Use:    "proxy CONFIG",

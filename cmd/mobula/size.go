@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// units are those of sizes; a bare letter means the binary unit, as people mean it.
+// units are the suffixes of sizes. A bare letter means the binary unit.
 var units = []struct {
 	suffix string
 	bytes  float64
@@ -18,7 +18,7 @@ var units = []struct {
 	{"b", 1},
 }
 
-// size is a flag for a number of bytes that people write with a unit. It implements pflag.Value.
+// size is a flag for a number of bytes with an optional unit. It implements pflag.Value.
 type size uint64
 
 // Set reads "512MiB", "1.5g", "2 GB" or a plain number of bytes.
@@ -34,7 +34,7 @@ func (s *size) Set(text string) error {
 	switch {
 	case err != nil:
 		return errors.New("want a size such as 512MiB, 2GB or 1.5g")
-	case !(x >= 0 && x*factor < 1<<50): // a pebibyte; and not a number is in no range
+	case !(x >= 0 && x*factor < 1<<50): // The limit is 1 PiB. NaN fails the comparison too.
 		return errors.New("size is out of range")
 	}
 	*s = size(x * factor)
@@ -52,7 +52,7 @@ func (s *size) String() string {
 // Type names the flag's value in help.
 func (s *size) Type() string { return "size" }
 
-// formatBytes writes a number of bytes for people.
+// formatBytes formats a number of bytes with a unit.
 func formatBytes(n uint64) string {
 	if n < 1<<10 {
 		return fmt.Sprintf("%d B", n)

@@ -29,6 +29,9 @@ func TestWhatANodeDoesIsShown(t *testing.T) {
 	eventually(t, "two tasks run", func() bool {
 		return len(jsonOf[tasks](t, "list", "tasks", "--state", "running", "--address", dir).Tasks) == 2
 	})
+	eventually(t, "the last task is queued", func() bool {
+		return len(jsonOf[tasks](t, "list", "tasks", "--state", "queued", "--address", dir).Tasks) == 1
+	})
 	host, err := os.Hostname()
 	if err != nil {
 		t.Fatal(err)

@@ -11,8 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/mobula-dev/mobula/agent"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/head"
 )
 
 // unitsPerOne is how many units one CPU, one GPU or one of a custom resource has; memory is in bytes.
@@ -23,23 +23,23 @@ func newStatus() *cobra.Command {
 	asJSON := false
 	cmd := &cobra.Command{
 		Use:   "status",
-		Short: "Show what a node has and does",
-		Long: `Show what a node has and does: its resources, and how many jobs, tasks, workers, actors and objects there are. In a cluster the other
-nodes follow, with what they have free and how many tasks wait there; any node tells it.
+		Short: "Show a node's resources and work",
+		Long: `Show a node's resources and its numbers of jobs, tasks, workers, actors and objects. In a cluster,
+also list every node with its free resources and queued tasks. Any node can answer.
 
   mobula status
   mobula status --json | jq .tasks.queued`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return t.ask(cmd, func(ctx context.Context, c *head.Client) error {
+			return t.ask(cmd, func(ctx context.Context, c *agent.Client) error {
 				s, err := c.GetStatus(ctx, &mobulav1.GetStatusRequest{})
 				if err != nil {
 					return err
 				}
 				known, err := listNodes(ctx, c, &query{limit: limitMax})
-				if err != nil { // what is known of this node is told all the same
+				if err != nil { // The status of this node is still shown.
 					known = new(listing[*mobulav1.NodeInfo])
-					if _, err := fmt.Fprintln(cmd.ErrOrStderr(), "mobula: the other nodes are not known:", err); err != nil {
+					if _, err := fmt.Fprintln(cmd.ErrOrStderr(), "mobula: cannot list the other nodes:", err); err != nil {
 						return err
 					}
 				}
@@ -59,10 +59,10 @@ nodes follow, with what they have free and how many tasks wait there; any node t
 	return cmd
 }
 
-// lostFor is how long a node that was lost is among those that status shows.
+// lostFor is how long status continues to show a lost node.
 const lostFor = time.Hour
 
-// present returns the nodes that live, and those that were lost not long ago.
+// present returns the live nodes and the recently lost ones.
 func present(nodes []*mobulav1.NodeInfo) []*mobulav1.NodeInfo {
 	return slices.DeleteFunc(nodes, func(n *mobulav1.NodeInfo) bool {
 		r := n.GetRecord()
@@ -71,7 +71,7 @@ func present(nodes []*mobulav1.NodeInfo) []*mobulav1.NodeInfo {
 	})
 }
 
-// printNodes writes a cluster's nodes for people.
+// printNodes prints the table of a cluster's nodes.
 func printNodes(w io.Writer, nodes []*mobulav1.NodeInfo) error {
 	if _, err := fmt.Fprintln(w); err != nil {
 		return err
@@ -88,7 +88,7 @@ func printNodes(w io.Writer, nodes []*mobulav1.NodeInfo) error {
 	return t.writeTo(w)
 }
 
-// role returns what a node is in its cluster: "head" or "member".
+// role returns a node's role in its cluster: "head" or "member".
 func role(r *mobulav1.NodeRecord) string {
 	for _, l := range r.GetLabels() {
 		if l.GetName() == "mobula.dev/role" {
@@ -98,7 +98,7 @@ func role(r *mobulav1.NodeRecord) string {
 	return "-"
 }
 
-// printStatus writes a node's status for people.
+// printStatus prints a node's status as text.
 func printStatus(w io.Writer, s *mobulav1.GetStatusResponse) error {
 	t := newTable(w)
 	add := func(name, format string, args ...any) { t.add(heading(name), fmt.Sprintf(format, args...)) }
@@ -121,10 +121,10 @@ func printStatus(w io.Writer, s *mobulav1.GetStatusResponse) error {
 	add("store", "%s of %s in use, %s mapped by readers", formatBytes(store.GetUsedBytes()), formatBytes(store.GetCapacityBytes()),
 		formatBytes(store.GetPinnedBytes()))
 	if store.GetSpilledBytes() > 0 {
-		add("", "%s on disk in %s, %s moved there in all", formatBytes(store.GetDiskBytes()), store.GetSpillDir(), formatBytes(store.GetSpilledBytes()))
+		add("", "%s on disk in %s, %s spilled in total", formatBytes(store.GetDiskBytes()), store.GetSpillDir(), formatBytes(store.GetSpilledBytes()))
 	}
 	if store.GetWaiting() > 0 {
-		add("", "%d writers wait for room", store.GetWaiting())
+		add("", "%d writers are waiting for space", store.GetWaiting())
 	}
 	if s.GetResidentBytes() > 0 {
 		add("process", "%s resident", formatBytes(s.GetResidentBytes()))
@@ -132,7 +132,7 @@ func printStatus(w io.Writer, s *mobulav1.GetStatusResponse) error {
 	return t.writeTo(w)
 }
 
-// amount writes a quantity of a resource for people.
+// amount formats a quantity of a resource.
 func amount(name string, units int64) string {
 	if name == "memory" {
 		return formatBytes(uint64(max(units, 0)))
@@ -140,7 +140,7 @@ func amount(name string, units int64) string {
 	return trimZeros(fmt.Sprintf("%.4f", float64(units)/unitsPerOne))
 }
 
-// trimZeros takes the zeros after a decimal point away that say nothing.
+// trimZeros removes trailing zeros after a decimal point.
 func trimZeros(number string) string { return strings.TrimRight(strings.TrimRight(number, "0"), ".") }
 
 // quantity returns a quantity of a resource as a number for JSON.
@@ -151,7 +151,7 @@ func quantity(name string, units int64) any {
 	return float64(units) / unitsPerOne
 }
 
-// statusObject makes JSON of a node's status.
+// statusObject returns a node's status as a JSON object.
 func statusObject(s *mobulav1.GetStatusResponse) object {
 	node, tasks, workers := s.GetNode().GetRecord(), s.GetTasks(), s.GetWorkers()
 	return object{

@@ -10,25 +10,27 @@ import (
 	"time"
 
 	"golang.org/x/term"
+
+	"github.com/mobula-dev/mobula/internal/descriptor"
 )
 
-// The types of cells beside strings, numbers and truth values; each is written in one way in tables and in another in JSON.
+// These cell types are formatted differently in tables and in JSON. Cells can also be strings, numbers and booleans.
 type (
-	// stamp is a time in Unix nanoseconds: how long ago in tables. 0 is none.
+	// stamp is a time in Unix nanoseconds; 0 means none. Tables show it as an age.
 	stamp int64
-	// bytesCount is a number of bytes: with a unit in tables.
+	// bytesCount is a number of bytes. Tables show it with a unit.
 	bytesCount uint64
-	// state is where something stands: in colour in tables.
+	// state is the name of a state. Tables show it in colour.
 	state string
 )
 
-// column is one fact about each row of a list.
+// column is one column of a list.
 type column[T any] struct {
-	// title heads the column in tables; empty, it is only in JSON.
+	// title is the column's title in tables. If it is empty, the column appears only in JSON.
 	title string
-	// key is its name in JSON; empty, it is only in tables.
+	// key is the column's name in JSON. If it is empty, the column appears only in tables.
 	key string
-	// value is the fact, of one of the types that table.cell knows.
+	// value returns the column's value for a row, as one of the types that table.cell handles.
 	value func(T) any
 }
 
@@ -69,7 +71,7 @@ func (s stamp) MarshalJSON() ([]byte, error) {
 	return json.Marshal(time.Unix(0, int64(s)).UTC())
 }
 
-// writeJSON writes a value for programs.
+// writeJSON writes a value as indented JSON.
 func writeJSON(w io.Writer, v any) error {
 	e := json.NewEncoder(w)
 	e.SetEscapeHTML(false)
@@ -77,7 +79,7 @@ func writeJSON(w io.Writer, v any) error {
 	return e.Encode(v)
 }
 
-// rowsOf makes JSON objects of rows.
+// rowsOf converts rows to JSON objects.
 func rowsOf[T any](columns []column[T], rows []T) []object {
 	objects := make([]object, 0, len(rows))
 	for _, r := range rows {
@@ -92,7 +94,7 @@ func rowsOf[T any](columns []column[T], rows []T) []object {
 	return objects
 }
 
-// writeTable writes rows for people.
+// writeTable writes rows as a table.
 func writeTable[T any](w io.Writer, columns []column[T], rows []T) error {
 	columns = slices.DeleteFunc(columns, func(c column[T]) bool { return c.title == "" })
 	t := newTable(w)
@@ -125,16 +127,20 @@ type cell struct {
 	colour string
 }
 
-// The colours; each is ended by plain.
+// The ANSI colour codes. plain resets the colour.
 const (
 	bold, dim, red, green, yellow = "\x1b[1m", "\x1b[2m", "\x1b[31m", "\x1b[32m", "\x1b[33m"
 	plain                         = "\x1b[0m"
 )
 
-// colourful reports whether output to w is for a person who sees colours.
+// colourful reports whether w is a terminal on which colours are wanted.
 func colourful(w io.Writer) bool {
 	f, ok := w.(*os.File)
-	return ok && os.Getenv("NO_COLOR") == "" && os.Getenv("TERM") != "dumb" && term.IsTerminal(int(f.Fd()))
+	if !ok || os.Getenv("NO_COLOR") != "" || os.Getenv("TERM") == "dumb" {
+		return false
+	}
+	terminal, _ := descriptor.Get(f, func(fd int) (bool, error) { return term.IsTerminal(fd), nil }) // A closed file is not a terminal.
+	return terminal
 }
 
 func newTable(w io.Writer) *table { return &table{colour: colourful(w), now: time.Now()} }
@@ -183,7 +189,7 @@ func (t *table) cell(v any) cell {
 	}
 }
 
-// colourOf says how a state looks: at work, waiting, in trouble, over.
+// colourOf returns green for active states, yellow for waiting ones, red for failures, and dim for the rest.
 func colourOf(s state) string {
 	switch s {
 	case "alive", "running", "ready", "busy", "voting":
@@ -197,7 +203,7 @@ func colourOf(s state) string {
 	}
 }
 
-// clean takes out of a text, which may be any program's, what would move the cursor or break the line.
+// clean replaces the control characters in untrusted text, which could move the cursor or break the line.
 func clean(text string) string {
 	return strings.Map(func(r rune) rune {
 		switch {
@@ -210,7 +216,7 @@ func clean(text string) string {
 	}, text)
 }
 
-// cleanLines does so and keeps the lines.
+// cleanLines is like clean, but keeps line breaks.
 func cleanLines(text string) string {
 	lines := strings.Split(text, "\n")
 	for i, line := range lines {
@@ -219,7 +225,7 @@ func cleanLines(text string) string {
 	return strings.Join(lines, "\n")
 }
 
-// age writes a duration for people, to two places.
+// age formats a duration with at most two units.
 func age(d time.Duration) string {
 	switch {
 	case d < 0:

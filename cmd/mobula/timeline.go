@@ -12,14 +12,15 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/mobula-dev/mobula/agent"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/head"
 )
 
-const timelineHelp = `Write which worker ran which task when, at all nodes, for a trace viewer: chrome://tracing or https://ui.perfetto.dev.
+const timelineHelp = `Export a timeline of the tasks on all nodes, for chrome://tracing or https://ui.perfetto.dev.
 
-It has the last 10,000 tasks of each node that have ended, 100,000 in all. Times are by the clock of the node that is asked: how far those of the others are
-apart from it is measured with a question, and is wrong by half of the time that the answer took at most.
+The timeline contains the last 10,000 finished tasks of each node, and at most 100,000 in total.
+Times use the clock of the node that the command is connected to. The clock offset of each other
+node is measured with one request, and its error is at most half of the round-trip time.
 
   mobula timeline > tasks.json`
 
@@ -30,9 +31,9 @@ func newTimeline() *cobra.Command {
 	var t target
 	output := ""
 	cmd := &cobra.Command{
-		Use: "timeline", Short: "Write which worker ran which task when, for a trace viewer", Long: timelineHelp, Args: cobra.NoArgs,
+		Use: "timeline", Short: "Export a timeline of tasks for a trace viewer", Long: timelineHelp, Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return t.ask(cmd, func(ctx context.Context, c *head.Client) error {
+			return t.ask(cmd, func(ctx context.Context, c *agent.Client) error {
 				bars, err := timeline(ctx, cmd, c)
 				if err != nil {
 					return err
@@ -53,21 +54,21 @@ func newTimeline() *cobra.Command {
 	return cmd
 }
 
-// bar is a task in a timeline, in the form of the trace viewer of Chrome: times are in microseconds.
+// bar is a task in Chrome's trace event format. Times are in microseconds.
 type bar struct {
 	Category string         `json:"cat"`
 	Name     string         `json:"name"`
 	Phase    string         `json:"ph"`
-	Node     string         `json:"pid"` // which the viewer takes for a process
-	Worker   string         `json:"tid"` // likewise for a thread
+	Node     string         `json:"pid"` // shown as a process
+	Worker   string         `json:"tid"` // shown as a thread
 	Start    float64        `json:"ts"`
 	Duration float64        `json:"dur"`
 	Colour   string         `json:"cname"`
 	Args     map[string]any `json:"args"`
 }
 
-// timeline returns the tasks that have ended, as far as the nodes remember them.
-func timeline(ctx context.Context, cmd *cobra.Command, c *head.Client) ([]bar, error) {
+// timeline returns the finished tasks that the nodes still remember.
+func timeline(ctx context.Context, cmd *cobra.Command, c *agent.Client) ([]bar, error) {
 	nodes, err := c.ListNodes(ctx, &mobulav1.ListNodesRequest{Limit: limitMax, Scope: mobulav1.Scope_SCOPE_CLUSTER})
 	if err != nil {
 		return nil, err

@@ -8,19 +8,21 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/mobula-dev/mobula/agent"
 	clusterv1 "github.com/mobula-dev/mobula/gen/mobula/cluster/v1"
-	"github.com/mobula-dev/mobula/head"
 )
 
-const tokenHelp = `Make, list and revoke the tokens with which machines join, at any server.
+const tokenHelp = `Create, list and revoke the tokens with which machines join. Run these commands on any server.
 
-The token that "mobula up --listen" prints has the id "first". It never expires, and admits servers too. A token is needed only to join: nodes stay when it ends.
+The token that "mobula up --listen" prints has the id "first". It never expires, and it also admits
+servers. A token is needed only for joining: nodes stay in the cluster when it expires or is
+revoked.
 
   mobula token create --lifetime 1h
   mobula token revoke first`
 
 func newToken() *cobra.Command {
-	return newGroup("token", "Make, list and revoke join tokens", tokenHelp, newTokenCreate(), newTokenList(), newTokenRevoke())
+	return newGroup("token", "Create, list and revoke join tokens", tokenHelp, newTokenCreate(), newTokenList(), newTokenRevoke())
 }
 
 func tokenColumns() []column[*clusterv1.TokenInfo] {
@@ -41,11 +43,11 @@ func expiry(t *clusterv1.TokenInfo) string {
 }
 
 func newTokenCreate() *cobra.Command {
-	cmd := &cobra.Command{Use: "create", Short: "Make a token that expires, and print the command to join with it", Args: cobra.NoArgs}
-	lifetime := cmd.Flags().Duration("lifetime", 24*time.Hour, "for how long machines can join with it")
-	control := cmd.Flags().Bool("control", false, "let servers join with it too, which get the key of the cluster's authority")
+	cmd := &cobra.Command{Use: "create", Short: "Create an expiring token and print the join command", Args: cobra.NoArgs}
+	lifetime := cmd.Flags().Duration("lifetime", 24*time.Hour, "how long the token is valid")
+	control := cmd.Flags().Bool("control", false, "also admit servers, which receive the key of the cluster's certificate authority")
 	asJSON := cmd.Flags().Bool("json", false, "print JSON")
-	return atServer(cmd, callTimeout, func(ctx context.Context, c *head.Client, _ []string) error {
+	return atServer(cmd, callTimeout, func(ctx context.Context, c *agent.Client, _ []string) error {
 		got, err := clusterv1.NewAccessServiceClient(c.Conn()).CreateToken(ctx, &clusterv1.CreateTokenRequest{LifetimeNs: int64(*lifetime), Control: *control})
 		if err != nil {
 			return err
@@ -63,9 +65,9 @@ func newTokenCreate() *cobra.Command {
 }
 
 func newTokenList() *cobra.Command {
-	cmd := &cobra.Command{Use: "list", Short: "List the tokens that are valid, without their secrets", Args: cobra.NoArgs}
+	cmd := &cobra.Command{Use: "list", Short: "List the valid tokens, without their secrets", Args: cobra.NoArgs}
 	asJSON := cmd.Flags().Bool("json", false, "print JSON")
-	return atServer(cmd, callTimeout, func(ctx context.Context, c *head.Client, _ []string) error {
+	return atServer(cmd, callTimeout, func(ctx context.Context, c *agent.Client, _ []string) error {
 		got, err := clusterv1.NewAccessServiceClient(c.Conn()).ListTokens(ctx, new(clusterv1.ListTokensRequest))
 		if err != nil {
 			return err
@@ -78,8 +80,8 @@ func newTokenList() *cobra.Command {
 }
 
 func newTokenRevoke() *cobra.Command {
-	cmd := &cobra.Command{Use: "revoke ID", Short: "Make a token invalid", Args: cobra.ExactArgs(1)}
-	return atServer(cmd, callTimeout, func(ctx context.Context, c *head.Client, args []string) error {
+	cmd := &cobra.Command{Use: "revoke ID", Short: "Revoke a token", Args: cobra.ExactArgs(1)}
+	return atServer(cmd, callTimeout, func(ctx context.Context, c *agent.Client, args []string) error {
 		if _, err := clusterv1.NewAccessServiceClient(c.Conn()).RevokeToken(ctx, &clusterv1.RevokeTokenRequest{Id: args[0]}); err != nil {
 			return err
 		}

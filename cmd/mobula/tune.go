@@ -8,17 +8,18 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/mobula-dev/mobula/tunereport"
+	"github.com/mobula-dev/mobula/services/tunereport"
 )
 
-const tuneReportHelp = `Write one HTML file with the curves of an experiment's trials, a parallel-coordinates plot of their configurations, and a
-table, and print its path. It opens without a network. The experiment may still run, and may be one of Ray's.
+const tuneReportHelp = `Write an HTML report of an experiment, and print its path. The report shows the trials' curves, a
+parallel-coordinates plot of their configurations, and a table. It is a single file that opens
+offline. The experiment may still be running, and may have been written by Ray.
 
   mobula tune report ~/ray_results/my_experiment`
 
 func newTune() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "tune", Short: "Look at the results of a hyperparameter search", Args: cobra.NoArgs,
+		Use: "tune", Short: "Inspect the results of a hyperparameter search", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(newTuneReport())
@@ -28,7 +29,7 @@ func newTune() *cobra.Command {
 func newTuneReport() *cobra.Command {
 	var output, metric, mode string
 	cmd := &cobra.Command{
-		Use: "report DIR", Short: "Write an HTML page with the trials of an experiment", Long: tuneReportHelp, Args: cobra.ExactArgs(1),
+		Use: "report DIR", Short: "Write an HTML report of an experiment's trials", Long: tuneReportHelp, Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if mode != "" && mode != "min" && mode != "max" {
 				return &usageError{err: fmt.Errorf("--mode is min or max, not %q", mode), command: cmd.CommandPath()}
@@ -52,7 +53,7 @@ func newTuneReport() *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVarP(&output, "output", "o", "", "`file` to write to (default: report.html in DIR)")
-	cmd.Flags().StringVar(&metric, "metric", "", "`name` of the metric that the page opens with (default: the experiment's)")
-	cmd.Flags().StringVar(&mode, "mode", "", "whether the metric is best at its min or its max (default: the experiment's)")
+	cmd.Flags().StringVar(&metric, "metric", "", "`name` of the metric to show first (default: the experiment's metric)")
+	cmd.Flags().StringVar(&mode, "mode", "", "whether the best value of the metric is its min or its max (default: the experiment's mode)")
 	return cmd
 }

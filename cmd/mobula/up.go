@@ -16,29 +16,33 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/mobula-dev/mobula/head"
-	"github.com/mobula-dev/mobula/head/cluster"
-	"github.com/mobula-dev/mobula/metrics"
+	"github.com/mobula-dev/mobula/agent"
+	"github.com/mobula-dev/mobula/agent/cluster"
+	"github.com/mobula-dev/mobula/services/metrics"
 )
 
 const upHelp = `Start a node: a control plane and a node manager in one process.
 
-In the foreground it runs until Ctrl-C, SIGTERM or "mobula down"; a second signal ends it at once. With --detach it goes on
-in the background: its log is DIR/log and its process is in DIR/pid. One node at a time can have a directory. A node that starts
-again on its directory keeps names, keys and the history of jobs, and says what died with it.
+In the foreground, the node runs until Ctrl-C, SIGTERM or "mobula down". A second signal stops it at
+once. With --detach it runs in the background, with its log in DIR/log and its process id in
+DIR/pid.
 
-With --listen other machines can join: it prints the command for that, with a secret token.
+Only one node can use a directory at a time. A node that restarts in its directory keeps its names,
+keys and job history, and logs the work that was lost.
+
+With --listen, other machines can join. The node prints the join command, which contains a secret
+token.
 
   mobula up
   mobula up --detach --dir ~/.local/share/mobula --cpus 8 --memory 16GiB --resource disk=2
   mobula up --detach --listen 10.0.0.1`
 
-// upOptions are the flags of up, which join has too.
+// upOptions are the flags that up and join share.
 type upOptions struct {
 	dir       string
 	listen    string
 	advertise string
-	join      *head.Join // of join
+	join      *agent.Join // set by join
 	cluster   clusterOptions
 	cpus      float64
 	gpus      int
@@ -48,34 +52,38 @@ type upOptions struct {
 	spill     size
 	resources []string
 	labels    map[string]string
-	metrics   int // port
+	metrics   int    // port
+	metricsAt string // host
 	logLevel  string
 	logFormat string
 	detach    bool
+	bareEnv   bool // --minimal-worker-env
 }
 
 func newUp() *cobra.Command { return newUpFlags(new(upOptions)) }
 
-// newUpFlags is the command, whose flags go to o.
+// newUpFlags returns the up command, which stores its flags in o.
 func newUpFlags(o *upOptions) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "up", Short: "Start a node", Long: upHelp, Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd) },
 	}
-	cmd.Flags().StringVar(&o.listen, "listen", "", "where machines that join reach this one, `host[:port]` or host:first-last (default: none can join)")
-	cmd.Flags().IntVar(&o.cluster.shards, "shards", 0, "least number of Raft groups of the control plane; it can be raised later (default: as before, at first 1)")
+	cmd.Flags().StringVar(&o.listen, "listen", "", "address to listen on for other nodes, `host[:port]` or host:first-last (default: no node can join)")
+	cmd.Flags().IntVar(&o.cluster.shards, "shards", 0, "minimum number of Raft groups in the control plane; can be increased later (default: the current number; 1 for a new cluster)")
 	o.flags(cmd)
 	return cmd
 }
 
-// run starts the node, here or in the background.
+// run starts the node, in the foreground or in the background.
 func (o *upOptions) run(cmd *cobra.Command) error {
 	cfg, err := o.config(cmd)
 	if err != nil {
 		return &usageError{err: err, command: cmd.CommandPath()}
 	}
 	if cmd.Flags().Changed("metrics-port") {
-		cfg.MetricsPort, cfg.Metrics = &o.metrics, metrics.Serve
+		cfg.MetricsPort, cfg.Metrics = &o.metrics, metrics.ServeAt(o.metricsAt)
+	} else if cmd.Flags().Changed("metrics-host") {
+		return &usageError{err: errors.New("--metrics-host needs --metrics-port"), command: cmd.CommandPath()}
 	}
 	if cmd.Flags().Changed("spill-bytes") {
 		cfg.SpillBytes = (*uint64)(&o.spill)
@@ -96,39 +104,41 @@ func (o *upOptions) run(cmd *cobra.Command) error {
 func (o *upOptions) flags(cmd *cobra.Command) {
 	o.cluster.flags(cmd)
 	f := cmd.Flags()
-	f.StringVar(&o.dir, "dir", "", "directory of the node (default $XDG_RUNTIME_DIR/mobula, else mobula in the user's cache directory)")
-	f.StringVar(&o.advertise, "advertise", "", "address of this node that others use, `host[:port]`, where it is not the one that it listens on")
-	f.Float64Var(&o.cpus, "cpus", 0, "CPUs that tasks may use; 0 leaves them to other nodes (default: those of the machine or the container)")
-	f.IntVar(&o.gpus, "gpus", 0, "GPUs that tasks may use (default: those that are found and that CUDA_VISIBLE_DEVICES leaves)")
-	f.Var(&o.memory, "memory", "memory that tasks may ask for, such as 16GiB (default: 70 % of that of the machine or the container)")
-	f.Var(&o.store, "store-bytes", "capacity of the object store, such as 4GiB (default: 30 % of that memory)")
-	f.StringVar(&o.spillDir, "spill-dir", "", "directory for values that do not fit the object store (default: where the node's logs are, or temporary files)")
-	f.Var(&o.spill, "spill-bytes", "how much of them may lie on disk, such as 100GiB; 0 keeps all in memory (default: until 5 % of the disk is left)")
+	f.StringVar(&o.dir, "dir", "", "directory of the node (default: $XDG_RUNTIME_DIR/mobula, or else mobula in the user's cache directory)")
+	f.StringVar(&o.advertise, "advertise", "", "address that other nodes dial, `host[:port]`, if it differs from the listening address")
+	f.Float64Var(&o.cpus, "cpus", 0, "CPUs that tasks may use; with 0, tasks that need a CPU run on other nodes (default: all CPUs of the machine or container)")
+	f.IntVar(&o.gpus, "gpus", 0, "GPUs that tasks may use (default: the detected GPUs that CUDA_VISIBLE_DEVICES allows)")
+	f.Var(&o.memory, "memory", "memory that tasks may request, such as 16GiB (default: 70 % of the memory of the machine or container)")
+	f.Var(&o.store, "store-bytes", "capacity of the object store, such as 4GiB (default: 30 % of the memory of the machine or container)")
+	f.StringVar(&o.spillDir, "spill-dir", "", "directory to spill objects to when the object store is full (default: beside the node's logs, or the temporary directory)")
+	f.Var(&o.spill, "spill-bytes", "limit on spilled objects, such as 100GiB; 0 turns spilling off (default: until 5 % of the disk is free)")
 	f.StringArrayVar(&o.resources, "resource", nil, "custom resource, `name=quantity`; may be repeated")
-	f.StringToStringVar(&o.labels, "labels", nil, "label of the node, `name=value`, or several with commas between; tasks and actors may ask for labels")
+	f.StringToStringVar(&o.labels, "labels", nil, "node labels that tasks and actors can select, as comma-separated `name=value` pairs")
 	f.Lookup("labels").DefValue = "" // no "default []"
-	f.IntVar(&o.metrics, "metrics-port", 0, "port of this machine at which Prometheus finds metrics, 0 any that is free (default: none)")
-	f.StringVar(&o.logLevel, "log-level", "info", "least level of what is logged: debug, info, warn, error")
-	f.StringVar(&o.logFormat, "log-format", "text", "form of the log: text, json")
-	f.BoolVarP(&o.detach, "detach", "d", false, "return when the node is ready, and leave it running")
-	f.Float64Var(&o.cpus, "num-cpus", 0, "--cpus by the name that ray start has for it")
-	f.IntVar(&o.gpus, "num-gpus", 0, "--gpus, likewise")
-	f.StringVar(&o.spillDir, "object-spilling-directory", "", "--spill-dir, likewise")
+	f.IntVar(&o.metrics, "metrics-port", 0, "port for Prometheus metrics; 0 picks a free port (default: no metrics)")
+	f.BoolVar(&o.bareEnv, "minimal-worker-env", false, "workers inherit only paths, locale, proxies and device settings, not the node's whole environment")
+	f.StringVar(&o.metricsAt, "metrics-host", "127.0.0.1", "`address` to serve metrics on; 0.0.0.0 lets other machines read them, without authentication")
+	f.StringVar(&o.logLevel, "log-level", "info", "minimum log level: debug, info, warn or error")
+	f.StringVar(&o.logFormat, "log-format", "text", "log format: text or json")
+	f.BoolVarP(&o.detach, "detach", "d", false, "run the node in the background, and return when it is ready")
+	f.Float64Var(&o.cpus, "num-cpus", 0, "same as --cpus, for compatibility with ray start")
+	f.IntVar(&o.gpus, "num-gpus", 0, "same as --gpus, for compatibility with ray start")
+	f.StringVar(&o.spillDir, "object-spilling-directory", "", "same as --spill-dir, for compatibility with ray start")
 	for _, name := range []string{"num-cpus", "num-gpus", "object-spilling-directory"} {
-		_ = f.MarkHidden(name) // it is there
+		_ = f.MarkHidden(name) // The flag exists.
 	}
 }
 
-// given reports whether one of some flags was given.
+// given reports whether any of the named flags was given.
 func given(cmd *cobra.Command, names ...string) bool {
 	return slices.ContainsFunc(names, cmd.Flags().Changed)
 }
 
-// config turns the flags into a configuration. What was not given is found.
-func (o *upOptions) config(cmd *cobra.Command) (head.Config, error) {
-	cfg := head.Config{
-		Dir: o.dir, Durable: true, CPUs: o.cpus, Labels: o.labels, Memory: int64(o.memory), StoreBytes: uint64(o.store), SpillDir: o.spillDir, Build: buildVersion(),
-		Resources: make(map[string]float64), Listen: o.listen, Advertise: o.advertise, Join: o.join,
+// config converts the flags to a configuration, with defaults for those that were not given.
+func (o *upOptions) config(cmd *cobra.Command) (agent.Config, error) {
+	cfg := agent.Config{
+		Dir: o.dir, Durable: true, Discoverable: true, CPUs: o.cpus, Labels: o.labels, Memory: int64(o.memory), StoreBytes: uint64(o.store), SpillDir: o.spillDir, Build: buildVersion(),
+		Resources: make(map[string]float64), Listen: o.listen, Advertise: o.advertise, Join: o.join, MinimalWorkerEnv: o.bareEnv,
 	}
 	for _, text := range o.resources {
 		name, quantity, _ := strings.Cut(text, "=")
@@ -137,7 +147,7 @@ func (o *upOptions) config(cmd *cobra.Command) (head.Config, error) {
 			return cfg, fmt.Errorf("--resource %q: want name=quantity, such as disk=2", text)
 		}
 		if _, twice := cfg.Resources[name]; twice {
-			return cfg, fmt.Errorf("--resource %q: the name was given before", text)
+			return cfg, fmt.Errorf("--resource %q: the name was given twice", text)
 		}
 		cfg.Resources[name] = n
 	}
@@ -170,7 +180,7 @@ func (o *upOptions) config(cmd *cobra.Command) (head.Config, error) {
 	return cfg, err
 }
 
-// logger makes the log.
+// logger returns the logger that the flags describe.
 func (o *upOptions) logger(w io.Writer) (*slog.Logger, error) {
 	var level slog.Level
 	if err := level.UnmarshalText([]byte(o.logLevel)); err != nil {
@@ -187,55 +197,55 @@ func (o *upOptions) logger(w io.Writer) (*slog.Logger, error) {
 	}
 }
 
-// serve runs a node until it is told to end. ready gets what to tell the user when it serves.
-func serve(ctx context.Context, cfg head.Config, ready func(banner string) error) error {
+// serve runs a node until it is told to stop. It calls ready with the banner when the node is serving.
+func serve(ctx context.Context, cfg agent.Config, ready func(banner string) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	cfg.Shutdown = func(reason string) { cancel(errors.New("asked to: " + reason)) }
-	stop := head.OnSignal(func(s os.Signal) { cancel(fmt.Errorf("signal: %v", s)) })
+	cfg.Shutdown = func(reason string) { cancel(errors.New("shutdown requested: " + reason)) }
+	stop := agent.OnSignal(func(s os.Signal) { cancel(fmt.Errorf("signal: %v", s)) })
 	defer stop()
 	for {
-		err := serveLife(ctx, cfg, ready)
-		if !errors.Is(err, cluster.ErrNextLife) || ctx.Err() != nil {
+		err := serveEpoch(ctx, cfg, ready)
+		if !errors.Is(err, cluster.ErrRestart) || ctx.Err() != nil {
 			return err
 		}
-		ready = func(string) error { return nil } // the user was told
+		ready = func(string) error { return nil } // The banner is printed only once.
 	}
 }
 
-// serveLife runs one life of a node.
-func serveLife(ctx context.Context, cfg head.Config, ready func(banner string) error) error {
+// serveEpoch runs one epoch of a node.
+func serveEpoch(ctx context.Context, cfg agent.Config, ready func(banner string) error) error {
 	start := time.Now()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	cfg.Lost = func(err error) { cancel(&lostError{err}) }
-	h, err := head.Open(ctx, cfg)
+	node, err := agent.Open(ctx, cfg)
 	if err != nil {
 		return err
 	}
-	cfg.Logger.Info("node is ready", "address", h.Address(), "pid", os.Getpid(), "version", cfg.Build, "took", time.Since(start).Round(time.Millisecond))
-	if err := ready(banner(cfg, h)); err != nil {
-		return errors.Join(fmt.Errorf("say that the node is ready: %w", err), h.Close())
+	cfg.Logger.Info("node is ready", "address", node.Address(), "pid", os.Getpid(), "version", cfg.Build, "took", time.Since(start).Round(time.Millisecond))
+	if err := ready(banner(cfg, node)); err != nil {
+		return errors.Join(fmt.Errorf("report that the node is ready: %w", err), node.Close())
 	}
 	<-ctx.Done()
-	cfg.Logger.Info("node ends", "reason", context.Cause(ctx))
+	cfg.Logger.Info("node is stopping", "reason", context.Cause(ctx))
 	if lost, ok := errors.AsType[*lostError](context.Cause(ctx)); ok {
-		return errors.Join(lost, h.Close())
+		return errors.Join(lost, node.Close())
 	}
-	return h.Close()
+	return node.Close()
 }
 
-// lostError says that the node has ended because it has lost its cluster.
+// lostError says that the node stopped because it lost its cluster.
 type lostError struct{ err error }
 
-// Error says how.
-func (e *lostError) Error() string { return "the node has ended: " + e.err.Error() }
+// Error includes the cause.
+func (e *lostError) Error() string { return "the node has stopped: " + e.err.Error() }
 
-// Unwrap returns how it was lost.
+// Unwrap returns the cause.
 func (e *lostError) Unwrap() error { return e.err }
 
 // banner tells the user how to use the node.
-func banner(cfg head.Config, h *head.Head) string {
+func banner(cfg agent.Config, node *agent.Agent) string {
 	down := "mobula down"
 	if dir, err := defaultDir(); err != nil || dir != cfg.Dir {
 		down += " --address " + quote(cfg.Dir)
@@ -247,15 +257,15 @@ func banner(cfg head.Config, h *head.Head) string {
 	if extra != "" {
 		extra = " with" + extra
 	}
-	text := fmt.Sprintf("Mobula is ready%s, in process %d.\n\nUse it from a program:  export %s=%s\nSee what it does:       mobula status\nEnd it:                 %s\n",
-		extra, os.Getpid(), addressVariable, quote(h.Address()), down)
-	if join := h.JoinCommand(); join != "" {
-		text += "\nTo add a machine, run this there. Keep it secret: whoever has the token can join.\n\n" + join + "\n"
+	text := fmt.Sprintf("Mobula is ready%s, in process %d.\n\nUse it from a program:  export %s=%s\nShow its status:        mobula status\nStop it:                %s\n",
+		extra, os.Getpid(), addressVariable, quote(node.Address()), down)
+	if join := node.JoinCommand(); join != "" {
+		text += "\nTo add a machine, run this command on it. Keep the token secret: anyone who has it can join.\n\n" + join + "\n"
 	}
 	return text
 }
 
-// quote writes a word so that a shell reads it as one.
+// quote quotes a word for a shell, if necessary.
 func quote(word string) string {
 	plain := func(r rune) bool {
 		return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("/:._-+@%,=", r)

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// version is set by the linker (-X main.version=…); empty, the version is that of the module.
+// version is set by the linker (-X main.version=…). If it is empty, the module's version is used.
 var version string
 
 // buildVersion returns the version of this binary.

@@ -1,0 +1,444 @@
+// Package agent runs one node: a node manager and, on a server, the control plane, in one process. The mobula binary and the node that a
+// user's program embeds both run an Agent.
+//
+// Each node has its own directory:
+//
+//	pid            the process that uses the directory; locked while the process runs
+//	token          the secret for drivers and tools, created at every start
+//	node.sock      the socket on which drivers open sessions
+//	api.sock       the gRPC socket for the state of the node and for the control plane
+//	runtime/       directories and modules that jobs have sent to their workers since the node started
+//	programs/      the Go programs of durable actors; only on a durable node
+//	metrics/       the metrics of programs, while metrics are served; see package metrics
+//	logs/          the node's log (node.log) and worker output; see package logdir
+//	node, control/ the node's id and epoch, and the control plane's data; only on a durable node
+//
+// The node manager calls a local control plane over api.sock, just as it calls a remote one. A member is a node without a control plane.
+// Package cluster handles everything that involves other nodes, and adds more files to the directory.
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"runtime"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/mobula-dev/mobula/controlplane"
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/logdir"
+	"github.com/mobula-dev/mobula/internal/machine"
+	"github.com/mobula-dev/mobula/internal/registry"
+	"github.com/mobula-dev/mobula/internal/telemetry"
+	"github.com/mobula-dev/mobula/nodemanager/oom"
+	"github.com/mobula-dev/mobula/nodemanager/resource"
+	"github.com/mobula-dev/mobula/nodemanager/service"
+	"github.com/mobula-dev/mobula/nodemanager/stateapi"
+)
+
+// Config configures an Agent. Every field except Dir has a usable zero value.
+type Config struct {
+	// Dir is the node's directory. It is created if necessary, accessible only to its owner. Only one agent can use it at a time.
+	Dir string
+	// DataDir holds the files that may be large, in case Dir is in memory: logs, and the files that jobs send to their workers. If it is
+	// empty, they go into Dir. A log directory that already exists in Dir stays there.
+	DataDir string
+	// Durable stores the control plane's data in Dir, so that it survives a restart. Otherwise the data is kept in memory.
+	Durable bool
+	// Discoverable lets programs of this user on this machine find the node by the address of its cluster, or by "auto".
+	Discoverable bool
+	// CPUs is the number of CPUs that tasks may use. 0 means the number that the machine or container allows this process.
+	CPUs float64
+	// NoCPUs gives the node no CPUs, so that tasks that need one run on other nodes.
+	NoCPUs bool
+	// GPUs is the number of GPUs; nil detects them. For tests, it may be positive on a machine without GPUs.
+	GPUs *int
+	// Memory is the number of bytes that tasks may request. 0 means 70 % of the memory of the machine or container.
+	Memory int64
+	// Resources are custom resources, in units.
+	Resources map[string]float64
+	// Labels let tasks and actors select this node.
+	Labels map[string]string
+	// MinimalWorkerEnv makes workers inherit only a short list of variables, instead of this process's whole environment.
+	MinimalWorkerEnv bool
+	// MemoryThreshold is the fraction of memory in use above which workers are killed. 0 means MOBULA_MEMORY_THRESHOLD, or 0.95 if that is
+	// not set. 1 turns the memory monitor off.
+	MemoryThreshold float64
+	// StoreBytes is the capacity of the object store. 0 means 30 % of the memory of the machine or container.
+	StoreBytes uint64
+	// SpillDir is where objects are spilled when the store is full. If it is empty, the node uses the first of DataDir, Dir and the
+	// system's temporary directories that is on a disk. SpillBytes limits the spilled bytes: 0 turns spilling off, and nil leaves 5 % of
+	// the disk free.
+	SpillDir   string
+	SpillBytes *uint64
+	// MetricsPort is the local port on which Metrics serves the metrics of the node and its programs. 0 picks a free port, and nil serves
+	// no metrics.
+	MetricsPort *int
+	// Metrics is metrics.Serve. It is passed in so that Go programs that embed a node do not link an HTTP server.
+	Metrics func(port int, dir string, node mobulav1.NodeServiceServer, log *slog.Logger) (io.Closer, error) `json:"-"`
+	// Shards is the minimum number of Raft groups in the control plane. 0 keeps the current number, which is 1 for a new cluster.
+	Shards int
+	// Faults injects faults for tests. It may be nil.
+	Faults Faults `json:"-"`
+	// Cluster is cluster.Open, which Listen and Join need.
+	Cluster OpenCluster `json:"-"`
+	// Alone is cluster.OpenAlone. A node without Listen and Join needs it for Durable, shards and backups.
+	Alone func(context.Context, Host) (ControlPlane, error) `json:"-"`
+	// Listen is the address on which the node listens for other nodes: "HOST", "HOST:PORT" or "HOST:FIRST-LAST". If it is empty, a head
+	// runs standalone, and a member listens on the local address from which it reached its server.
+	Listen string
+	// Advertise is the address that other nodes should dial, "HOST" or "HOST:PORT", if it differs from the listening address.
+	Advertise string
+	// Distant makes the node treat nodes on the same machine as remote, so that objects are transferred over the network too.
+	Distant bool
+	// Join makes the node join an existing cluster.
+	Join *Join
+	// CertificateLifetime is how long the certificates that a server issues are valid. They are renewed before they expire. 0 means one
+	// day.
+	CertificateLifetime time.Duration
+	// OutageTimeout is how long the node keeps running while it is certain that a replicated control plane has no leader. 0 means five
+	// minutes.
+	OutageTimeout time.Duration
+	// Lost is called once when the node has lost its cluster and must stop. It must not block.
+	Lost func(error) `json:"-"`
+	// Build is the version that clients see.
+	Build string
+	// Logger receives the log; nil means slog.Default.
+	Logger *slog.Logger `json:"-"`
+	// OwnerGone is called when the driver for which the node was started has exited.
+	OwnerGone func() `json:"-"`
+	// FinalOutput makes the node write to standard error the final worker output that a driver did not read before it exited.
+	FinalOutput bool `json:"FinalOutput"`
+	// Shutdown is called, possibly more than once, when an API client asks the node to stop. It must not block, and the caller of Open then
+	// closes the agent. If it is nil, such requests are refused: the node belongs to a driver and stops with it.
+	Shutdown func(reason string) `json:"-"`
+}
+
+// Agent is a running node.
+type Agent struct {
+	cfg       Config
+	log       *slog.Logger
+	dir       *directory
+	control   ControlPlane // nil unless the node is standalone
+	cluster   Cluster      // nil if the node is standalone
+	api       *api
+	client    *grpc.ClientConn // the node's own connection to its API
+	records   mobulav1.ControlPlaneServiceClient
+	tracer    *telemetry.Tracer
+	logs      *logdir.Dir
+	nodeLog   *logdir.File
+	fileLog   *slog.Logger // writes to nodeLog only
+	node      *service.Node
+	metrics   io.Closer // nil when none are served
+	listener  net.Listener
+	running   sync.WaitGroup
+	closeOnce sync.Once
+	closeErr  error
+
+	registration *registry.Registration // nil unless the node is discoverable
+}
+
+// closeTimeout limits each step of Close that waits for another party.
+const closeTimeout = 2 * time.Second
+
+// Open starts a node and returns when it is serving. It fails with a *LockedError if another agent uses the directory. ctx limits only the
+// start.
+func Open(ctx context.Context, cfg Config) (*Agent, error) {
+	if cfg.Logger == nil {
+		cfg.Logger = slog.Default()
+	}
+	dir, err := filepath.Abs(cfg.Dir)
+	if err != nil || cfg.Dir == "" {
+		return nil, errors.Join(errors.New("start node: no directory was given"), err)
+	}
+	cfg.Dir = dir
+	a := &Agent{cfg: cfg, log: cfg.Logger}
+	if cfg.Discoverable {
+		a.registration = registry.New(dir)
+	}
+	if err := a.open(ctx); err != nil {
+		return nil, errors.Join(fmt.Errorf("start node in %s: %w", cfg.Dir, err), a.Close())
+	}
+	return a, nil
+}
+
+func (a *Agent) open(ctx context.Context) error {
+	err := a.cfg.checkCluster()
+	if err != nil {
+		return err
+	}
+	if a.dir, err = openDirectory(a.cfg.Dir, a.cfg.Durable); err != nil {
+		return err
+	}
+	if err := a.openLogs(); err != nil {
+		return err
+	}
+	capacity, err := a.capacity()
+	if err != nil {
+		return err
+	}
+	if err := a.addAccelerators(ctx, &capacity); err != nil {
+		return err
+	}
+	if capacity.memory, err = a.memoryMonitor(); err != nil {
+		return err
+	}
+	state, err := a.openControl(ctx)
+	if err != nil {
+		return err
+	}
+	hasLeader, err := a.connectControl(ctx)
+	if err != nil {
+		return err
+	}
+	if a.cfg.Durable && hasLeader {
+		a.reportPreviousEpoch(ctx)
+		if err := a.forgetMembers(ctx); err != nil {
+			a.log.Warn("members from the previous epoch are still listed", "error", err)
+		}
+	}
+	if err := a.dropSnapshots(); err != nil {
+		return err
+	}
+	if err := a.openNode(ctx, capacity); err != nil {
+		return err
+	}
+	a.node.AttachState(state)
+	if a.cluster != nil {
+		a.cluster.Serve(a.node, state, hasLeader)
+	}
+	if err := a.openMetrics(state); err != nil {
+		return err
+	}
+	if a.listener, err = listen(filepath.Join(a.cfg.Dir, nodeSocketName)); err != nil {
+		return fmt.Errorf("listen for drivers: %w", err)
+	}
+	a.running.Go(func() {
+		if err := a.node.Accept(a.listener); err != nil {
+			a.log.Error("stopped accepting drivers", "error", err)
+		}
+	})
+	if err := a.registration.Publish(ctx); err != nil {
+		a.log.Warn("programs will find this node only by its directory", "error", err)
+	}
+	return nil
+}
+
+// openControl opens the standalone control plane or the node's cluster membership. It serves that and the node's state on the API socket.
+func (a *Agent) openControl(ctx context.Context) (_ *stateapi.Server, err error) {
+	control := controlplane.Config{Dir: filepath.Join(a.cfg.Dir, controlName), InMemory: !a.cfg.Durable, Logger: a.log}
+	host := Host{Config: a.cfg, Ref: a.refOf(), Control: control, Log: a.log, Registration: a.registration}
+	about := stateapi.Config{Shutdown: a.cfg.Shutdown}
+	if a.cfg.Durable && a.cfg.Serves() {
+		about.ControlDir = control.Dir
+	}
+	var part registrar
+	if a.cfg.alone() {
+		if a.control, err = openAlone(ctx, host); err != nil {
+			return nil, err
+		}
+		part = a.control
+	} else {
+		if a.cluster, err = a.cfg.Cluster(ctx, host); err != nil {
+			return nil, err
+		}
+		part, about.MayLeave = a.cluster, a.cluster.MayLeave
+	}
+	state := stateapi.New(about)
+	a.api, err = openAPI(a.cfg.Dir, a.dir.token, a.log, a.cfg.Faults, part, state)
+	return state, err
+}
+
+// connectControl creates the node's control plane client, and reports whether the control plane has a leader.
+func (a *Agent) connectControl(ctx context.Context) (hasLeader bool, err error) {
+	if a.client, err = connect(socketOf(a.cfg.Dir), a.api.nodeToken); err != nil {
+		return false, err
+	}
+	conn, hasLeader := grpc.ClientConnInterface(a.client), true
+	if a.cluster != nil {
+		conn, hasLeader, err = a.cluster.Connect(ctx, a.client)
+	}
+	a.records = mobulav1.NewControlPlaneServiceClient(conn)
+	return hasLeader, err
+}
+
+// openLogs creates the log directory and starts writing the node's log to it.
+func (a *Agent) openLogs() error {
+	if err := linkData(a.cfg.Dir, a.cfg.DataDir, logsName); err != nil {
+		return err
+	}
+	var err error
+	if a.logs, err = logdir.Open(filepath.Join(a.cfg.Dir, logsName), logdir.Limits{}); err != nil {
+		return err
+	}
+	a.nodeLog = a.logs.Create(nodeLogName)
+	a.fileLog = slog.New(slog.NewTextHandler(a.nodeLog, nil))
+	a.fileLog.Info("node started", "node", a.dir.node, "epoch", a.dir.epoch, "pid", os.Getpid(), "version", a.cfg.Build)
+	a.log = slog.New(slog.NewMultiHandler(a.cfg.Logger.Handler(), a.fileLog.Handler()))
+	return nil
+}
+
+// dropSnapshots removes the files that jobs sent to their workers in a previous epoch and that were left behind.
+func (a *Agent) dropSnapshots() error {
+	dirs := []string{a.cfg.Dir}
+	if a.cfg.DataDir != "" {
+		dirs = append(dirs, a.cfg.DataDir)
+	}
+	for _, dir := range dirs {
+		old := filepath.Join(dir, "runtime.old")
+		err := os.Rename(filepath.Join(dir, snapshotsName), old)
+		if err != nil && !errors.Is(err, fs.ErrNotExist) { // The node was killed before it finished the previous removal.
+			err = errors.Join(os.RemoveAll(old), os.Rename(filepath.Join(dir, snapshotsName), old))
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return fmt.Errorf("drop old snapshots: %w", err)
+		}
+		a.running.Go(func() {
+			if err := os.RemoveAll(old); err != nil {
+				a.log.Warn("old snapshots could not be removed", "error", err)
+			}
+		})
+	}
+	return linkData(a.cfg.Dir, a.cfg.DataDir, snapshotsName)
+}
+
+// openNode starts the node manager.
+func (a *Agent) openNode(ctx context.Context, capacity capacity) error {
+	var err error
+	a.tracer, err = telemetry.Open(ctx, telemetry.Config{Service: "mobula", Version: a.cfg.Build, Role: "node", NodeID: a.dir.node})
+	if err != nil {
+		a.log.Warn("tracing is off", "error", err)
+	}
+	hostname, err := os.Hostname()
+	if err != nil {
+		hostname = "unknown"
+	}
+	var finalOutput io.Writer
+	if a.cfg.FinalOutput {
+		finalOutput = os.Stderr
+	}
+	spillDir, spillBytes := a.spilling()
+	cfg := service.Config{
+		NodeID: a.dir.node, Epoch: a.dir.epoch, Hostname: hostname, PID: os.Getpid(), Build: a.cfg.Build, Address: a.Address(),
+		Secret: a.dir.token, CPUs: runtime.GOMAXPROCS(0), Resources: capacity.request, StoreBytes: capacity.storeBytes,
+		Labels: capacity.labels, Memory: capacity.memory, Logs: a.logs, SpillDir: spillDir, SpillBytes: spillBytes,
+		Logger: a.log, Tracer: a.tracer, OwnerGone: a.cfg.OwnerGone, FinalOutput: finalOutput, ControlPlane: a.records, OwnProcess: true,
+		MinimalWorkerEnv: a.cfg.MinimalWorkerEnv, Shutdown: a.cfg.Shutdown, Persistent: a.cfg.Durable,
+	}
+	if a.cluster != nil {
+		a.cluster.Configure(&cfg)
+	}
+	cfg.CollectHandles = true
+	a.node, err = service.New(cfg)
+	return err
+}
+
+// capacity holds the resources, labels and memory limits of a node.
+type capacity struct {
+	request    resource.Request
+	storeBytes uint64
+	labels     map[string]string
+	memory     oom.Config
+}
+
+// capacity takes the values that the configuration leaves open from the machine, and validates the others.
+func (a *Agent) capacity() (capacity, error) {
+	m := machine.This()
+	memory, err := m.MemoryLimit()
+	if err != nil {
+		a.log.Warn("cannot read the machine's memory size; assuming 8 GiB", "error", err)
+	}
+	c := capacity{storeBytes: a.cfg.StoreBytes}
+	if c.storeBytes == 0 {
+		c.storeBytes = memory / 10 * 3
+	}
+	cpus := a.cfg.CPUs
+	if cpus == 0 && !a.cfg.NoCPUs {
+		cpus = m.CPUs()
+	}
+	units, err := resource.Units(cpus)
+	if err != nil {
+		return c, fmt.Errorf("CPUs %v: %w", cpus, err)
+	}
+	c.request = resource.Request{CPUs: units, Memory: a.cfg.Memory, Custom: make(map[string]int64)}
+	if a.cfg.Memory == 0 {
+		c.request.Memory = int64(min(memory/10*7, resource.MaxMemory))
+	}
+	for name, q := range a.cfg.Resources {
+		if c.request.Custom[name], err = resource.Units(q); err != nil {
+			return c, fmt.Errorf("resource %s: %w", name, err)
+		}
+	}
+	return c, nil
+}
+
+// Address returns the address that drivers connect to.
+func (a *Agent) Address() string { return addressScheme + filepath.Join(a.cfg.Dir, nodeSocketName) }
+
+// ServeOwner serves the driver for which the node was started, on the connection between the two, until the driver exits.
+func (a *Agent) ServeOwner(nc net.Conn) error { return a.node.ServeOwner(nc) }
+
+// Close stops everything that the agent started, workers first, and releases the directory. It is idempotent and may be called from any
+// goroutine.
+func (a *Agent) Close() error {
+	a.closeOnce.Do(func() { a.closeErr = a.close() })
+	return a.closeErr
+}
+
+func (a *Agent) close() error {
+	var errs []error
+	a.registration.Close()
+	if a.listener != nil {
+		if err := a.listener.Close(); err != nil && !errors.Is(err, net.ErrClosed) {
+			errs = append(errs, err)
+		}
+	}
+	if a.metrics != nil {
+		errs = append(errs, a.metrics.Close())
+	}
+	if a.node != nil {
+		errs = append(errs, a.node.Close())
+	}
+	a.running.Wait()
+	if a.cluster != nil {
+		if lost := a.cluster.StopHeartbeats(); !lost && a.node != nil {
+			if err := a.recordShutdown(); err != nil { // This fails for the last servers of a cluster, which have no quorum.
+				a.log.Warn("cannot record the shutdown; the cluster will declare this node dead", "error", err)
+			}
+		}
+		errs = append(errs, a.cluster.Close())
+	} else if a.node != nil && a.cfg.Durable {
+		errs = append(errs, a.recordShutdown())
+	}
+	if a.tracer != nil {
+		ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
+		errs = append(errs, a.tracer.Close(ctx))
+		cancel()
+	}
+	if a.client != nil {
+		errs = append(errs, a.client.Close())
+	}
+	if a.api != nil {
+		a.api.close()
+	}
+	if a.control != nil {
+		errs = append(errs, a.control.Close())
+	}
+	if a.nodeLog != nil {
+		a.fileLog.Info("node stopped")
+		errs = append(errs, a.nodeLog.Close())
+	}
+	if a.dir != nil {
+		errs = append(errs, a.dir.close())
+	}
+	return errors.Join(errs...)
+}

@@ -1,0 +1,353 @@
+// Package cluster implements a node's membership in a cluster: joining, the port for other nodes, heartbeats and certificates. A server
+// also serves the control plane on that port, and lets other nodes join.
+//
+// The package adds these files to the node's directory:
+//
+//	addresses   the addresses of the servers
+//	authority   on a server: the key and the root certificate of the cluster
+//	join-token  on a server: the cluster's first join token
+//
+// See package transport for the connections between nodes, and package failover for how a node chooses a server.
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/mobula-dev/mobula/agent"
+	"github.com/mobula-dev/mobula/agent/authority"
+	"github.com/mobula-dev/mobula/agent/failover"
+	"github.com/mobula-dev/mobula/agent/transport"
+	"github.com/mobula-dev/mobula/controlplane/replica"
+	clusterv1 "github.com/mobula-dev/mobula/gen/mobula/cluster/v1"
+	serversv1 "github.com/mobula-dev/mobula/gen/mobula/servers/v1"
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/registry"
+	"github.com/mobula-dev/mobula/nodemanager/service"
+	"github.com/mobula-dev/mobula/nodemanager/stateapi"
+)
+
+// Every node of a cluster has these labels. The role is "head" for a server and "member" otherwise. The address is the host that other
+// nodes dial.
+const roleLabel, addressLabel = "mobula.dev/role", "mobula.dev/address"
+
+// cluster implements agent.Cluster.
+type cluster struct {
+	cfg         agent.Config
+	id          id.Node
+	ref         *mobulav1.NodeRef
+	log         *slog.Logger
+	identity    *transport.Identity
+	server      *server  // nil on a member
+	firstServer string   // the server that the node contacts first
+	via         net.Addr // the local address of the connection on which the node joined, or nil
+	known       addresses
+	listener    net.Listener
+	address     string // the address that other nodes dial
+	port        *transport.Port
+	near        *transport.Port // for nodes on this machine; nil when there is none
+	control     *failover.Conn
+	records     mobulav1.ControlPlaneServiceClient // uses control
+	news        chan struct{}                      // signals that the list of servers has changed
+
+	registration *registry.Registration // may be nil
+
+	served  chan struct{} // closed when the two below are set
+	node    *service.Node
+	answers *rpcServer // serves this node's state to other nodes
+
+	lost    atomic.Bool     // the node has lost its cluster
+	ctx     context.Context // canceled by StopHeartbeats
+	stop    context.CancelFunc
+	running sync.WaitGroup
+}
+
+// Open creates a cluster or joins one. It is an agent.OpenCluster.
+func Open(ctx context.Context, host agent.Host) (agent.Cluster, error) {
+	c := &cluster{cfg: host.Config, id: id.Node(host.Ref.GetNodeId()), ref: host.Ref, log: host.Log, served: make(chan struct{}), news: make(chan struct{}, 1)}
+	c.registration = host.Registration
+	c.ctx, c.stop = context.WithCancel(context.Background())
+	var err error
+	switch c.known, err = readAddresses(c.cfg.Dir); {
+	case err != nil:
+	case c.cfg.Serves():
+		err = c.openServer(ctx, replicaConfig(host))
+	default:
+		err = c.openMember(ctx, host.Control.Dir)
+	}
+	if err != nil {
+		return nil, errors.Join(err, c.Close())
+	}
+	return c, nil
+}
+
+func (c *cluster) path(name string) string { return filepath.Join(c.cfg.Dir, name) }
+
+// openMember joins the cluster. By default, the member listens on the local address from which it reached the server.
+func (c *cluster) openMember(ctx context.Context, control string) error {
+	if len(replica.Peers(control)) > 0 {
+		return errors.New("the directory belongs to a server: join with --control, or use another directory")
+	}
+	token, err := authority.ParseToken(c.cfg.Join.Token)
+	if err != nil {
+		return err
+	}
+	if err := c.join(ctx, token); err != nil {
+		return err
+	}
+	c.known = addresses{}
+	return c.listen(ctx, cmp.Or(c.cfg.Listen, hostOf(c.via.String())))
+}
+
+// listen opens the cluster port. If no port is given, a server prefers the port that it used before its restart.
+func (c *cluster) listen(ctx context.Context, where string) error {
+	place, err := transport.ParseListenAddress(where)
+	if err != nil {
+		return fmt.Errorf("listen for other nodes: %w", err)
+	}
+	last, _ := transport.ParseListenAddress(c.known.Listen) // If this fails, no port is preferred.
+	if c.listener, err = place.Listen(ctx, last.First); err != nil {
+		return fmt.Errorf("listen for other nodes: %w", err)
+	}
+	if c.address, err = transport.Advertised(c.listener.Addr(), c.cfg.Advertise, c.via); err != nil {
+		return fmt.Errorf("choose the address to advertise: %w", err)
+	}
+	return nil
+}
+
+// hostOf returns an address without its port.
+func hostOf(address string) string {
+	if host, _, err := net.SplitHostPort(address); err == nil {
+		return host
+	}
+	return address
+}
+
+// Register implements agent.Cluster.
+func (c *cluster) Register(r grpc.ServiceRegistrar) {
+	if c.server != nil {
+		c.server.Register(r)
+		return
+	}
+	mobulav1.RegisterControlPlaneServiceServer(r, relay{cluster: c})
+	serversv1.RegisterServersServiceServer(r, relay{cluster: c})
+}
+
+// Connect implements agent.Cluster.
+func (c *cluster) Connect(ctx context.Context, local *grpc.ClientConn) (_ grpc.ClientConnInterface, hasLeader bool, err error) {
+	c.control, err = failover.Open(c.firstServer, func(address string) (failover.Server, error) {
+		if c.server != nil && address == c.address {
+			return ownServer{local, c.server.control}, nil
+		}
+		return c.connect(address)
+	})
+	if err != nil {
+		return nil, false, err
+	}
+	c.records = mobulav1.NewControlPlaneServiceClient(c.control)
+	c.accept()
+	if c.server == nil {
+		c.fetchServers(ctx)
+		return c.control, true, nil
+	}
+	hasLeader, err = c.server.start(ctx)
+	return c.control, hasLeader, err
+}
+
+// fetchServers asks for the addresses of all servers before a member becomes ready. If that fails, the first heartbeat supplies them.
+func (c *cluster) fetchServers(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
+	defer cancel()
+	if answer, err := clusterv1.NewAccessServiceClient(c.control).Probe(ctx, new(clusterv1.ProbeRequest)); err == nil {
+		c.learn(answer.GetServers())
+	}
+}
+
+// accept serves other nodes.
+func (c *cluster) accept() {
+	protocols := []string{service.ProtocolSession, service.ProtocolBulk, service.ProtocolState}
+	if c.server != nil {
+		c.server.rpc = c.serveRPC(c.server.Register)
+		protocols = append(protocols, transport.ProtocolGRPC, transport.ProtocolServers)
+	}
+	c.port = transport.Serve(c.listener, c.identity, protocols, c.handle, c.log)
+	if c.cfg.Distant {
+		return
+	}
+	near, err := c.identity.ListenSameHost(c.ctx)
+	if err != nil {
+		c.log.Debug("nodes on this machine reach this one over the network", "error", err)
+		return
+	}
+	c.near = transport.Serve(near, c.identity, transport.BareProtocols(service.ProtocolBulk), c.handle, c.log)
+}
+
+// handle serves a connection from another node until it closes. The control plane serves before the node manager does, because the node
+// manager needs it.
+func (c *cluster) handle(nc *transport.Conn) {
+	switch {
+	case nc.Protocol == transport.ProtocolServers:
+		c.server.control.ServePeer(nc)
+	case nc.Protocol == transport.ProtocolGRPC:
+		c.server.rpc.queue.Put(nc)
+	case c.awaitServed(c.ctx) != nil:
+	case nc.Protocol == service.ProtocolState:
+		c.answers.queue.Put(nc)
+	default:
+		if err := c.node.ServeNode(nc, nc.Node, nc.Protocol); err != nil {
+			c.log.Debug("a connection of another node ended", "node", nc.Node, "protocol", nc.Protocol, "error", err)
+		}
+	}
+}
+
+// awaitServed waits until the node has started.
+func (c *cluster) awaitServed(ctx context.Context) error {
+	select {
+	case <-c.served:
+		return nil
+	case <-ctx.Done():
+		return status.Error(codes.Unavailable, "the node is starting")
+	}
+}
+
+// Configure implements agent.Cluster.
+func (c *cluster) Configure(cfg *service.Config) {
+	labels := make(map[string]string)
+	maps.Copy(labels, cfg.Labels)
+	labels[roleLabel], labels[addressLabel] = "member", hostOf(c.address)
+	if c.server != nil {
+		labels[roleLabel] = "head"
+	}
+	cfg.Network, cfg.NetworkAddress, cfg.Labels = c, c.address, labels
+	cfg.ClusterID, cfg.HeartbeatInterval = c.identity.ClusterID(), heartbeatInterval
+}
+
+// Dial implements service.Network.
+func (c *cluster) Dial(ctx context.Context, node id.Node, address, protocol string) (net.Conn, error) {
+	if protocol == service.ProtocolBulk && !c.cfg.Distant {
+		if nc, err := c.identity.DialSameHost(ctx, node, protocol); err == nil {
+			return nc, nil
+		}
+	}
+	return c.identity.Dial(ctx, node, address, protocol)
+}
+
+// Serve implements agent.Cluster.
+func (c *cluster) Serve(node *service.Node, state *stateapi.Server, hasLeader bool) {
+	c.node, c.answers = node, c.serveRPC(state.Register)
+	close(c.served)
+	c.register()
+	heard := make(chan struct{})
+	c.running.Go(func() { c.runHeartbeats(c.ctx, sync.OnceFunc(func() { close(heard) })) })
+	c.running.Go(func() { c.keepCertified(c.ctx) })
+	c.running.Go(c.keepAddresses)
+	if hasLeader { // When a node reports that it is ready, all other nodes must be able to see its resources.
+		select {
+		case <-heard:
+		case <-time.After(heartbeatTimeout):
+		}
+	}
+}
+
+// learn records the addresses of the servers.
+func (c *cluster) learn(servers []string) {
+	news, err := c.control.Learn(servers)
+	if err != nil {
+		c.log.Warn("the addresses of the servers cannot be used", "servers", servers, "error", err)
+	}
+	if news && c.cfg.Durable {
+		select {
+		case c.news <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// keepAddresses saves the addresses of the servers when they change. It runs on its own goroutine so that heartbeats never wait for the
+// disk.
+func (c *cluster) keepAddresses() {
+	for {
+		select {
+		case <-c.news:
+		case <-c.ctx.Done():
+			return
+		}
+		c.register()
+		c.known.Servers = slices.DeleteFunc(slices.Clone(c.control.Voters()), func(address string) bool { return address == c.address })
+		if err := c.known.write(c.cfg.Dir); err != nil {
+			c.log.Warn("cannot save the addresses of the servers for the next start", "error", err)
+		}
+	}
+}
+
+// lose stops the node because it has lost its cluster.
+func (c *cluster) lose(why error) {
+	if c.lost.Swap(true) {
+		return
+	}
+	c.log.Error("the node is cut off from its cluster and is stopping", "error", why)
+	if c.cfg.Lost != nil {
+		c.cfg.Lost(why)
+	}
+}
+
+// JoinInfo implements agent.Cluster.
+func (c *cluster) JoinInfo() *agent.Join {
+	if c.server == nil || !c.server.tokenValid {
+		return nil
+	}
+	return &agent.Join{Address: c.address, Token: c.server.token.String()}
+}
+
+// MayLeave implements agent.Cluster.
+func (c *cluster) MayLeave(ctx context.Context) error {
+	if c.server == nil {
+		return nil
+	}
+	return c.server.canLeave(ctx)
+}
+
+// StopHeartbeats implements agent.Cluster.
+func (c *cluster) StopHeartbeats() (lost bool) {
+	c.stop()
+	c.running.Wait()
+	return c.lost.Load()
+}
+
+// Close implements agent.Cluster.
+func (c *cluster) Close() (err error) {
+	c.StopHeartbeats()
+	if c.server != nil {
+		err = c.server.control.Close() // The port must still be open, so that the server can transfer leadership.
+		c.server.rpc.close()
+	}
+	c.answers.close()
+	if c.control != nil {
+		err = errors.Join(err, c.control.Close())
+	}
+	if c.near != nil {
+		err = errors.Join(err, c.near.Close())
+	}
+	switch {
+	case c.port != nil:
+		err = errors.Join(err, c.port.Close())
+	case c.listener != nil:
+		err = errors.Join(err, c.listener.Close())
+	}
+	return err
+}

@@ -1,0 +1,220 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+)
+
+const (
+	// heartbeatInterval is the time between heartbeats. loadInterval is how often a busy node checks whether its free resources have
+	// changed.
+	heartbeatInterval, loadInterval = time.Second, 50 * time.Millisecond
+	// heartbeatTimeout limits one heartbeat call.
+	heartbeatTimeout = 2 * time.Second
+	// lease is how long a node keeps running without its servers. The servers declare it dead after lease plus margin. Its workers have
+	// stopped by then, so nothing runs twice.
+	lease, margin = 5 * time.Second, time.Second
+	// leaseOfWorkers is how long workers keep running without a renewal if the node is stopped or hangs. It is slightly longer than the
+	// node takes to kill them itself.
+	leaseOfWorkers = lease + margin/4
+	// leaseOfSoleServer is effectively unlimited, because no other server could reschedule the node's work. The guard's clock overflows
+	// after 24 days.
+	leaseOfSoleServer = 20 * 24 * time.Hour
+	// outageTimeout is the default of agent.Config.OutageTimeout.
+	outageTimeout = 5 * time.Minute
+)
+
+// load is the content of a heartbeat.
+type load struct {
+	free   []*mobulav1.Quantity
+	queued uint32
+}
+
+func (l load) same(m load) bool {
+	return l.queued == m.queued && slices.EqualFunc(l.free, m.free, func(a, b *mobulav1.Quantity) bool { return a.GetName() == b.GetName() && a.GetUnits() == b.GetUnits() })
+}
+
+// near reports whether m is still a good approximation of l. That holds if no resource and no queue has become empty or non-empty, and no
+// resource has changed by more than an eighth of its total, which idle holds.
+func (l load) near(m, idle load) bool {
+	return (l.queued > 0) == (m.queued > 0) && len(l.free) == len(m.free) && !slices.ContainsFunc(l.free, func(q *mobulav1.Quantity) bool {
+		before, all := m.units(q.GetName()), idle.units(q.GetName())
+		change := max(before-q.GetUnits(), q.GetUnits()-before)
+		return (q.GetUnits() > 0) != (before > 0) || change > all/8
+	})
+}
+
+func (l load) units(name string) int64 {
+	for _, q := range l.free {
+		if q.GetName() == name {
+			return q.GetUnits()
+		}
+	}
+	return 0
+}
+
+// ErrRestart is part of the error of a server whose node has stopped while the cluster still needs its vote. The caller should open the
+// agent again.
+var ErrRestart = errors.New("the server continues, and its node restarts with a new epoch")
+
+// runHeartbeats sends heartbeats with the node's free resources until ctx is done. It stops the node if the node was declared dead or its
+// lease has expired. The lease expires before the servers declare the node dead and reschedule its work.
+func (c *cluster) runHeartbeats(ctx context.Context, heard func()) {
+	p := heartbeater{heard: time.Now(), answered: time.Now(), suspended: suspended(), behind: true, bound: c.server == nil}
+	c.extend(&p, p.heard)
+	p.now.free, p.now.queued = c.node.Load()
+	p.idle = p.now
+	var why error
+	for why == nil && ctx.Err() == nil {
+		if p.wake(suspended()); p.due() {
+			why = c.sendHeartbeat(ctx, &p)
+		}
+		if p.known {
+			heard()
+		}
+		if why == nil {
+			why = c.pollLoad(ctx, &p)
+		}
+	}
+	if ctx.Err() != nil {
+		return
+	}
+	if c.server != nil && len(c.control.Voters()) > 1 {
+		why = fmt.Errorf("%w; %w", why, ErrRestart)
+	}
+	c.lose(why)
+}
+
+// pollLoad waits until the node's load is due to be read, and reads it. It returns an error if the node must stop.
+func (c *cluster) pollLoad(ctx context.Context, p *heartbeater) error {
+	paused := time.Now()
+	select {
+	case <-time.After(p.pause()):
+	case <-c.node.Reserved():
+		p.behind = true
+	case <-ctx.Done():
+	}
+	p.now.free, p.now.queued = c.node.Load()
+	return p.leaseExpired(paused)
+}
+
+// extend renews the leases of the node and of its workers, counting from the given time.
+func (c *cluster) extend(p *heartbeater, from time.Time) {
+	p.heard = from
+	length := leaseOfSoleServer
+	if p.bound {
+		length = leaseOfWorkers
+	}
+	c.node.Lease(length - time.Since(from))()
+}
+
+// leaseExpired returns an error if a whole lease has passed since a time that should be at most one heartbeat and one pause ago. The
+// process was then paused: it sent no heartbeats, and its workers have been killed.
+func (p *heartbeater) leaseExpired(since time.Time) error {
+	if d := time.Since(since); d >= lease && p.bound {
+		return fmt.Errorf("its process was paused for %v (by SIGSTOP, a paused container or a debugger), and other nodes have taken over its work", d.Round(100*time.Millisecond))
+	}
+	return nil
+}
+
+// heartbeater holds the state of a node's heartbeats.
+type heartbeater struct {
+	idle, now, reported load
+	heard               time.Time     // when the current lease started
+	answered            time.Time     // when the last acknowledged heartbeat was sent
+	bound               bool          // the lease applies; false for a sole server, and for a server that the others do not know yet
+	known               bool          // the control plane knows the node
+	behind              bool          // the last heartbeat failed, or the next one is due at once
+	suspended           time.Duration // total time that the machine was suspended since boot
+}
+
+// wake records how long the machine has been suspended. Monotonic clocks stop during a suspend, so the node has noticed nothing, but a
+// server on another machine may have declared it dead. The node gets one margin to find out.
+func (p *heartbeater) wake(suspended time.Duration) {
+	if slept := suspended - p.suspended; slept > 0 && time.Since(p.heard)+slept >= lease {
+		p.behind = true
+		p.heard = earlier(p.heard, time.Now().Add(margin-lease))
+	}
+	p.suspended = suspended
+}
+
+// due reports whether a heartbeat should be sent now.
+func (p *heartbeater) due() bool {
+	return p.behind || !p.now.near(p.reported, p.idle) || time.Since(p.heard) >= heartbeatInterval
+}
+
+// pause returns how long to wait before reading the load again. A busy node may free resources at any time.
+func (p *heartbeater) pause() time.Duration {
+	if p.behind || !p.now.same(p.idle) {
+		return loadInterval
+	}
+	return heartbeatInterval
+}
+
+// sendHeartbeat sends one heartbeat. It returns an error if the node must stop.
+func (c *cluster) sendHeartbeat(ctx context.Context, p *heartbeater) error {
+	sent := time.Now()
+	if !p.bound {
+		p.heard = sent
+	}
+	ctx, cancel := context.WithDeadline(ctx, earlier(sent.Add(heartbeatTimeout), p.heard.Add(lease)))
+	defer cancel()
+	answer, err := c.records.Beat(ctx, &mobulav1.BeatRequest{Ref: c.ref, Free: p.now.free, Queued: p.now.queued})
+	p.behind = err != nil
+	switch s := status.Convert(err); s.Code() {
+	case codes.OK:
+		p.reported, p.known = p.now, true
+		c.learn(answer.GetServers())
+	case codes.NotFound: // At first, the node's registration may still be in progress.
+		if p.known {
+			return errors.New("the cluster no longer knows this node")
+		}
+	case codes.FailedPrecondition:
+		return errors.New(s.Message())
+	default:
+		return cmp.Or(p.leaseExpired(sent), c.unanswered(p, s))
+	}
+	p.bound = c.server == nil || len(c.control.Voters()) > 1
+	p.answered = sent
+	c.extend(p, sent)
+	return nil
+}
+
+// unanswered handles a failed heartbeat, and returns an error if the node must stop. While it is certain that there is no leader, nobody
+// can declare the node dead, so the node keeps its lease and its work.
+func (c *cluster) unanswered(p *heartbeater, s *status.Status) error {
+	outage := c.control.Outage()
+	if outage.Certain.After(p.heard) && time.Since(p.heard) < lease && time.Since(p.answered) < cmp.Or(c.cfg.OutageTimeout, outageTimeout) {
+		c.extend(p, outage.Certain)
+	}
+	if !p.bound || time.Since(p.heard) < lease {
+		return nil
+	}
+	who := "the control plane"
+	if len(c.control.Voters()) < 2 {
+		who = "the head at " + c.control.Address()
+	}
+	why := fmt.Sprintf("%s has not answered for %v", who, time.Since(p.answered).Round(100*time.Millisecond))
+	if s.Code() != codes.DeadlineExceeded {
+		cause, _, _ := strings.Cut(s.Message(), ". ") // The later sentences say what still works.
+		why += ": " + cause
+	}
+	return errors.New(why)
+}
+
+func earlier(a, b time.Time) time.Time {
+	if a.Before(b) {
+		return a
+	}
+	return b
+}

@@ -1,0 +1,148 @@
+package cluster
+
+import (
+	"context"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/mobula-dev/mobula/agent"
+	"github.com/mobula-dev/mobula/agent/authority"
+	"github.com/mobula-dev/mobula/agent/internal/file"
+	"github.com/mobula-dev/mobula/agent/transport"
+	clusterv1 "github.com/mobula-dev/mobula/gen/mobula/cluster/v1"
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+)
+
+// protocolVersion is the version of the protocol between nodes. Builds of mobula with the same protocol version can share a cluster.
+const protocolVersion = 1
+
+// given returns the addresses at which the node was told to join.
+func (c *cluster) given() (all []string) {
+	for address := range strings.SplitSeq(c.cfg.Join.Address, ",") {
+		all = append(all, withPort(strings.TrimSpace(address)))
+	}
+	return all
+}
+
+// join obtains a certificate from the first reachable server. It tries the given addresses first, then those saved before the restart.
+func (c *cluster) join(ctx context.Context, token authority.Token) error {
+	var failures []error
+	all := append(c.given(), c.known.Servers...)
+	for i, address := range all {
+		if slices.Contains(all[:i], address) {
+			continue
+		}
+		err := c.joinAt(ctx, address, token)
+		if err == nil {
+			return nil
+		}
+		failures = append(failures, fmt.Errorf("join the cluster at %s: %w", address, err))
+		if refusal, ok := errors.AsType[*agent.APIError](err); ok && (refusal.Refused() || refusal.Code == codes.AlreadyExists) {
+			break // Every server would give the same answer.
+		}
+	}
+	return errors.Join(failures...)
+}
+
+func (c *cluster) joinAt(ctx context.Context, address string, token authority.Token) error {
+	key, request, err := newRequest()
+	if err != nil {
+		return err
+	}
+	answer, via, err := askToJoin(ctx, address, token, &mobulav1.JoinRequest{
+		Protocol: protocolVersion, Secret: token.Secret[:], SigningRequest: request, Ref: c.ref, Build: c.cfg.Build,
+	})
+	if err != nil {
+		return err
+	}
+	root, err := x509.ParseCertificate(answer.GetAuthority())
+	if err != nil {
+		return fmt.Errorf("read the authority of the cluster: %w", err)
+	}
+	if authority.FingerprintOf(root) != token.Authority {
+		return errors.New("the head's certificate authority does not match the token")
+	}
+	c.firstServer, c.via = address, via
+	c.identity, err = transport.NewIdentity(c.id, key, answer.GetCertificate(), root)
+	return err
+}
+
+// enlist turns the directory of a node that has joined into that of a server. It writes the authority last, because that file marks a
+// server.
+func (c *cluster) enlist(ctx context.Context, token authority.Token, control string) error {
+	conn, err := c.connect(c.firstServer)
+	if err != nil {
+		return err
+	}
+	defer conn.Close() //nolint:errcheck // its one call is answered
+	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
+	defer cancel()
+	answer, err := clusterv1.NewAccessServiceClient(conn).Enlist(ctx, &clusterv1.EnlistRequest{Secret: token.Secret[:]})
+	if status.Code(err) == codes.Unimplemented {
+		return fmt.Errorf("the head at %s runs a version of mobula that supports only one server: upgrade it first", c.firstServer)
+	} else if err != nil {
+		return fmt.Errorf("become a server of the cluster at %s: %s", c.firstServer, status.Convert(err).Message())
+	}
+	if exists(control) {
+		if err := c.setAside(control, "the node was standalone before"); err != nil {
+			return err
+		}
+	}
+	c.known = addresses{Listen: hostOf(c.via.String()), Servers: answer.GetServers()}
+	if err := errors.Join(c.known.write(c.cfg.Dir), file.Replace(c.path(joinTokenName), []byte(answer.GetFirstToken()+"\n"), true)); err != nil {
+		return err
+	}
+	return file.Replace(c.path(authorityName), answer.GetAuthority(), true)
+}
+
+// joinTimeout limits a join request, which may have to wait for an election.
+const joinTimeout = 10 * time.Second
+
+// withPort adds the default port to an address that has none.
+func withPort(address string) string {
+	if _, _, err := net.SplitHostPort(address); err == nil {
+		return address
+	}
+	return net.JoinHostPort(strings.Trim(address, "[]"), strconv.Itoa(transport.DefaultPort))
+}
+
+// askToJoin asks the head at an address for a certificate.
+func askToJoin(ctx context.Context, address string, token authority.Token, r *mobulav1.JoinRequest) (answer *mobulav1.JoinResponse, via net.Addr, err error) {
+	nc, err := transport.DialBootstrap(ctx, address, token.Authority) // Dialing outside gRPC gives a clearer error.
+	if err != nil {
+		return nil, nil, err
+	}
+	ready := make(chan net.Conn, 1)
+	ready <- nc
+	client, err := grpc.NewClient("passthrough:///head",
+		grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) {
+			select {
+			case nc := <-ready:
+				return nc, nil
+			default:
+				return nil, errors.New("the head closed the connection")
+			}
+		}),
+		grpc.WithTransportCredentials(transport.Credentials{}),
+	)
+	if err != nil {
+		return nil, nil, errors.Join(err, nc.Close())
+	}
+	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
+	defer cancel()
+	answer, err = mobulav1.NewClusterServiceClient(client).Join(ctx, r)
+	if err != nil {
+		err = &agent.APIError{Code: status.Code(err), Message: status.Convert(err).Message()}
+	}
+	return answer, nc.LocalAddr(), errors.Join(err, client.Close())
+}

@@ -1,0 +1,8 @@
+//go:build !linux
+
+package cluster
+
+import "time"
+
+// suspended returns 0, because the time is not known on this system.
+func suspended() time.Duration { return 0 }

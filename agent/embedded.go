@@ -1,0 +1,72 @@
+package agent
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"os/signal"
+	"sync"
+	"syscall"
+
+	"github.com/mobula-dev/mobula/internal/takeover"
+)
+
+const (
+	// EmbeddedSetting is the key of the role setting that holds a node's Config as JSON.
+	EmbeddedSetting = "head"
+	// KeptSetting is the key of the role setting that makes a node serve no session on the role's descriptor, and stop when its parent
+	// closes the descriptor. A program starts the nodes of a test cluster this way, and connects to them like any other program.
+	KeptSetting = "kept"
+)
+
+// embeddedCluster is the argument of EmbedClusters.
+var embeddedCluster OpenCluster
+
+// EmbedClusters lets the nodes that this program spawns form clusters. Call it from an init function, because a spawned node never reaches
+// main.
+func EmbedClusters(open OpenCluster) { embeddedCluster = open }
+
+// ServeEmbedded runs a node that a driver has started for itself. The node serves the driver on the role's descriptor and stops when the
+// driver exits. A signal kills the node and its workers in the usual way, and the driver then removes the directory.
+//
+// cfg supplies the function fields, which the driver's JSON settings cannot carry.
+func ServeEmbedded(child *takeover.Child, cfg Config) error {
+	if err := json.Unmarshal([]byte(child.Settings[EmbeddedSetting]), &cfg); err != nil {
+		return errors.Join(fmt.Errorf("read the node's settings: %w", err), child.Refuse(err.Error()))
+	}
+	cfg.Logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	if cfg.Cluster == nil {
+		cfg.Cluster = embeddedCluster
+	}
+	gone := make(chan struct{})
+	var once sync.Once
+	end := func() { once.Do(func() { close(gone) }) }
+	cfg.OwnerGone, cfg.Lost = end, func(error) { end() }
+	if child.Settings[KeptSetting] != "" {
+		cfg.Shutdown = func(string) { end() }
+	}
+	signal.Ignore(syscall.SIGTTOU) // The node writes warnings to the terminal from a background process group.
+	a, err := Open(context.Background(), cfg)
+	if err != nil {
+		return errors.Join(err, child.Refuse(err.Error()))
+	}
+	if err := child.Ready(); err != nil {
+		return errors.Join(err, a.Close())
+	}
+	serve := make(chan error, 1)
+	var starter <-chan struct{}
+	if child.Settings[KeptSetting] == "" {
+		go func() { serve <- a.ServeOwner(child.Conn()) }()
+	} else {
+		starter = child.Gone()
+	}
+	select {
+	case <-gone:
+	case <-starter:
+	case err = <-serve:
+	}
+	return errors.Join(err, a.Close(), os.RemoveAll(cfg.Dir))
+}

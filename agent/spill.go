@@ -1,0 +1,27 @@
+package agent
+
+import (
+	"cmp"
+	"os"
+
+	"github.com/mobula-dev/mobula/nodemanager/spill"
+)
+
+// spilling returns the spill directory and the limit on spilled bytes. An empty directory means that spilling is off.
+func (a *Agent) spilling() (dir string, most uint64) {
+	if a.cfg.SpillBytes != nil {
+		if most = *a.cfg.SpillBytes; most == 0 {
+			return "", 0
+		}
+	}
+	if a.cfg.SpillDir != "" {
+		return a.cfg.SpillDir, most
+	}
+	for _, dir := range []string{cmp.Or(a.cfg.DataDir, a.cfg.Dir), os.TempDir(), "/var/tmp"} {
+		if spill.OnDisk(dir) {
+			return dir, most
+		}
+	}
+	a.log.Info("spilling is off: no candidate directory is on a disk")
+	return "", 0
+}
