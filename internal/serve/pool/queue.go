@@ -1,0 +1,174 @@
+package pool
+
+import (
+	"context"
+	"fmt"
+	"hash/crc32"
+	"time"
+)
+
+// Outcome is what a request has shown about the health of its replica.
+type Outcome uint8
+
+const (
+	// Alive: nothing is wrong with the replica, whether or not the request succeeded.
+	Alive Outcome = iota
+	// Died: the replica died, and may have begun the request.
+	Died
+	// Missed: the replica was gone before the request reached it. Another one gets the request.
+	Missed
+)
+
+// missesMax bounds how many dead replicas one request finds. All replicas of a machine die together, so it is not small.
+const missesMax = 100
+
+// failureGrace is how long requests still wait at a failed pool, so that its owner can roll back to a working version.
+const failureGrace = 5 * time.Second
+
+// waiter is a request in the queue.
+type waiter[R Replica] struct {
+	affinity string
+	done     chan struct{} // closed when member or err is set
+	member   *member[R]
+	err      error
+}
+
+// Do waits for a replica with a free slot, holds the slot while call runs, and returns the error of call. Requests with the same non-empty
+// affinity go to the same replica whenever it has a free slot.
+func (p *Pool[R]) Do(ctx context.Context, affinity string, call func(R) (Outcome, error)) error {
+	for misses := 0; ; misses++ {
+		m, err := p.acquire(ctx, affinity, misses > 0)
+		if err != nil {
+			return err
+		}
+		if outcome, err := p.use(m, call); outcome != Missed || misses == missesMax {
+			return err
+		}
+	}
+}
+
+func (p *Pool[R]) use(m *member[R], call func(R) (Outcome, error)) (Outcome, error) {
+	defer p.release(m)
+	outcome, err := call(m.replica)
+	if outcome != Alive {
+		p.lose(m)
+	}
+	return outcome, err
+}
+
+// acquire takes a slot on a member. A retried request was already admitted, and goes to the front of the queue.
+func (p *Pool[R]) acquire(ctx context.Context, affinity string, again bool) (*member[R], error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if err := p.refusal(); err != nil {
+		return nil, err
+	}
+	if m := p.take(affinity); m != nil { // The queue is empty whenever a slot is free.
+		p.loadChanged()
+		return m, nil
+	}
+	if p.queue.Len() >= p.spec.MaxQueued && !again {
+		return nil, ErrFull
+	}
+	w := &waiter[R]{affinity: affinity, done: make(chan struct{})}
+	place := p.queue.PushBack(w)
+	if again {
+		p.queue.MoveToFront(place)
+	}
+	p.loadChanged()
+	p.mu.Unlock()
+	select {
+	case <-w.done:
+	case <-ctx.Done():
+	}
+	p.mu.Lock()
+	if w.member == nil && w.err == nil {
+		p.queue.Remove(place)
+		w.err = context.Cause(ctx)
+	}
+	p.loadChanged()
+	return w.member, w.err
+}
+
+func (p *Pool[R]) release(m *member[R]) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.ongoing--
+	if m.ongoing--; m.ongoing == 0 && m.phase == stopping {
+		close(m.idle)
+	}
+	p.dispatch()
+	p.loadChanged()
+}
+
+// take assigns a request to the best member with a free slot, if there is one. The caller of this and all later methods holds mu.
+func (p *Pool[R]) take(affinity string) *member[R] {
+	n := len(p.running)
+	if n == 0 {
+		return nil
+	}
+	var best *member[R]
+	if affinity != "" {
+		best = p.running[crc32.ChecksumIEEE([]byte(affinity))%uint32(n)] // Python's handles use the same hash.
+	}
+	if best == nil || best.ongoing >= p.spec.MaxOngoing {
+		for i := range n {
+			if m := p.running[(p.turn+i)%n]; best == nil || m.ongoing < best.ongoing {
+				best = m
+			}
+		}
+	}
+	if best.ongoing >= p.spec.MaxOngoing {
+		return nil
+	}
+	p.turn = (p.turn + 1) % n
+	best.ongoing++
+	p.ongoing++
+	return best
+}
+
+// dispatch assigns free slots to waiting requests.
+func (p *Pool[R]) dispatch() {
+	for first := p.queue.Front(); first != nil; first = p.queue.Front() {
+		w, _ := first.Value.(*waiter[R])
+		if w.member = p.take(w.affinity); w.member == nil {
+			return
+		}
+		p.queue.Remove(first)
+		close(w.done)
+	}
+}
+
+// refusal returns an error if waiting is pointless.
+func (p *Pool[R]) refusal() error {
+	switch {
+	case p.closed:
+		return ErrClosed
+	case p.failure != nil && len(p.running) == 0 && (p.target > 0 || p.spec.Assigned != nil) && time.Since(p.failedAt) >= failureGrace:
+		return fmt.Errorf("%w: %w", ErrUnavailable, p.failure)
+	default:
+		return nil
+	}
+}
+
+func (p *Pool[R]) refuseAll(err error) {
+	for p.queue.Len() > 0 {
+		w, _ := p.queue.Remove(p.queue.Front()).(*waiter[R])
+		w.err = err
+		close(w.done)
+	}
+}
+
+// loadChanged tells the autoscaler. The first replica is started without its delay.
+func (p *Pool[R]) loadChanged() {
+	if p.spec.Autoscale == nil && !p.spec.Metered {
+		p.scaler.load = 0
+		return
+	}
+	load := float64(p.ongoing+p.queue.Len()) + p.external
+	p.scaler.observe(time.Now(), load)
+	if p.spec.Autoscale != nil && p.target == 0 && load > 0 {
+		p.target, p.failures, p.failure = 1, 0, nil
+		p.reconcile()
+	}
+}

@@ -1,0 +1,106 @@
+package proxy
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"slices"
+	"time"
+)
+
+// stride is how many bytes a client must send or take within ClientTimeout.
+const stride = 64 << 10
+
+// readBody reads the body of a request. What it returns counts in p.buffered, also beside an error.
+func (p *Proxy) readBody(w *Response, r *http.Request) (body []byte, err error) {
+	if r.ContentLength == 0 {
+		return []byte{}, nil // which is bytes in every language
+	}
+	refuse := func(status int, text string) ([]byte, error) {
+		w.Header().Set("Connection", "close")
+		return body, &StatusError{status, text}
+	}
+	step := int64(stride)
+	if r.ContentLength > 0 {
+		step = min(step, r.ContentLength)
+	}
+	for paced := 0; ; {
+		if len(body) >= paced {
+			paced = len(body) + stride
+			_ = w.control.SetReadDeadline(time.Now().Add(p.config.ClientTimeout)) // it fails on a closed connection, as the read does
+		}
+		switch {
+		case max(r.ContentLength, int64(len(body))) > p.config.MaxBody:
+			return refuse(http.StatusRequestEntityTooLarge, fmt.Sprintf("The body is longer than the limit of %d bytes.", p.config.MaxBody))
+		case p.buffered.Load() > p.config.MaxBuffered:
+			return refuse(http.StatusServiceUnavailable, "The request was not run: the server holds too many bytes of requests.")
+		case errors.Is(err, io.EOF):
+			_ = w.control.SetReadDeadline(time.Time{}) // from here on a failed read means that the client has gone
+			return body, nil
+		case errors.Is(err, os.ErrDeadlineExceeded):
+			return refuse(http.StatusRequestTimeout, "The body came too slowly.")
+		case err != nil:
+			return refuse(http.StatusBadRequest, "The body was cut off or is malformed.")
+		}
+		if len(body) == cap(body) { // memory is taken as bytes come, not as they are announced
+			body = slices.Grow(body, max(int(step), len(body)))
+		}
+		var n int
+		n, err = r.Body.Read(body[len(body):cap(body)])
+		body = body[:len(body)+n]
+		p.buffered.Add(int64(n))
+	}
+}
+
+// Response is an http.ResponseWriter that gives up on a client that does not read.
+type Response struct {
+	rw       http.ResponseWriter
+	control  *http.ResponseController
+	config   *Config
+	status   int // 0 until the answer is begun
+	hijacked *hijackedConn
+}
+
+// Header returns the headers of the answer.
+func (w *Response) Header() http.Header { return w.rw.Header() }
+
+// WriteHeader begins the answer.
+func (w *Response) WriteHeader(status int) {
+	w.status = status
+	w.pace()
+	w.rw.WriteHeader(status)
+}
+
+// Write adds to the body. It drops a body that the status does not allow.
+func (w *Response) Write(b []byte) (int, error) {
+	if w.status == 0 {
+		w.WriteHeader(http.StatusOK)
+	}
+	for written := 0; ; {
+		w.pace() // for nothing too: the end of a stream may come long after its last bytes
+		n, err := w.rw.Write(b[written:min(written+stride, len(b))])
+		if errors.Is(err, http.ErrBodyNotAllowed) {
+			return len(b), nil
+		}
+		if written += n; err != nil || written == len(b) {
+			return written, err
+		}
+	}
+}
+
+// Flush sends what was written.
+func (w *Response) Flush() error { return w.control.Flush() }
+
+func (w *Response) pace() {
+	_ = w.control.SetWriteDeadline(time.Now().Add(w.config.ClientTimeout)) // it fails on a closed connection, as the write does
+}
+
+// text answers with words that no browser takes for markup.
+func (w *Response) text(status int, text string) {
+	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	w.Header().Set("X-Content-Type-Options", "nosniff")
+	w.WriteHeader(status)
+	_, _ = io.WriteString(w, text) // nobody is left to tell
+}

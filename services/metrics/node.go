@@ -1,0 +1,151 @@
+package metrics
+
+import (
+	"cmp"
+	"context"
+	"encoding/hex"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/exposition"
+)
+
+// label is short for the writer's type.
+type label = exposition.Label
+
+// sessionLabel is the label that every series has. Its value is the same on all nodes of a cluster.
+const sessionLabel = "SessionName"
+
+// namesMax is how many functions and classes get their own series. The rest are counted together.
+const namesMax = 1000
+
+// otherNames stands for those beyond namesMax.
+const otherNames = "(others)"
+
+// unit is the node's fixed-point scale for all resources except memory.
+const unit = 10_000
+
+// nodeFigures starts a page with the node's own metrics.
+func (s *Server) nodeFigures(ctx context.Context) (*exposition.Page, error) {
+	status, err := s.cfg.Node.GetStatus(ctx, &mobulav1.GetStatusRequest{})
+	if err != nil {
+		return nil, err
+	}
+	session := status.GetClusterId()
+	if len(session) == 0 {
+		session = status.GetNode().GetRecord().GetRef().GetNodeId()
+	}
+	page := exposition.New(label{Name: sessionLabel, Value: "session_" + hex.EncodeToString(session)})
+	addStatus(page, status)
+	s.machine.addTo(page, time.Now())
+	tasks, err := s.cfg.Node.SummarizeTasks(ctx, &mobulav1.SummarizeTasksRequest{})
+	if err != nil {
+		return nil, err
+	}
+	addTasks(page, tasks.GetRows())
+	return page, s.addActors(ctx, page)
+}
+
+func addStatus(page *exposition.Page, r *mobulav1.GetStatusResponse) {
+	const resources = "What tasks and actors may take, by name and whether it is taken: CPUs, GPUs and custom resources in units, memory in bytes."
+	for _, c := range r.GetNode().GetResources() {
+		scale := float64(unit)
+		if c.GetName() == "memory" {
+			scale = 1
+		}
+		page.Gauge("ray_resources", resources, float64(c.GetTotal()-c.GetFree())/scale, label{Name: "Name", Value: c.GetName()}, label{Name: "State", Value: "USED"})
+		page.Gauge("ray_resources", resources, float64(c.GetFree())/scale, label{Name: "Name", Value: c.GetName()}, label{Name: "State", Value: "AVAILABLE"})
+	}
+	store := r.GetNode().GetStore()
+	used, free := float64(store.GetUsedBytes()), float64(store.GetCapacityBytes())-float64(store.GetUsedBytes())
+	page.Gauge("ray_resources", resources, used, label{Name: "Name", Value: "object_store_memory"}, label{Name: "State", Value: "USED"})
+	page.Gauge("ray_resources", resources, free, label{Name: "Name", Value: "object_store_memory"}, label{Name: "State", Value: "AVAILABLE"})
+	page.Gauge("ray_object_store_memory", "Bytes of the object store in use, by where they are.", used, label{Name: "Location", Value: "MMAP_SHM"})
+	page.Gauge("ray_object_store_used_memory", "Bytes of the object store in use.", used)
+	page.Gauge("ray_object_store_available_memory", "Bytes of the object store that are free.", free)
+	page.Gauge("ray_object_store_num_local_objects", "Objects in the object store.", float64(store.GetObjects()))
+	const transferred = "Bytes of stored values that the node has exchanged with other nodes."
+	page.Counter("ray_object_transfer_bytes_total", transferred, float64(store.GetSentBytes()), label{Name: "Direction", Value: "SENT"})
+	page.Counter("ray_object_transfer_bytes_total", transferred, float64(store.GetReceivedBytes()), label{Name: "Direction", Value: "RECEIVED"})
+	page.Gauge("ray_objects", "Objects that somebody holds, small ones too.", float64(r.GetObjects()))
+
+	const workers = "Worker processes, by what they do."
+	for _, w := range []struct {
+		state string
+		count uint32
+	}{{"STARTING", r.GetWorkers().GetStarting()}, {"IDLE", r.GetWorkers().GetIdle()}, {"BUSY", r.GetWorkers().GetBusy()}} {
+		page.Gauge("ray_workers", workers, float64(w.count), label{Name: "State", Value: w.state})
+	}
+	page.Gauge("ray_running_jobs", "Programs that are connected, or whose work goes on.", float64(r.GetJobs()))
+	page.Gauge("ray_component_rss_bytes", "Memory of the node manager in bytes, without the object store.", float64(r.GetResidentBytes()), label{Name: "Component", Value: "raylet"})
+}
+
+// rayState returns Ray's name for the state of a task.
+func rayState(s mobulav1.TaskState) string {
+	switch s {
+	case mobulav1.TaskState_TASK_STATE_WAITING:
+		return "PENDING_ARGS_AVAIL"
+	case mobulav1.TaskState_TASK_STATE_QUEUED:
+		return "PENDING_NODE_ASSIGNMENT"
+	case mobulav1.TaskState_TASK_STATE_BLOCKED:
+		return "RUNNING_IN_RAY_GET"
+	default:
+		return strings.TrimPrefix(s.String(), "TASK_STATE_")
+	}
+}
+
+// addTasks counts tasks by name and state.
+func addTasks(page *exposition.Page, rows []*mobulav1.TaskSummary) {
+	counts := make(map[[2]string]uint64)
+	for _, r := range rows {
+		counts[[2]string{r.GetFunction(), rayState(r.GetState())}] += r.GetCount()
+	}
+	addCounts(page, "ray_tasks", "Tasks and calls of actors, by name and state; of those that have ended the last 10,000.", counts, label{Name: "IsRetry", Value: "0"}, label{Name: "Source", Value: "owner"})
+}
+
+// addActors counts actors by class and state.
+func (s *Server) addActors(ctx context.Context, page *exposition.Page) error {
+	counts := make(map[[2]string]uint64)
+	request := &mobulav1.ListActorsRequest{Limit: 10_000}
+	for {
+		page, err := s.cfg.Node.ListActors(ctx, request)
+		if err != nil {
+			return err
+		}
+		for _, a := range page.GetActors() {
+			state := strings.TrimPrefix(a.GetRecord().GetStatus().String(), "ACTOR_STATUS_")
+			if state == "PENDING" {
+				state = "PENDING_CREATION"
+			}
+			counts[[2]string{a.GetRecord().GetClass(), state}]++
+		}
+		if request.PageToken = page.GetNextPageToken(); len(request.GetPageToken()) == 0 {
+			break
+		}
+	}
+	addCounts(page, "ray_actors", "Actors, by class and state.", counts, label{Name: "Source", Value: "gcs"})
+	return nil
+}
+
+// addCounts adds a gauge of counts by name and state: of the names with the highest counts, and of all others together.
+func addCounts(page *exposition.Page, metric, help string, counts map[[2]string]uint64, labels ...label) {
+	totals := make(map[string]uint64)
+	for key, count := range counts {
+		totals[key[0]] += count
+	}
+	names := slices.SortedFunc(maps.Keys(totals), func(a, b string) int { return cmp.Or(cmp.Compare(totals[b], totals[a]), cmp.Compare(a, b)) })
+	for _, name := range names[min(namesMax, len(names)):] {
+		for key, count := range counts {
+			if key[0] == name {
+				delete(counts, key)
+				counts[[2]string{otherNames, key[1]}] += count
+			}
+		}
+	}
+	for _, key := range slices.SortedFunc(maps.Keys(counts), func(a, b [2]string) int { return slices.Compare(a[:], b[:]) }) {
+		page.Gauge(metric, help, float64(counts[key]), append([]label{{Name: "Name", Value: key[0]}, {Name: "State", Value: key[1]}}, labels...)...)
+	}
+}
