@@ -1,8 +1,7 @@
 // Package gogen writes Go stubs from the model of a package.
 //
-// What it writes is to be read: declarations in the order of their names, doc comments from the source, the source's own
-// names for parameters, and nothing that a person would not have written. It depends on nothing but its input: the same
-// model gives the same bytes.
+// The output is meant to be read. It has declarations in the order of their names, doc comments and parameter names from the source, and nothing that a
+// person would not have written. It is deterministic: the same model gives the same bytes.
 package gogen
 
 import (
@@ -29,13 +28,13 @@ type Config struct {
 	Build string
 	// Scope has the identifiers that other files of the package declare.
 	Scope map[string]bool
-	// Schema is that of the package as JSON, for File; empty for none.
+	// Schema is the package's schema as JSON, or empty. Only File uses it.
 	Schema string
-	// Contract is what the stubs believe of their module, for Foreign.
+	// Contract is the contract that the stubs expect of their module. Only CrossLanguage uses it.
 	Contract string
 }
 
-// File returns the file with the stubs of a package. An error is a fault of the generator: what it wrote is not Go.
+// File returns the file with the stubs of a package. An error is a bug in the generator: its output is not valid Go.
 func File(m *model.Package, cfg Config) ([]byte, error) {
 	f := newFile(m, cfg)
 	f.stubs()
@@ -85,7 +84,7 @@ type file struct {
 	// funcs is the variable that holds what is registered, and fields its fields by identity.
 	funcs  string
 	fields map[string]string
-	// language is that of what the file calls, if it is not Go; about and doc are what is said of the package then.
+	// language is the language that the file calls, if that is not Go. In that case about and doc are the package's documentation.
 	language, about, doc string
 }
 
@@ -102,7 +101,7 @@ func (f *file) p(format string, args ...any) { fmt.Fprintf(&f.body, format+"\n",
 // commentWidth is how long lines of the file's own comments become.
 const commentWidth = 110
 
-// say writes a sentence or two of our own as a comment.
+// say writes the generator's own sentences as a comment.
 func (f *file) say(format string, args ...any) {
 	line := "//"
 	for word := range strings.FieldsSeq(fmt.Sprintf(format, args...)) {

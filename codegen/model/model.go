@@ -31,6 +31,8 @@ type Package struct {
 	Doc string
 	// Errors are the errors to which the package gives a name that other programs know.
 	Errors []*ErrorType
+	// JSONIgnored are the fields that its signatures reach and that are not sent because of the tag json:"-", named as stub.OmitJSONIgnored takes them.
+	JSONIgnored []string
 }
 
 // ErrorType is a registered type of errors, or one registered error.
@@ -100,6 +102,8 @@ type Signature struct {
 	OptionalName string
 	// Variadic is true if the last parameter of the source is variadic. Its Type is a slice: that is what is sent.
 	Variadic bool
+	// NilResults are the positions of the results that a return statement sets to nil together with a nil error.
+	NilResults []int
 }
 
 // Param is a parameter or a result.

@@ -107,7 +107,7 @@ func example(change func(ts Types, in *Instance)) (Types, *Instance) {
 		"p.Inner": {Type: named("Inner"), Form: Structure, Fields: []Field{
 			{Name: "B", Source: "B", Type: &Type{Kind: String}}, {Name: "Outer", Source: "Outer", Type: &Type{Kind: Pointer, Elem: named("Outer")}},
 		}},
-		"p.Stranger": {Type: named("Stranger"), Form: Plain, Underlying: &Type{Kind: Int}},
+		"p.Unreached": {Type: named("Unreached"), Form: Plain, Underlying: &Type{Kind: Int}},
 	}
 	in := &Instance{ID: "p.F", Signature: Signature{
 		Params:  []Param{{Name: "o", Type: named("Outer")}},
@@ -131,7 +131,7 @@ func TestFingerprintChangesExactlyWithWhatIsSent(t *testing.T) {
 		"an alias": {true, func(_ Types, in *Instance) {
 			in.Signature.Params[0].Type = &Type{Kind: Alias, Name: Name{Path: "q", Name: "A"}, Elem: named("Outer")}
 		}},
-		"a type that is not reached": {true, func(ts Types, _ *Instance) { ts["p.Stranger"].Underlying = &Type{Kind: String} }},
+		"a type that is not reached": {true, func(ts Types, _ *Instance) { ts["p.Unreached"].Underlying = &Type{Kind: String} }},
 		"comments":                   {true, func(ts Types, _ *Instance) { ts["p.Inner"].Doc = "Inner is documented." }},
 		"another word for a type": {true, func(ts Types, _ *Instance) {
 			ts["p.Outer"].Fields[0].Type = &Type{Kind: Int, Name: Name{Name: "word"}}

@@ -200,8 +200,8 @@ func (d *describer) uselessDirectives(m *functionMark, actor string) {
 	}
 }
 
-// strayMethods reports directives on methods of types that are not actors, and on constructors of none.
-func (d *describer) strayMethods() {
+// misplacedDirectives reports directives on methods of types that are not actors, and on constructors that belong to no actor.
+func (d *describer) misplacedDirectives() {
 	actors := map[string]bool{}
 	for _, a := range d.src.marks.actors {
 		actors[a.spec.Name.Name] = true

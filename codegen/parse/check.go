@@ -108,6 +108,7 @@ func (c *checker) parse(ctx context.Context, meta *packages.Package) []*ast.File
 		return nil
 	}
 	if s := c.sources[meta.PkgPath]; s != nil {
+		s.nilResults = nilResults(s.files)
 		for _, f := range s.files {
 			c.reduction.reduce(f, meta, s)
 		}

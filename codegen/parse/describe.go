@@ -19,7 +19,7 @@ type describer struct {
 	errs     []types.Error
 	schemas  *schemas
 	problems *problems
-	// generated has the names that the generated file declares, and what for.
+	// generated maps each name that the generated file declares to its purpose.
 	generated map[string]string
 }
 
@@ -44,6 +44,17 @@ func newDescriber(fset *token.FileSet, c *checker, s *source, ps *problems) *des
 	return d
 }
 
+// warnOfJSONIgnored warns of the fields that are not sent because of their JSON tag. The tag may have been meant only for an HTTP response.
+func (d *describer) warnOfJSONIgnored() {
+	for _, f := range d.schemas.jsonIgnored {
+		fix := fmt.Sprintf(`add mobula:"-" to confirm that, or mobula:%q to send it`, f.Name())
+		if !d.schemas.own(f.Pkg().Path()) {
+			fix = "if the call needs it, send it separately, because the type belongs to another module"
+		}
+		d.problems.warn(d.fset.Position(f.Pos()), LostField, fmt.Sprintf(`field %s has the tag json:"-"`, f.Name()), "it is not sent, and arrives as its zero value", fix)
+	}
+}
+
 // describe returns the model of the package and the build constraint of its annotated files; nil if nothing is annotated.
 func (d *describer) describe() (*model.Package, string) {
 	if d.pkg == nil {
@@ -60,12 +71,18 @@ func (d *describer) describe() (*model.Package, string) {
 			m.Actors = append(m.Actors, a)
 		}
 	}
-	d.strayMethods()
+	d.misplacedDirectives()
 	m.Doc, m.Errors = packageDoc(d.src.files), d.errors()
 	slices.SortFunc(m.Functions, func(a, b *model.Function) int { return strings.Compare(a.Name, b.Name) })
 	slices.SortFunc(m.Actors, func(a, b *model.Actor) int { return strings.Compare(a.Name, b.Name) })
 	d.predeclared(m)
 	build := d.sharedBuild()
+	for _, f := range d.schemas.jsonIgnored {
+		m.JSONIgnored = append(m.JSONIgnored, f.runtimeNames()...)
+	}
+	slices.Sort(m.JSONIgnored)
+	m.JSONIgnored = slices.Compact(m.JSONIgnored)
+	d.warnOfJSONIgnored()
 	eachInstance(m, func(in *model.Instance) { in.Fingerprint = m.Types.Fingerprint(in) })
 	return m, build
 }
@@ -133,8 +150,8 @@ func (d *describer) declare(at token.Pos, name, purpose string) {
 	}
 }
 
-// sharedBuild returns the build constraint that all files with annotated declarations share, and reports it if they
-// differ: the generated file is one, and mentions all of them.
+// sharedBuild returns the build constraint that all files with annotated declarations share. It reports a problem if they differ, because one generated
+// file mentions all of the declarations.
 func (d *describer) sharedBuild() string {
 	type declaration struct {
 		name  *ast.Ident
@@ -213,8 +230,8 @@ func (d *describer) declares(id *ast.Ident) bool {
 	return obj != nil && obj.Pos() == id.Pos()
 }
 
-// sendable checks that values of a type can be sent. It reports a fault at the place; what is the parameter or result, name
-// what the source calls it, and hint what else can be done.
+// sendable checks that values of a type can be sent, and reports a problem at the position if not. The argument what describes the parameter or result,
+// name is its name in the source, and hint suggests an alternative.
 func (d *describer) sendable(t types.Type, at token.Pos, what, name, hint string) bool {
 	f := d.schemas.send(t)
 	if f == nil {
@@ -230,7 +247,7 @@ func (d *describer) sendable(t types.Type, at token.Pos, what, name, hint string
 	return false
 }
 
-// unresolved reports a type that the type checker could not make sense of, in its words.
+// unresolved reports a type that the type checker could not resolve, with the type checker's message.
 func (d *describer) unresolved(f *fault, at token.Pos, what string) {
 	where := d.fset.Position(at)
 	if f.at.IsValid() {

@@ -107,7 +107,17 @@ func isMessage(t types.Type) bool {
 		strings.HasSuffix(pathName(sig.Results().At(0).Type()), "/protoreflect.Message")
 }
 
-// marshals reports whether a type has the methods of encoding.TextMarshaler and TextUnmarshaler, or of their Binary kin.
+// hasJSONForm reports whether a type has its own JSON methods. They are used only if the type cannot be sent in any other way.
+func (s *schemas) hasJSONForm(t types.Type) bool {
+	of := func(t types.Type) bool { return marshals(t, "JSON") }
+	if types.IsInterface(t) || !of(t) {
+		return false
+	}
+	promoted, bad := s.mayBePromoted(t, of)
+	return !promoted && bad == nil
+}
+
+// marshals reports whether a type has the methods MarshalText and UnmarshalText, or their counterparts for Binary or JSON.
 func marshals(t types.Type, kind string) bool {
 	m, u := method(t, "Marshal"+kind), method(t, "Unmarshal"+kind)
 	return m != nil && u != nil && types.Identical(m, marshalSignature) && types.Identical(u, unmarshalSignature)

@@ -103,7 +103,7 @@ func (d *describer) signature(decl *ast.FuncDecl, sig *types.Signature, what, hi
 
 // shape finds the context and the error of a signature, and reports those that are elsewhere.
 func (d *describer) shape(decl *ast.FuncDecl, sig *types.Signature, what string) (model.Signature, bool) {
-	out := model.Signature{Variadic: sig.Variadic()}
+	out := model.Signature{Variadic: sig.Variadic(), NilResults: d.src.nilResults[decl]}
 	ok := true
 	at := positions(decl.Type.Params, false)
 	for i := range sig.Params().Len() {

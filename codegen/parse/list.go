@@ -24,7 +24,7 @@ type listing struct {
 	matched []string
 	// tests has the files of the tests, by the import path of the tested package.
 	tests map[string]*tests
-	// reaching has the IDs of packages, also of test variants, from which annotated code is reached; see reach.
+	// reaching has the IDs of the packages, including test variants, that reach annotated code; see reach.
 	reaching map[string]bool
 	// annotates reports whether a package has annotated code, by import path; set once sources are parsed.
 	annotates func(path string) bool
@@ -71,7 +71,7 @@ func (r *run) listPackages(ctx context.Context) *listing {
 	return l
 }
 
-// driverPrefix is what go/packages puts before the words of the go command.
+// driverPrefix is the prefix that go/packages adds to the messages of the go command.
 var driverPrefix = regexp.MustCompile(`^err: .*?: stderr: `)
 
 // goList runs the go command; overlay replaces the content of files.
@@ -81,14 +81,14 @@ func (r *run) goList(ctx context.Context, overlay map[string][]byte) ([]*package
 	}, r.cfg.Patterns...)
 }
 
-// blocked reports whether a package has an error: one that a file of ours may be the cause of.
+// blocked reports whether a package has an error, which a generated file may have caused.
 func blocked(roots []*packages.Package) bool {
 	found := false
 	packages.Visit(roots, nil, func(p *packages.Package) { found = found || len(p.Errors) > 0 })
 	return found
 }
 
-// withoutOurs returns an overlay in which our files in the packages of the main module are no more than a package clause.
+// withoutOurs returns an overlay that reduces each generated file in the main module to its package clause.
 func withoutOurs(roots []*packages.Package) map[string][]byte {
 	overlay := map[string][]byte{}
 	seen := map[string]bool{}
@@ -106,8 +106,8 @@ func withoutOurs(roots []*packages.Package) map[string][]byte {
 	return overlay
 }
 
-// packageOf returns the name that the package clause of one of our files must have: that of the first other file in the directory of the same
-// sort, test or not, that has one; or a name that no other package has, if it stands alone.
+// packageOf returns the package name that a generated file must have. That is the name in the first other file of the same kind (test or not) in the
+// directory. If there is no such file, it is a name that no other package has.
 func packageOf(dir, name string) string {
 	test := strings.HasSuffix(name, "_test.go")
 	for _, n := range goFiles(dir) {
@@ -200,14 +200,14 @@ func testFiles(files []string) []string {
 // own reports whether a package belongs to a module that is being worked on, rather than to a dependency.
 func own(p *packages.Package) bool { return p != nil && p.Module != nil && p.Module.Main }
 
-// checkList adds problems for what the go command could not find, and for what is not ours to write to.
+// checkList adds problems for packages that the go command could not find, and for packages that mobula-gen must not write to.
 func (r *run) checkList(l *listing, roots []*packages.Package) {
 	packages.Visit(roots, nil, func(p *packages.Package) {
 		for _, e := range p.Errors {
 			text := oneLine(e.Msg)
 			switch {
 			case strings.Contains(text, "import cycle not allowed"):
-				r.problems.add(position(r.cfg.Dir, e.Pos), ImportCycle, "packages import each other in a circle", text, "move what both need into a third package")
+				r.problems.add(position(r.cfg.Dir, e.Pos), ImportCycle, "packages have an import cycle", text, "move what both need into a third package")
 			case len(p.GoFiles)+len(p.OtherFiles)+len(p.IgnoredFiles) == 0:
 				r.problems.add(position(r.cfg.Dir, e.Pos), PackageMissing, fmt.Sprintf("package %s cannot be found", p.PkgPath), text,
 					"correct the import, or fetch its module with go get")
@@ -266,7 +266,7 @@ func (l *listing) reach(p *packages.Package) bool {
 	if reached, ok := l.reaching[p.ID]; ok {
 		return reached
 	}
-	l.reaching[p.ID] = false // ends cycles, which only a broken listing has
+	l.reaching[p.ID] = false // stops import cycles, which only a broken listing has
 	reached := l.annotates(p.PkgPath)
 	if !own(p) {
 		reached = slices.ContainsFunc(p.GoFiles, func(f string) bool { return filepath.Base(f) == StubFile })

@@ -43,10 +43,10 @@ const (
 	MisplacedStream     Code = "MOB208"
 	NameTaken           Code = "MOB301"
 	PredeclaredShadowed Code = "MOB302"
-	ForeignFile         Code = "MOB303"
+	FileNameTaken       Code = "MOB303"
 	OutsideModule       Code = "MOB304"
 	FileArgument        Code = "MOB305"
-	NoForeignName       Code = "MOB306"
+	NoCrossLanguageName Code = "MOB306"
 	NoSchema            Code = "MOB307"
 	ListFailed          Code = "MOB901"
 	PackageMissing      Code = "MOB902"
@@ -63,7 +63,7 @@ func Codes() []Code {
 		RepeatedOption, NotAStruct, NotInstantiated, BadInstantiation, GenericNotSupported,
 		MixedConstraints, InTestFile, BadArguments, CannotBeSent, Unresolved,
 		MisplacedContext, MisplacedError, NotAConstructor, NoConstructor, LostField, MisplacedStream, NameTaken,
-		PredeclaredShadowed, ForeignFile, OutsideModule, FileArgument, NoForeignName, NoSchema, ListFailed,
+		PredeclaredShadowed, FileNameTaken, OutsideModule, FileArgument, NoCrossLanguageName, NoSchema, ListFailed,
 		PackageMissing, NothingMatched, FileFailed, GeneratorBroken,
 	}
 }

@@ -17,7 +17,7 @@ type reduction struct {
 
 // formMethods are the methods that decide how a type is sent.
 var formMethods = []string{
-	"MarshalText", "UnmarshalText", "MarshalBinary", "UnmarshalBinary", "ProtoReflect", "MobulaEncodeRef", "MobulaDecodeRef",
+	"MarshalText", "UnmarshalText", "MarshalBinary", "UnmarshalBinary", "MarshalJSON", "UnmarshalJSON", "ProtoReflect", "MobulaEncodeRef", "MobulaDecodeRef",
 }
 
 // newReduction returns the reduction for a module.

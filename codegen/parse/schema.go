@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"go/token"
 	"go/types"
+	"maps"
 	"reflect"
 	"strings"
 
@@ -19,6 +20,8 @@ type schemas struct {
 	own func(path string) bool
 	// lost is told of each field of that module's structures that is not sent, although nobody has said that it may stay behind.
 	lost func(f *types.Var)
+	// jsonIgnored are the fields that are not sent because they have the tag json:"-".
+	jsonIgnored []ownedField
 	// docs are the doc comments of types and fields of that module, by the position of their names.
 	docs map[token.Pos]string
 	// places are where types, functions and errors of the module are declared, by ID.
@@ -175,6 +178,36 @@ func (s *schemas) define(d *model.Definition, t *types.Named) *fault {
 		d.Form = form
 		return nil
 	}
+	if !s.hasJSONForm(t) {
+		return s.defineByKind(d, t)
+	}
+	if bad = s.try(func() *fault { return s.defineByKind(d, t) }); bad != nil && !bad.unresolved {
+		d.Form, d.Fields, d.Underlying = model.Text, nil, nil
+		return nil
+	}
+	return bad
+}
+
+// try runs check. If check finds a fault, try drops the definitions and the warnings that check has produced.
+func (s *schemas) try(check func() *fault) *fault {
+	before, report, ignored := maps.Clone(s.types), s.lost, len(s.jsonIgnored)
+	var lost []*types.Var
+	s.lost = func(f *types.Var) { lost = append(lost, f) }
+	bad := check()
+	s.lost = report
+	if bad != nil {
+		maps.DeleteFunc(s.types, func(id string, _ *model.Definition) bool { return before[id] == nil })
+		s.jsonIgnored = s.jsonIgnored[:ignored]
+		return bad
+	}
+	for _, f := range lost {
+		report(f)
+	}
+	return nil
+}
+
+// defineByKind fills the definition of a declared type that is sent as its kind is.
+func (s *schemas) defineByKind(d *model.Definition, t *types.Named) (bad *fault) {
 	under := t.Underlying()
 	if st, ok := under.(*types.Struct); ok {
 		d.Form = model.Structure
@@ -287,7 +320,7 @@ var errorType = types.Universe.Lookup("error").Type()
 func (s *schemas) sendFields(t types.Type, st *types.Struct) *fault {
 	names := map[string]bool{}
 	hidden := false
-	if f := s.gather(st, "", names, &hidden); f != nil {
+	if f := s.gather(t, st, "", names, &hidden); f != nil {
 		return f
 	}
 	if len(names) == 0 && hidden {
@@ -296,8 +329,8 @@ func (s *schemas) sendFields(t types.Type, st *types.Struct) *fault {
 	return nil
 }
 
-// gather checks the fields of one structure, those of flattened ones in place.
-func (s *schemas) gather(st *types.Struct, path string, names map[string]bool, hidden *bool) *fault {
+// gather checks the fields of structure st of type t, those of flattened ones in place.
+func (s *schemas) gather(t types.Type, st *types.Struct, path string, names map[string]bool, hidden *bool) *fault {
 	for i := range st.NumFields() {
 		f := st.Field(i)
 		step := path + "." + f.Name()
@@ -306,9 +339,12 @@ func (s *schemas) gather(st *types.Struct, path string, names map[string]bool, h
 		case bad != nil:
 			return s.fault(f.Type(), *bad).under(step)
 		case name == "-" || f.Name() == "_" || isLock(f.Type()) && (f.Embedded() || !f.Exported()):
+		case isJSONIgnored(f, st.Tag(i)):
+			s.jsonIgnored = append(s.jsonIgnored, ownedField{f, t})
+			names["-"] = true // the structure has an exported field
 		case s.flattens(f, st.Tag(i)):
 			if inner, ok := f.Type().Underlying().(*types.Struct); ok {
-				if bad := s.gather(inner, step, names, hidden); bad != nil {
+				if bad := s.gather(f.Type(), inner, step, names, hidden); bad != nil {
 					return bad
 				}
 			}
@@ -336,6 +372,32 @@ func (s *schemas) gather(st *types.Struct, path string, names map[string]bool, h
 	return nil
 }
 
+// ownedField is a field with the structure type that has it.
+type ownedField struct {
+	*types.Var
+
+	owner types.Type
+}
+
+// runtimeNames returns the names by which a running program knows the field. A main package has the path "main" there, except in its tests.
+func (f ownedField) runtimeNames() []string {
+	named, ok := types.Unalias(f.owner).(*types.Named)
+	if !ok {
+		return []string{"struct." + f.Name()}
+	}
+	names := []string{pathName(named) + "." + f.Name()}
+	if named.Obj().Pkg().Name() == "main" {
+		names = append(names, "main."+named.Obj().Name()+"."+f.Name())
+	}
+	return names
+}
+
+// isJSONIgnored reports whether an exported field has the tag json:"-" and no mobula tag.
+func isJSONIgnored(f *types.Var, tag string) bool {
+	_, tagged := reflect.StructTag(tag).Lookup("mobula")
+	return !tagged && f.Exported() && reflect.StructTag(tag).Get("json") == "-"
+}
+
 // isLock reports whether a type only guards others, so that nobody misses it in another process.
 func isLock(t types.Type) bool {
 	name := pathName(t)
@@ -356,7 +418,7 @@ func (s *schemas) fields(st *types.Struct) ([]model.Field, bool, *fault) {
 		f := st.Field(i)
 		name, omit, _ := parseTag(f, st.Tag(i))
 		flat := s.flattens(f, st.Tag(i))
-		if name == "-" || f.Name() == "_" || !f.Exported() && !flat {
+		if name == "-" || f.Name() == "_" || !f.Exported() && !flat || isJSONIgnored(f, st.Tag(i)) {
 			whole = false
 			continue
 		}
@@ -408,13 +470,13 @@ func loses(t types.Type) bool {
 // fieldNameMax is the longest name of a field on the wire, in bytes.
 const fieldNameMax = 4 << 10
 
-// parseTag reads the tag of a field: mobula:"name,omitempty", or "-" to skip it. The reason, if there is one, says what is
-// wrong with it.
+// parseTag reads the tag of a field: mobula:"name", with the option omitempty or omitzero if it has one, or "-" to skip it. The reason, if there is one,
+// says what is wrong with it.
 func parseTag(f *types.Var, tag string) (name string, omit bool, bad *reason) {
 	value, tagged := reflect.StructTag(tag).Lookup("mobula")
 	name, option, _ := strings.Cut(value, ",")
 	switch {
-	case name == "-" && option != "" || option != "" && option != "omitempty":
+	case name == "-" && option != "" || option != "" && option != "omitempty" && option != "omitzero":
 		bad = &reason{fmt.Sprintf("its tag is mobula:%q", value), `write mobula:"name" or mobula:"name,omitempty"`}
 	case len(name) > fieldNameMax || strings.ToValidUTF8(name, "") != name:
 		bad = &reason{fmt.Sprintf("its name is not UTF-8 of at most %d bytes", fieldNameMax), "give it another name"}
@@ -424,5 +486,5 @@ func parseTag(f *types.Var, tag string) (name string, omit bool, bad *reason) {
 	if name == "" {
 		name = f.Name()
 	}
-	return name, option == "omitempty", bad
+	return name, option != "", bad
 }

@@ -18,7 +18,9 @@ import (
 
 // source is a parsed package of the module that is being worked on.
 type source struct {
-	meta *packages.Package
+	// nilResults lists, for each function, the results that it may return as nil without an error. The checker sets it.
+	nilResults map[*ast.FuncDecl][]int
+	meta       *packages.Package
 	// files are the files without ours, with comments, in the order of their names.
 	files []*ast.File
 	// marks are what the directives of the files annotate.

@@ -156,12 +156,12 @@ func (f *file) result(fn *schemav1.Function, decorator *string) string {
 	case len(results) == 0:
 		return "None"
 	case len(results) == 1:
-		return f.typ(results[0].GetType(), held)
+		return f.typ(schema.ResultType(results[0]), held)
 	default:
 		*decorator = "several"
 		var parts []string
 		for _, r := range results {
-			parts = append(parts, f.use("mobula", "ObjectRef")+"["+f.typ(r.GetType(), held)+"]")
+			parts = append(parts, f.use("mobula", "ObjectRef")+"["+f.typ(schema.ResultType(r), held)+"]")
 		}
 		return "tuple[" + strings.Join(parts, ", ") + "]"
 	}

@@ -237,14 +237,29 @@ func (f *file) failure(d *schemav1.Definition) error {
 // wireNames writes a decorator with the names that the fields have in the source, and checks those that they get.
 func (f *file) wireNames(d *schemav1.Definition, decorator string, args []string) error {
 	scope := schema.Scope{Language: "Python"}
+	var omitted []string
 	for _, field := range d.GetFields() {
 		if err := scope.Take(fieldName(d, field), "field "+field.GetName()+" of "+d.GetName(), d.GetId()); err != nil {
 			return err
 		}
 		args = append(args, quote(field.GetName()))
+		if decorator == "structure" && f.omitsNone(field) {
+			omitted = append(omitted, fieldName(d, field))
+		}
+	}
+	if len(omitted) > 0 {
+		args = append(args, "omit_none="+quote(strings.Join(omitted, " ")))
 	}
 	f.call("", "@"+f.use("mobula", "stubs")+"."+decorator, args, "")
 	return nil
+}
+
+// omitsNone reports whether None stands for a field that is not sent. In Go a missing field is its zero value. In other languages it has a default that
+// only the source knows.
+func (f *file) omitsNone(field *schemav1.Field) bool {
+	kind := field.GetType().GetKind()
+	return field.GetOptional() && f.schema.GetLanguage() != schemav1.Language_LANGUAGE_GO &&
+		kind != schemav1.Type_KIND_OPTIONAL && kind != schemav1.Type_KIND_ANY && kind != schemav1.Type_KIND_NIL
 }
 
 // ofErrors are the attributes that every error has.
@@ -268,11 +283,14 @@ func (f *file) fields(d *schemav1.Definition, defaults bool) {
 		if i == 0 && d.GetDoc() != "" || i > 0 && (field.GetDoc() != "" || d.GetFields()[i-1].GetDoc() != "") {
 			f.p("")
 		}
-		value := ""
-		if t := field.GetType(); defaults && (field.GetOptional() || t.GetKind() == schemav1.Type_KIND_OPTIONAL) {
+		value, t := "", field.GetType()
+		if defaults && f.omitsNone(field) {
+			t = &schemav1.Type{Kind: schemav1.Type_KIND_OPTIONAL, Element: t}
+		}
+		if defaults && (field.GetOptional() || t.GetKind() == schemav1.Type_KIND_OPTIONAL) {
 			value = f.zero(t)
 		}
-		f.annotation("    ", fieldName(d, field), f.typ(field.GetType(), held), value)
+		f.annotation("    ", fieldName(d, field), f.typ(t, held), value)
 		f.doc("    ", field.GetDoc())
 	}
 }

@@ -13,7 +13,7 @@ import (
 // runtimePath is the import path of Mobula's API for Go.
 const runtimePath = "github.com/mobula-dev/mobula/clients/go/mobula"
 
-// Model returns what a Go package needs to call what a schema describes, with names as Go has them. The types that the schema defines are the package's own.
+// Model returns the model of a Go package that calls the module that a schema describes, with Go names. The package declares the schema's types itself.
 func Model(s *schemav1.Schema) (*model.Package, error) {
 	s = Lift(s)
 	g := &goModel{schema: s, definitions: map[string]*schemav1.Definition{}, actors: map[string]string{}, scope: Scope{Language: "Go"}}
@@ -54,7 +54,7 @@ func Model(s *schemav1.Schema) (*model.Package, error) {
 	return out, nil
 }
 
-// packageName returns the name of a package, in one word as Go has them.
+// packageName returns a Go package name, which is one word.
 func packageName(name string) string { return strings.Join(Words(name), "") }
 
 // goModel is the state of Model.
@@ -96,7 +96,7 @@ func (g *goModel) actor(a *schemav1.Actor) (*model.Actor, error) {
 	return out, nil
 }
 
-// id returns the whole name under which workers find something.
+// id returns the full name under which workers find a function or class.
 func (g *goModel) id(local string) string {
 	if g.schema.GetLanguage() == schemav1.Language_LANGUAGE_TYPESCRIPT {
 		return g.schema.GetModule() + "#" + local
@@ -104,7 +104,7 @@ func (g *goModel) id(local string) string {
 	return g.schema.GetModule() + "." + local
 }
 
-// options reads options; those that callers have nothing to do with are left out.
+// options reads the options that concern callers, and leaves out the rest.
 func options(texts map[string]string, on model.Target, id string) (model.Options, error) {
 	var out model.Options
 	for _, name := range slices.Sorted(maps.Keys(texts)) {
@@ -151,7 +151,7 @@ func (g *goModel) function(f *schemav1.Function, name, outer string, on model.Ta
 			sig.Params = append(sig.Params, param)
 		case p.GetOptional():
 			param.Name, param.Doc = GoName(p.GetName()), defaultOf(p)
-			if nilless(param.Type) { // nil is not given
+			if nilless(param.Type) { // nil means that the argument is not given
 				param.Type = &model.Type{Kind: model.Pointer, Elem: param.Type}
 			}
 			sig.Optional = append(sig.Optional, param)
@@ -176,7 +176,7 @@ func (g *goModel) function(f *schemav1.Function, name, outer string, on model.Ta
 	return out, nil
 }
 
-// defaultOf says what holds where an argument is not given.
+// defaultOf describes the default of an optional argument.
 func defaultOf(p *schemav1.Parameter) string {
 	if text := p.GetDefault(); text != "" && text != "null" {
 		return "The default is " + text + "."
@@ -184,7 +184,7 @@ func defaultOf(p *schemav1.Parameter) string {
 	return ""
 }
 
-// words are the types that Go has a word for, by kind and width.
+// words are the predeclared Go types, by kind and width.
 var words = map[schemav1.Type_Kind]map[uint32]model.Kind{
 	schemav1.Type_KIND_ANY:     {0: model.Any},
 	schemav1.Type_KIND_NIL:     {0: model.Any},
@@ -199,8 +199,8 @@ var words = map[schemav1.Type_Kind]map[uint32]model.Kind{
 	schemav1.Type_KIND_COMPLEX: {64: model.Complex64, 128: model.Complex128},
 }
 
-// named returns a type that another package declares.
-func foreignType(path, name string) *model.Type {
+// importedType returns a type that another package declares.
+func importedType(path, name string) *model.Type {
 	return &model.Type{Kind: model.Named, Name: model.Name{Path: path, Package: path[strings.LastIndexByte(path, '/')+1:], Name: name}}
 }
 
@@ -212,13 +212,13 @@ func (g *goModel) typ(t *schemav1.Type) *model.Type {
 	element := func() *model.Type { return g.typ(t.GetElement()) }
 	switch t.GetKind() {
 	case schemav1.Type_KIND_INT, schemav1.Type_KIND_UINT:
-		return &model.Type{Kind: model.Pointer, Elem: foreignType("math/big", "Int")}
+		return &model.Type{Kind: model.Pointer, Elem: importedType("math/big", "Int")}
 	case schemav1.Type_KIND_BYTES:
 		return &model.Type{Kind: model.Slice, Elem: &model.Type{Kind: model.Uint8, Name: model.Name{Name: "byte"}}}
 	case schemav1.Type_KIND_TIME:
-		return foreignType("time", "Time")
+		return importedType("time", "Time")
 	case schemav1.Type_KIND_DURATION:
-		return foreignType("time", "Duration")
+		return importedType("time", "Duration")
 	case schemav1.Type_KIND_LIST:
 		return &model.Type{Kind: model.Slice, Elem: element()}
 	case schemav1.Type_KIND_TUPLE:
@@ -234,7 +234,7 @@ func (g *goModel) typ(t *schemav1.Type) *model.Type {
 		if t.GetRank() == 1 && t.GetElement() != nil && t.GetElement().GetBits() != 16 {
 			return &model.Type{Kind: model.Slice, Elem: element()}
 		}
-		return foreignType(runtimePath, "Tensor")
+		return importedType(runtimePath, "Tensor")
 	case schemav1.Type_KIND_REF:
 		return &model.Type{Kind: model.Ref, Name: model.Name{Path: runtimePath, Package: "mobula", Name: "Ref"}, Elem: element()}
 	case schemav1.Type_KIND_HANDLE:
@@ -279,12 +279,12 @@ func (g *goModel) definition(d *schemav1.Definition) (*model.Definition, error) 
 				return nil, err
 			}
 			t := g.typ(f.GetType())
-			if f.GetOptional() && nilless(t) { // nil is not given, and the zero value is a value
+			if f.GetOptional() && nilless(t) { // nil means that the field is not given, because the zero value is a valid value
 				t = &model.Type{Kind: model.Pointer, Elem: t}
 			}
 			tag := fmt.Sprintf("mobula:%q", f.GetName())
 			if f.GetOptional() {
-				tag = fmt.Sprintf("mobula:%q", f.GetName()+",omitempty")
+				tag = fmt.Sprintf("mobula:%q", f.GetName()+",omitzero") // an empty list is a value, and must not become the default
 			}
 			out.Fields = append(out.Fields, model.Field{Name: f.GetName(), Source: source, Type: t, Tag: tag, Doc: f.GetDoc(), OmitEmpty: f.GetOptional()})
 		}

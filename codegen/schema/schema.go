@@ -4,6 +4,7 @@ package schema
 
 import (
 	"path"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -71,10 +72,13 @@ func (c *converter) functions(f *model.Function) []*schemav1.Function {
 			}
 			one.Parameters = append(one.Parameters, param)
 		}
-		for _, p := range in.Signature.Results {
+		for i, p := range in.Signature.Results {
 			result := &schemav1.Parameter{Name: named(p.Name), Type: c.typ(p.Type)}
 			if fails { // who returns an error returns a value when there is none
+				pointer := result.GetType().GetKind() == schemav1.Type_KIND_OPTIONAL
 				result.Type = c.held(p.Type)
+				// The type stays as it is, because an optional type would break the contracts of existing stubs.
+				result.Optional = pointer && result.GetType().GetKind() != schemav1.Type_KIND_OPTIONAL && slices.Contains(in.Signature.NilResults, i)
 			}
 			one.Results = append(one.Results, result)
 		}
@@ -222,7 +226,25 @@ func (c *converter) declared(t *model.Type) *schemav1.Type {
 func (c *converter) fields(fields []model.Field) []*schemav1.Field {
 	var out []*schemav1.Field
 	for _, f := range c.types.Flat(fields) {
-		out = append(out, &schemav1.Field{Name: f.Name, Type: c.typ(f.Type), Optional: f.OmitEmpty, Doc: clean(f.Doc)})
+		out = append(out, &schemav1.Field{Name: f.Name, Type: c.fieldType(f), Optional: f.OmitEmpty, Doc: clean(f.Doc)})
 	}
 	return out
+}
+
+// fieldType describes the type of a field. The JSON option string marks a 64-bit integer that is too large for a JavaScript number, so such a field is an
+// integer of any size.
+func (c *converter) fieldType(f model.Field) *schemav1.Type {
+	options := strings.Split(reflect.StructTag(f.Tag).Get("json"), ",")[1:]
+	if kind := f.Type.Target().Kind; (kind == model.Int64 || kind == model.Uint64) && slices.Contains(options, "string") {
+		return number(schemav1.Type_KIND_INT, 0)
+	}
+	return c.typ(f.Type)
+}
+
+// ResultType returns the type of a result as callers see it: an optional result may be nil.
+func ResultType(r *schemav1.Parameter) *schemav1.Type {
+	if r.GetOptional() {
+		return &schemav1.Type{Kind: schemav1.Type_KIND_OPTIONAL, Element: r.GetType()}
+	}
+	return r.GetType()
 }

@@ -154,7 +154,7 @@ func (f *file) functions() error {
 func (f *file) result(fn *schemav1.Function) string {
 	var out []string
 	for _, r := range fn.GetResults() {
-		out = append(out, f.typ(r.GetType(), held))
+		out = append(out, f.typ(schema.ResultType(r), held))
 	}
 	switch {
 	case fn.GetStream():
@@ -236,7 +236,7 @@ func (f *file) shapes(fn *schemav1.Function) []string {
 	}
 	var gives []string
 	for _, r := range fn.GetResults() {
-		gives = append(gives, or(f.shape(r.GetType()), "null"))
+		gives = append(gives, or(f.shape(schema.ResultType(r)), "null"))
 	}
 	switch {
 	case len(gives) > 1:

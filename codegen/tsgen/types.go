@@ -26,7 +26,7 @@ func (f *file) typ(t *schemav1.Type, at position) string {
 	case schemav1.Type_KIND_BOOL:
 		return "boolean"
 	case schemav1.Type_KIND_INT, schemav1.Type_KIND_UINT:
-		if t.GetBits() > 0 || f.schema.GetLanguage() != schemav1.Language_LANGUAGE_GO {
+		if !f.isBigInt(t) {
 			return "number"
 		}
 		if at == taken {
@@ -160,7 +160,7 @@ func (f *file) shape(t *schemav1.Type) string {
 	case schemav1.Type_KIND_ANY:
 		return "stubs.anything"
 	case schemav1.Type_KIND_INT:
-		if t.GetBits() == 0 && f.schema.GetLanguage() == schemav1.Language_LANGUAGE_GO {
+		if f.isBigInt(t) {
 			return "stubs.bigint"
 		}
 	case schemav1.Type_KIND_BYTES:
@@ -179,7 +179,7 @@ func (f *file) shape(t *schemav1.Type) string {
 			return of("optional", t.GetElement())
 		}
 	case schemav1.Type_KIND_UNION:
-		return "stubs.anything"
+		return f.unionShape(t)
 	case schemav1.Type_KIND_TENSOR:
 		if array := typedArray(t); array != "" {
 			return "stubs.numbers(" + array + ")"
@@ -198,6 +198,20 @@ func (f *file) shape(t *schemav1.Type) string {
 	default:
 	}
 	return ""
+}
+
+// unionShape returns the shape of a union, which names each alternative that needs a conversion.
+func (f *file) unionShape(t *schemav1.Type) string {
+	var shapes []string
+	for _, e := range t.GetElements() {
+		if shape := f.shape(e); shape != "" {
+			shapes = append(shapes, shape)
+		}
+	}
+	if len(shapes) == 0 {
+		return "stubs.anything"
+	}
+	return "stubs.union(" + strings.Join(shapes, ", ") + ")"
 }
 
 func or(text, other string) string {
@@ -237,7 +251,7 @@ func (f *file) writes(t *schemav1.Type) bool {
 		return f.writes(t.GetElement())
 	case schemav1.Type_KIND_MAP:
 		return f.writes(t.GetKey()) || f.writes(t.GetElement())
-	case schemav1.Type_KIND_TUPLE:
+	case schemav1.Type_KIND_TUPLE, schemav1.Type_KIND_UNION:
 		return slices.ContainsFunc(t.GetElements(), f.writes)
 	case schemav1.Type_KIND_DECLARED:
 		d := f.types[t.GetId()]
@@ -449,4 +463,9 @@ func options(given map[string]string, known []option) []string {
 		return nil
 	}
 	return []string{"options: { " + strings.Join(out, ", ") + " }"}
+}
+
+// isBigInt reports whether an integer type is a bigint in TypeScript. Python's int is a number, whatever its size.
+func (f *file) isBigInt(t *schemav1.Type) bool {
+	return t.GetBits() == 0 && f.schema.GetLanguage() != schemav1.Language_LANGUAGE_PYTHON
 }

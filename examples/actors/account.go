@@ -74,7 +74,7 @@ func (e *NotEnoughError) Error() string {
 var _ = mobula.RegisterError[*NotEnoughError]("bank.NotEnoughError")
 
 // Transfer moves an amount between two accounts. It is a task that is given the handles of actors, and calls them from wherever it
-// runs; while it waits for them its CPU is lent to others. A transfer that was interrupted must not run a second time: so no retries.
+// runs; while it waits for them its CPU is released. A transfer that was interrupted must not run a second time: so no retries.
 //
 //mobula:remote max_retries=0
 func Transfer(ctx context.Context, from, to AccountHandle, amount int64) error {

@@ -32,7 +32,7 @@ func run(ctx context.Context, out io.Writer) error {
 	}
 	defer stop()
 	b := &bank{out: out, ann: NewAccountRemote(ctx, "Ann", 100), bob: NewAccountRemote(ctx, "Bob", 50)}
-	for _, chapter := range []func(context.Context) error{b.transfers, b.crowd, b.refusals, b.patience, b.death} {
+	for _, chapter := range []func(context.Context) error{b.transfers, b.crowd, b.refusals, b.cancellation, b.death} {
 		if err := chapter(ctx); err != nil {
 			return err
 		}
@@ -113,8 +113,8 @@ func (b *bank) refusals(ctx context.Context) error {
 	return nil
 }
 
-// patience gives up on tasks that would take for ever: by hand, and by a deadline.
-func (b *bank) patience(ctx context.Context) error {
+// cancellation gives up on tasks that would take for ever: by hand, and by a deadline.
+func (b *bank) cancellation(ctx context.Context) error {
 	order := StandingOrderRemote(ctx, b.ann, b.bob, 1, time.Hour)
 	if err := mobula.Cancel(order); err != nil {
 		return err

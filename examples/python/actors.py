@@ -33,7 +33,7 @@ class Account:
 
 @mobula.remote(max_retries=0)  # one that was interrupted must not run a second time
 def transfer(source: Any, target: Any, amount: int) -> None:
-    """Moves an amount between two accounts; while it waits for them its CPU is lent to others."""
+    """Moves an amount between two accounts; while it waits for them its CPU is released."""
     mobula.get(source.withdraw.remote(amount))
     mobula.get(target.deposit.remote(amount))
 

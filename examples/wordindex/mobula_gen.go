@@ -177,7 +177,7 @@ func _() {
 		Count     int    `json:"count"`
 		Files     int    `json:"files"`
 		Packages  int    `json:"packages"`
-		FirstFile int    `json:"-"`
+		FirstFile int    `json:"-" mobula:"FirstFile"`
 	}
 	var _ index.Entry = EntryHasChanged_RunGoGenerate
 }

@@ -27,13 +27,23 @@ type progress struct {
 // newProgress returns the progress of a job that reads that many bytes.
 func newProgress(out io.Writer, total int64) *progress {
 	p := &progress{out: out, total: total, begun: time.Now()}
-	if f, ok := out.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
-		p.width = 80
-		if width, _, err := term.GetSize(int(f.Fd())); err == nil && width > 0 {
-			p.width = width
+	if f, ok := out.(*os.File); ok {
+		if raw, err := f.SyscallConn(); err == nil {
+			_ = raw.Control(func(fd uintptr) { p.width = terminalWidth(int(fd)) }) // A closed file is not a terminal.
 		}
 	}
 	return p
+}
+
+// terminalWidth returns the number of columns of a terminal, or 0 if the descriptor is not a terminal.
+func terminalWidth(fd int) int {
+	if !term.IsTerminal(fd) {
+		return 0
+	}
+	if width, _, err := term.GetSize(fd); err == nil && width > 0 {
+		return width
+	}
+	return 80
 }
 
 // follow shows the progress of a job until the function that it returns is called.

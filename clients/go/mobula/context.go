@@ -2,6 +2,7 @@ package mobula
 
 import (
 	"context"
+	"slices"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/core"
 )
@@ -14,12 +15,14 @@ type TaskInfo struct {
 	Function string
 	// Attempt counts the runs of this task, from 1.
 	Attempt int
-	// Incarnation counts the lives of the actor, from 1; 0 outside of one.
+	// Incarnation is 1 when the actor first starts, and rises with each restart. It is 0 outside an actor.
 	Incarnation int
 	// Resources are the resources that are assigned, in units; nil for one CPU.
 	Resources map[string]float64
-	// GPUs are the GPUs that are assigned, by index.
+	// GPUs are the GPUs that are assigned, by index in the node's list.
 	GPUs []int
+	// GPUIDs are CUDA's names for those GPUs, numbers or UUIDs. The task's CUDA_VISIBLE_DEVICES lists them.
+	GPUIDs []string
 }
 
 // Task returns what the task that ctx belongs to knows of itself; ok is false outside of a task.
@@ -31,7 +34,7 @@ func Task(ctx context.Context) (info TaskInfo, ok bool) {
 	w := rt.Session.Welcome()
 	info = TaskInfo{
 		TaskID: t.ID.String(), JobID: rt.Session.Job().String(), NodeID: hexID(w.GetNodeId()), Function: t.Func.Name,
-		Attempt: int(t.Attempt), Incarnation: int(t.Incarnation),
+		Attempt: int(t.Attempt), Incarnation: int(t.Incarnation), GPUIDs: slices.Clone(t.GPUIDs),
 	}
 	if !t.Actor.IsZero() {
 		info.ActorID = t.Actor.String()

@@ -1,6 +1,7 @@
 package mobula
 
 import (
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"strings"
@@ -11,18 +12,18 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/session"
 )
 
-// ErrorKind is what happened, as a program branches on it.
+// ErrorKind says what happened. Programs branch on it.
 type ErrorKind uint8
 
 // The kinds of error.
 const (
-	// Internal is a broken promise of the runtime itself: please report it.
+	// Internal is a bug in the runtime itself: please report it.
 	Internal ErrorKind = iota
 	// TaskFailed: the function returned an error or panicked. Unwrap finds the user's error when it is registered.
 	TaskFailed
-	// WorkerCrashed: the process that ran the task ended before the task did.
+	// WorkerCrashed: the process that ran the task exited before the task finished.
 	WorkerCrashed
-	// ActorDied: the actor is dead for good.
+	// ActorDied: the actor is permanently dead.
 	ActorDied
 	// ActorUnavailable: the actor is being restarted.
 	ActorUnavailable
@@ -32,13 +33,13 @@ const (
 	DeadlineExceeded
 	// Unschedulable: no node can ever meet the demand.
 	Unschedulable
-	// QueueFull: a bound on queued work was reached before the caller's context ended.
+	// QueueFull: a limit on queued work was still reached when the caller's context was done.
 	QueueFull
 	// StoreFull: the object store cannot hold the object.
 	StoreFull
-	// ObjectLost: the value is gone and cannot be made again.
+	// ObjectLost: the value is gone and cannot be reconstructed.
 	ObjectLost
-	// NodeLost: the connection to the node ended.
+	// NodeLost: the connection to the node was lost.
 	NodeLost
 	// InvalidArgument: the request is malformed, or asks for something that is refused.
 	InvalidArgument
@@ -62,6 +63,12 @@ const (
 	Unavailable
 	// SessionClosed: the session was closed before the work was done.
 	SessionClosed
+	// OutOfMemory: the node killed the task's process because memory was short.
+	OutOfMemory
+	// RuntimeEnvFailed: the runtime environment is invalid or could not be set up.
+	RuntimeEnvFailed
+	// PlacementGroupRemoved: the placement group of the task or actor was removed.
+	PlacementGroupRemoved
 )
 
 // kinds maps the wire's kinds to this package's.
@@ -89,13 +96,18 @@ var kinds = map[mobulav1.ErrorKind]ErrorKind{
 	mobulav1.ErrorKind_ERROR_KIND_PERMISSION_DENIED:   PermissionDenied,
 	mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE:         Unavailable,
 	mobulav1.ErrorKind_ERROR_KIND_SESSION_CLOSED:      SessionClosed,
+
+	mobulav1.ErrorKind_ERROR_KIND_OUT_OF_MEMORY:           OutOfMemory,
+	mobulav1.ErrorKind_ERROR_KIND_RUNTIME_ENV:             RuntimeEnvFailed,
+	mobulav1.ErrorKind_ERROR_KIND_PLACEMENT_GROUP_REMOVED: PlacementGroupRemoved,
 }
 
 // kindNames are the kinds' names, for String.
 var kindNames = [...]string{
 	"Internal", "TaskFailed", "WorkerCrashed", "ActorDied", "ActorUnavailable", "Cancelled", "DeadlineExceeded", "Unschedulable",
 	"QueueFull", "StoreFull", "ObjectLost", "NodeLost", "InvalidArgument", "NotFound", "AlreadyExists", "StaleStubs", "BadValue",
-	"OutOfDisk", "WorkerStart", "PendingCallsLimit", "PermissionDenied", "Unavailable", "SessionClosed",
+	"OutOfDisk", "WorkerStart", "PendingCallsLimit", "PermissionDenied", "Unavailable", "SessionClosed", "OutOfMemory", "RuntimeEnvFailed",
+	"PlacementGroupRemoved",
 }
 
 // String returns the kind's name.
@@ -135,13 +147,15 @@ func (e Execution) String() string {
 	}
 }
 
-// Error is what every function of this package and every Ref fails with. errors.Is and errors.As look into the error that the function returned,
+// Error is the type of every error of this package and of every Ref. errors.Is and errors.As look into the error that the function returned,
 // and into the error of the task, argument or actor that caused it, as they would within one process: package-level errors such as io.EOF are
 // found, and errors of any type whose fields can be sent. RegisterError and RegisterSentinel are for errors that cross to other programs.
 type Error struct {
 	// Kind is what happened.
 	Kind ErrorKind
-	// Message says it in a sentence.
+	// Reason says why it happened, where the kind leaves that open.
+	Reason ErrorReason
+	// Message describes the error for people. Its words may change.
 	Message string
 	// Execution says whether the work may have happened.
 	Execution Execution
@@ -149,6 +163,10 @@ type Error struct {
 	Function string
 	// TaskID is the task in hexadecimal; empty when there is none.
 	TaskID string
+	// ActorID is the dead or unavailable actor in hexadecimal; empty for other errors.
+	ActorID string
+	// ObjectID is the lost object in hexadecimal; empty for other errors.
+	ObjectID string
 	// Attempt is the attempt that failed, from 1; 0 when it does not apply.
 	Attempt int
 	// PID is the process that failed; 0 when it does not apply.
@@ -161,7 +179,7 @@ type Error struct {
 	Hint string
 
 	cause error
-	value *mobulav1.ErrorValue // as it came; nil for an error of this process
+	value *mobulav1.ErrorValue // as received; nil for an error of this process
 }
 
 // Error returns the message, with function, place, and hint.
@@ -205,12 +223,12 @@ func (e *Error) Format(s fmt.State, verb rune) {
 // Unwrap returns the user's error or the error that caused this one.
 func (e *Error) Unwrap() error { return e.cause }
 
-// public makes an error of the internal packages an *Error.
+// public converts an error of the internal packages to an *Error.
 func public(err error) error {
 	if err == nil {
 		return nil
 	}
-	if _, done := err.(*Error); done { //nolint:errorlint // an error that came may have one inside
+	if _, done := err.(*Error); done { //nolint:errorlint // a received error may wrap another *Error
 		return err
 	}
 	if remote, ok := errors.AsType[*core.Error](err); ok {
@@ -240,21 +258,20 @@ func public(err error) error {
 	return e
 }
 
-// fromValue presents an error value.
+// fromValue converts an error value to an *Error.
 func fromValue(r *core.Error) *Error {
 	v := r.Value
 	e := &Error{
 		Kind: kinds[v.GetKind()], Message: v.GetMessage(), Function: v.GetFunction(), Attempt: int(v.GetAttempt()), PID: int(v.GetPid()),
 		CallSite: v.GetCallSite(), Stack: v.GetStack(), Hint: v.GetHint(), Execution: Execution(v.GetExecution()), value: v,
-	}
-	if len(v.GetTaskId()) > 0 {
-		e.TaskID = fmt.Sprintf("%x", v.GetTaskId())
+		Reason: reasonOf(v.GetReason()), TaskID: hex.EncodeToString(v.GetTaskId()), ActorID: hex.EncodeToString(v.GetActorId()),
+		ObjectID: hex.EncodeToString(v.GetObjectId()),
 	}
 	e.cause = publicCause(r)
 	return e
 }
 
-// publicCause presents what caused an error, and lets errors.Is find the end of a context.
+// publicCause converts the cause of an error, so that errors.Is also finds context.Canceled and context.DeadlineExceeded.
 func publicCause(r *core.Error) error {
 	cause := r.Cause
 	if inner := r.Value.GetCause(); inner != nil {
@@ -280,7 +297,7 @@ func (e *Error) MobulaErrorValue() *mobulav1.ErrorValue {
 	}
 	v := &mobulav1.ErrorValue{
 		Message: core.Clip(e.Message), Execution: mobulav1.Execution(e.Execution), Function: e.Function, Attempt: uint32(max(0, e.Attempt)),
-		Pid: int32(e.PID), CallSite: e.CallSite, Stack: core.Clip(e.Stack), Hint: core.Clip(e.Hint),
+		Pid: int32(e.PID), CallSite: e.CallSite, Stack: core.Clip(e.Stack), Hint: core.Clip(e.Hint), Reason: mobulav1.ErrorReason(e.Reason),
 	}
 	for wire, kind := range kinds {
 		if kind == e.Kind {
@@ -291,7 +308,7 @@ func (e *Error) MobulaErrorValue() *mobulav1.ErrorValue {
 	return v
 }
 
-// localKind is the kind of an error that this process made itself.
+// localKind is the kind of an error that originated in this process.
 func localKind(err error) ErrorKind {
 	switch {
 	case core.IsDeadline(err):
@@ -332,5 +349,5 @@ func RegisterSentinel(name string, err error) struct{} {
 	return struct{}{}
 }
 
-// Public presents an error of the runtime's own packages as an *Error. It is for package stub.
+// Public converts an error of the runtime's own packages to an *Error. It is for package stub.
 func Public(err error) error { return public(err) }

@@ -9,14 +9,14 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/session"
 )
 
-// Handle is an actor, of any class; generated handles embed it. It may be copied, passed to calls and sent inside values. The actor
-// ends when no handle of it is left anywhere. The zero Handle is empty: using it is an error.
+// Handle refers to an actor of any class. Generated handles embed it. It may be copied, passed to calls and sent inside values. The actor stops when no
+// handle of it is left anywhere. The zero Handle is empty, and using it is an error.
 type Handle struct { //nolint:recvcheck // only the codec's decoding needs a pointer
 	actor *session.Actor
 	err   error
 }
 
-// ID returns the actor's id in hexadecimal, or nothing for an empty handle.
+// ID returns the actor's id in hexadecimal, or "" for an empty handle.
 func (h Handle) ID() string {
 	if h.actor == nil {
 		return ""
@@ -24,7 +24,7 @@ func (h Handle) ID() string {
 	return h.actor.ID().String()
 }
 
-// Class returns the actor's class, "import/path.Type", or nothing for an empty handle.
+// Class returns the actor's class, "import/path.Type", or "" for an empty handle.
 func (h Handle) Class() string {
 	if h.actor == nil {
 		return ""
@@ -45,7 +45,7 @@ func (h Handle) WaitReady(ctx context.Context) error {
 	return public(err)
 }
 
-var errNoActor = errors.New("the actor handle is empty: it was not made by a constructor's stub or got from a value")
+var errNoActor = errors.New("the actor handle is empty: it came neither from a constructor's stub nor from a value")
 
 func (h Handle) check() error {
 	switch {
@@ -63,10 +63,10 @@ type Actor interface{ handle() Handle }
 
 func (h Handle) handle() Handle { return h }
 
-// Kill ends an actor at once, for good: calls that wait fail, the outcome of those that run is unknown.
+// Kill kills an actor immediately and permanently. Queued calls fail, and the outcome of running calls is unknown.
 func Kill(a Actor) error { return kill(a, true) }
 
-// KillRestart ends an actor's present life at once; it is made again if it has restarts left.
+// KillRestart kills an actor's current incarnation immediately. The actor is restarted if it has restarts left.
 func KillRestart(a Actor) error { return kill(a, false) }
 
 func kill(a Actor, noRestart bool) error {
@@ -98,5 +98,5 @@ func (h *Handle) MobulaDecodeRef(src codec.RefSource, from codec.Ref) error {
 // HandleOf returns the handle of an actor, or of an error. It is for package stub.
 func HandleOf(a *session.Actor, err error) Handle { return Handle{actor: a, err: err} }
 
-// ActorOf returns what a handle refers to. It is for package stub.
+// ActorOf returns the actor that a handle refers to. It is for package stub.
 func ActorOf(h Handle) (*session.Actor, error) { return h.actor, h.check() }

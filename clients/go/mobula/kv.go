@@ -14,7 +14,7 @@ import (
 type KeyValue struct {
 	Key     string
 	Value   []byte // empty in a listing
-	Version uint64 // counts the writes of the key, from 1
+	Version uint64 // grows with each write of the key
 }
 
 // GetKey returns the entry of a key in the job's namespace; the error is of kind NotFound when there is none. It sees every write that
@@ -93,7 +93,7 @@ func query(ctx context.Context, q *mobulav1.Query) (*mobulav1.Reply, error) {
 }
 
 // Resources returns what the node has and what of it is free, by name: CPUs, GPUs and custom resources in units, memory in bytes. Free amounts
-// can be below zero for a moment: a task that waited for another takes its CPU again at once.
+// can be below zero for a moment: a task that waited for another takes its CPU again at once. ClusterResources covers all nodes.
 func Resources(ctx context.Context) (total, available map[string]float64, err error) {
 	r, err := query(ctx, &mobulav1.Query{Kind: &mobulav1.Query_Resources{Resources: &mobulav1.ResourcesQuery{}}})
 	if err != nil {

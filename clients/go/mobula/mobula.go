@@ -3,6 +3,7 @@ package mobula
 import (
 	"context"
 	"encoding/hex"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -21,9 +22,13 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/core"
+	"github.com/mobula-dev/mobula/clients/go/mobula/internal/gotest"
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/session"
+	"github.com/mobula-dev/mobula/clients/go/mobula/internal/usermetrics"
 	"github.com/mobula-dev/mobula/internal/cause"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/registry"
+	"github.com/mobula-dev/mobula/internal/snapshot"
 	"github.com/mobula-dev/mobula/internal/takeover"
 	"github.com/mobula-dev/mobula/internal/telemetry"
 )
@@ -34,6 +39,7 @@ type InitOption func(*initConfig)
 // initConfig is what the options of Init say.
 type initConfig struct {
 	address    string
+	hasAddress bool
 	namespace  string
 	cpus       float64
 	gpus       *int
@@ -43,6 +49,7 @@ type initConfig struct {
 	spillDir   string
 	spillBytes *uint64
 	workerEnv  map[string]string
+	workingDir string
 	output     io.Writer
 	quiet      bool
 }
@@ -64,8 +71,11 @@ func (c *initConfig) ofNode() []string {
 	return names
 }
 
-// WithAddress connects to the node at the address, as mobula up prints it, in place of starting one. The variable MOBULA_ADDRESS does the same.
-func WithAddress(address string) InitOption { return func(c *initConfig) { c.address = address } }
+// WithAddress connects to a node on this machine instead of starting one. The address is what mobula up prints, the node's directory, the HOST:PORT
+// of a server of its cluster, or "auto" for the only cluster here. "local" starts a node. The default is MOBULA_ADDRESS, or else RAY_ADDRESS.
+func WithAddress(address string) InitOption {
+	return func(c *initConfig) { c.address, c.hasAddress = address, true }
+}
 
 // WithNamespace is where names of actors and keys count; default a namespace of the job's own.
 func WithNamespace(namespace string) InitOption {
@@ -105,11 +115,27 @@ func WithSpillBytes(n uint64) InitOption { return func(c *initConfig) { c.spillB
 // WithWorkerEnv sets a variable in the environment of the job's workers.
 func WithWorkerEnv(name, value string) InitOption {
 	return func(c *initConfig) {
-		if c.workerEnv == nil {
-			c.workerEnv = make(map[string]string)
-		}
 		c.workerEnv[name] = value
 	}
+}
+
+// WithWorkingDir copies a directory when the session opens, and makes the copy the working directory of the job's workers on every node. Entries named
+// .git are left out, and the rest may have up to 512 MiB. Jobs with equal directories share the copy, so tasks should not write to it. Without this option,
+// workers start in the driver's working directory if their machine has it.
+func WithWorkingDir(dir string) InitOption { return func(c *initConfig) { c.workingDir = dir } }
+
+// sendWorkingDir copies the job's working directory, if it has one, into the directory of its node, and names the copy in h.
+func (c *initConfig) sendWorkingDir(h *mobulav1.Hello, nodeDir string) error {
+	if c.workingDir == "" {
+		return nil
+	}
+	path, err := snapshot.Take(c.workingDir, nodeDir)
+	if err != nil {
+		return &Error{Kind: RuntimeEnvFailed, Message: fmt.Sprintf("copy the working directory %s: %v", c.workingDir, err), cause: err}
+	}
+	text, err := json.Marshal(map[string]string{"working_dir": "file://" + path})
+	h.WorkerEnv["MOBULA_RUNTIME_ENV"] = string(text)
+	return err
 }
 
 // WithOutput writes what workers print, and the runtime's warnings, to w; default standard error. Nil drops them.
@@ -132,13 +158,14 @@ func Init(ctx context.Context, options ...InitOption) (_ context.Context, stop f
 			"without remote functions of its own, call mobula.Takeover first thing in main")
 		Takeover()
 	}
-	c := initConfig{address: os.Getenv("MOBULA_ADDRESS"), output: os.Stderr}
+	c := initConfig{output: os.Stderr, workerEnv: make(map[string]string)}
 	for _, o := range options {
 		o(&c)
 	}
 	if rt := core.Default(); rt != nil && rt.Worker != nil {
 		return ctx, func() {}, public(errors.New("this process is a worker, which has a session: use the context that the task was given, or any other"))
 	}
+	c.address = chooseAddress(ctx, &c)
 	if unused := c.ofNode(); c.address != "" && len(unused) > 0 && !c.quiet {
 		core.Warn(fmt.Sprintf("%s is for a node that Init starts; this program uses the one at %s, which has what mobula up was told", strings.Join(unused, ", "), c.address))
 	}
@@ -150,6 +177,7 @@ func Init(ctx context.Context, options ...InitOption) (_ context.Context, stop f
 		background.Go(lateInits)
 		defer background.Wait()
 	}
+	reportRaces := gotest.WatchRaces(c.workerEnv)
 	rt, closeNode, err := connect(ctx, &c)
 	if err != nil {
 		return ctx, func() {}, public(err)
@@ -159,6 +187,8 @@ func Init(ctx context.Context, options ...InitOption) (_ context.Context, stop f
 	stop = func() {
 		once.Do(func() {
 			core.Leave(rt)
+			rt.Metrics.Close()
+			defer reportRaces()
 			end, cancel := context.WithTimeout(context.Background(), closeTimeout)
 			defer cancel()
 			if err := errors.Join(rt.Session.Close(end), closeNode(end), rt.Tracer.Close(end)); err != nil && !c.quiet {
@@ -188,7 +218,7 @@ func connect(ctx context.Context, c *initConfig) (*core.Runtime, func(context.Co
 	var s *session.Session
 	closeNode := func(context.Context) error { return nil }
 	if c.address != "" {
-		s, err = dial(ctx, c.address, cfg)
+		s, err = dial(ctx, c, cfg)
 	} else {
 		s, closeNode, err = embed(ctx, c, cfg)
 	}
@@ -201,7 +231,7 @@ func connect(ctx context.Context, c *initConfig) (*core.Runtime, func(context.Co
 	if err != nil && !c.quiet {
 		core.Warn("tracing is off: " + err.Error())
 	}
-	rt := &core.Runtime{Session: s, Tracer: tracer, AnyRef: anyRef}
+	rt := &core.Runtime{Session: s, Tracer: tracer, Metrics: usermetrics.Open(s.Welcome().GetAddress(), ""), AnyRef: anyRef}
 	s.SetOwner(rt)
 	if p == nil {
 		return rt, closeNode, nil
@@ -227,9 +257,6 @@ func hello(c *initConfig) *mobulav1.Hello {
 		if !strings.HasPrefix(name, "OTEL_") {
 			continue
 		}
-		if h.WorkerEnv == nil {
-			h.WorkerEnv = make(map[string]string)
-		}
 		if _, given := h.WorkerEnv[name]; !given {
 			h.WorkerEnv[name] = value
 		}
@@ -238,8 +265,16 @@ func hello(c *initConfig) *mobulav1.Hello {
 }
 
 // dial opens a session with the node at an address.
-func dial(ctx context.Context, address string, cfg session.Config) (*session.Session, error) {
+func dial(ctx context.Context, c *initConfig, cfg session.Config) (*session.Session, error) {
+	address := c.address
 	socket := strings.TrimPrefix(address, "unix:")
+	if registry.NeedsLookup(address) {
+		node, err := registry.Find(ctx, address)
+		if err != nil {
+			return nil, err
+		}
+		socket = node.Dir
+	}
 	info, err := os.Stat(socket)
 	if err != nil {
 		return nil, noNode(address, err)
@@ -253,6 +288,9 @@ func dial(ctx context.Context, address string, cfg session.Config) (*session.Ses
 	}
 	if cfg.Hello.Secret, err = hex.DecodeString(strings.TrimSpace(string(b))); err != nil {
 		return nil, fmt.Errorf("connect to the node at %s: read its token: %w", address, err)
+	}
+	if err := c.sendWorkingDir(cfg.Hello, filepath.Dir(socket)); err != nil {
+		return nil, err
 	}
 	s, err := session.Dial(ctx, socket, cfg)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED) {

@@ -9,22 +9,25 @@ import (
 	"os"
 	"time"
 
+	"github.com/mobula-dev/mobula/agent"
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/session"
-	"github.com/mobula-dev/mobula/head"
 	"github.com/mobula-dev/mobula/internal/takeover"
 )
 
 // embed starts a node of this program's own executable, and opens a session on the descriptor between the two.
 func embed(ctx context.Context, c *initConfig, cfg session.Config) (*session.Session, func(context.Context) error, error) {
-	node, err := head.Spawn(ctx, head.Config{
+	node, err := agent.Spawn(ctx, agent.Config{
 		CPUs: c.cpus, GPUs: c.gpus, Memory: c.memory, Resources: c.resources, StoreBytes: c.storeBytes, SpillDir: c.spillDir, SpillBytes: c.spillBytes, Build: Version(),
-		LastWords: !c.quiet && c.output == io.Writer(os.Stderr),
+		FinalOutput: !c.quiet && c.output == io.Writer(os.Stderr),
 	}, false)
 	if err != nil {
 		return nil, nil, err
 	}
 	cfg.Hello.OwnsNode = true
-	s, err := sessionOn(ctx, node.Conn(), cfg)
+	var s *session.Session
+	if err = c.sendWorkingDir(cfg.Hello, node.Dir()); err == nil {
+		s, err = sessionOn(ctx, node.Conn(), cfg)
+	}
 	if err != nil {
 		end, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
@@ -34,4 +37,4 @@ func embed(ctx context.Context, c *initConfig, cfg session.Config) (*session.Ses
 }
 
 // runNode is the embedded node: it serves its driver and ends with it.
-func runNode(child *takeover.Child) error { return head.ServeEmbedded(child, head.Config{}) }
+func runNode(child *takeover.Child) error { return agent.ServeEmbedded(child, agent.Config{}) }

@@ -9,10 +9,10 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/core"
 )
 
-// Option changes how a call runs or how an actor is made. An option that the runtime cannot honour makes the call fail; none is ignored.
+// Option changes how a call runs or how an actor is created. If the runtime cannot honour an option, the call fails. No option is ignored.
 type Option = core.Option
 
-// unitsPerOne is the fixed-point scale of resources: 0.0001 is the least fraction.
+// unitsPerOne is the fixed-point scale of resources: 0.0001 is the smallest fraction.
 const unitsPerOne = 10_000
 
 // maxUnits bounds a quantity, so that sums cannot overflow.
@@ -30,7 +30,7 @@ func units(name string, q float64) (int64, error) {
 	return int64(u), nil
 }
 
-// quantity makes an option of a quantity.
+// quantity returns an option that sets a quantity.
 func quantity(name string, q float64, set func(*mobulav1.Options, int64)) Option {
 	return Option{Apply: func(o *mobulav1.Options) error {
 		u, err := units(name, q)
@@ -42,12 +42,12 @@ func quantity(name string, q float64, set func(*mobulav1.Options, int64)) Option
 	}}
 }
 
-// plain makes an option that cannot be wrong by itself.
+// plain returns an option that needs no validation.
 func plain(set func(*mobulav1.Options)) Option {
 	return Option{Apply: func(o *mobulav1.Options) error { set(o); return nil }}
 }
 
-// count makes an option of a count, of which -1 is without limit.
+// count returns an option that sets a count, where -1 means no limit.
 func count(name string, n int, set func(*mobulav1.Options, int32)) Option {
 	return Option{Apply: func(o *mobulav1.Options) error {
 		if n < -1 || n > math.MaxInt32 {
@@ -58,17 +58,17 @@ func count(name string, n int, set func(*mobulav1.Options, int32)) Option {
 	}}
 }
 
-// CPU asks for that many CPUs; fractions down to 0.0001. Default 1 for a task; an actor needs 1 to be placed and 0 while it lives, unless given.
+// CPU requests that many CPUs, in fractions down to 0.0001. The default for a task is 1. By default an actor needs 1 to be placed and 0 while it lives.
 func CPU(n float64) Option {
 	return quantity("CPU", n, func(o *mobulav1.Options, u int64) { o.NumCpus = &u })
 }
 
-// GPU asks for that many GPUs; a fraction only below one. Default 0. Work with a GPU has a process of its own.
+// GPU requests that many GPUs; only an amount below one may be a fraction. The default is 0. A task or actor with a GPU gets its own process.
 func GPU(n float64) Option {
 	return quantity("GPU", n, func(o *mobulav1.Options, u int64) { o.NumGpus = &u })
 }
 
-// Memory asks for that many bytes of memory, for scheduling: it is not enforced.
+// Memory requests that many bytes of memory. The amount is used for scheduling, and is not enforced.
 func Memory(bytes int64) Option {
 	return Option{Apply: func(o *mobulav1.Options) error {
 		if bytes < 0 {
@@ -79,7 +79,7 @@ func Memory(bytes int64) Option {
 	}}
 }
 
-// Resource asks for units of a custom resource.
+// Resource requests units of a custom resource.
 func Resource(name string, n float64) Option {
 	return Option{Apply: func(o *mobulav1.Options) error {
 		if name == "" || name == "CPU" || name == "GPU" || name == "memory" {
@@ -97,32 +97,32 @@ func Resource(name string, n float64) Option {
 	}}
 }
 
-// MaxRetries is how often a task runs again after failures of the system; default 3, -1 without limit. With 0 it runs at most once.
+// MaxRetries is how often a task is retried after system failures. The default is 3, and -1 means no limit. With 0 the task runs at most once.
 func MaxRetries(n int) Option {
 	return count("MaxRetries", n, func(o *mobulav1.Options, n int32) { o.MaxRetries = &n })
 }
 
-// RetryErrors lets errors of the function itself use retries too: any, or those registered under the names.
+// RetryErrors also retries a task when the function itself returns an error: any error, or only those registered under the given names.
 func RetryErrors(names ...string) Option {
 	return plain(func(o *mobulav1.Options) { o.RetryExceptions, o.RetryExceptionNames = true, names })
 }
 
-// MaxRestarts is how often an actor is made again after its process died; default 0, -1 without limit. Its state is not kept.
+// MaxRestarts is how often an actor is restarted after its process dies. The default is 0, and -1 means no limit. The actor's state is not kept.
 func MaxRestarts(n int) Option {
 	return count("MaxRestarts", n, func(o *mobulav1.Options, n int32) { o.MaxRestarts = &n })
 }
 
-// MaxTaskRetries is how often a method's call runs again after its actor's process died; default 0: at most once. -1 without limit.
+// MaxTaskRetries is how often a method call is retried after its actor's process dies. The default is 0, so the call runs at most once. -1 means no limit.
 func MaxTaskRetries(n int) Option {
 	return count("MaxTaskRetries", n, func(o *mobulav1.Options, n int32) { o.MaxTaskRetries = &n })
 }
 
-// MaxPendingCalls bounds the calls that wait for an actor or run on it; a call beyond it fails. Default -1, without limit.
+// MaxPendingCalls limits the calls that are queued for an actor or running on it. A call beyond the limit fails. The default is -1, which means no limit.
 func MaxPendingCalls(n int) Option {
 	return count("MaxPendingCalls", n, func(o *mobulav1.Options, n int32) { o.MaxPendingCalls = &n })
 }
 
-// MaxConcurrency is how many calls an actor runs at the same time; default 1. Above one the order in which they run is not kept.
+// MaxConcurrency is how many calls an actor runs at the same time. The default is 1. Above one, calls may run out of order.
 func MaxConcurrency(n int) Option {
 	return Option{Apply: func(o *mobulav1.Options) error {
 		if n < 1 || n > math.MaxInt32 {
@@ -133,7 +133,7 @@ func MaxConcurrency(n int) Option {
 	}}
 }
 
-// Backpressure lets a function whose result is a stream be at most so many items ahead of its reader; it then waits. By default the job's room bounds it.
+// Backpressure limits how many items a streaming function may be ahead of its reader before it waits. By default only the job's room for items limits it.
 func Backpressure(items int) Option {
 	return Option{Apply: func(o *mobulav1.Options) error {
 		if items < 1 || items > math.MaxInt32 {
@@ -144,7 +144,7 @@ func Backpressure(items int) Option {
 	}}
 }
 
-// Name gives an actor a name by which others find it, unique in its namespace while it lives, or a task a label for people.
+// Name names an actor, so that other code can find it. The name is unique in its namespace while the actor lives. For a task, the name is only a label.
 func Name(name string) Option {
 	return Option{Apply: func(o *mobulav1.Options) error {
 		if name == "" {
@@ -155,7 +155,7 @@ func Name(name string) Option {
 	}}
 }
 
-// Namespace is where an actor's name counts; default the job's.
+// Namespace is the namespace of an actor's name. The default is the job's namespace.
 func Namespace(namespace string) Option {
 	return plain(func(o *mobulav1.Options) { o.Namespace = namespace })
 }
@@ -168,12 +168,12 @@ func Detached() Option {
 	return plain(func(o *mobulav1.Options) { o.Lifetime = mobulav1.Lifetime_LIFETIME_DETACHED })
 }
 
-// IsolateProcess runs a task or an actor in a process that runs nothing else meanwhile.
+// IsolateProcess runs a task or an actor in a process that runs nothing else at the same time.
 func IsolateProcess() Option {
 	return plain(func(o *mobulav1.Options) { o.Isolation = mobulav1.Isolation_ISOLATION_PROCESS })
 }
 
-// Env sets a variable in the environment of the process; tasks with different environments do not share one.
+// Env sets a variable in the environment of the process. Tasks with different environments do not share a process.
 func Env(name, value string) Option {
 	return plain(func(o *mobulav1.Options) {
 		if o.Env == nil {

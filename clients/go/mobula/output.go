@@ -11,13 +11,13 @@ import (
 	"github.com/mobula-dev/mobula/internal/wire"
 )
 
-// noticesMax is how many notices may wait for an output that takes nothing; more are dropped and counted.
+// noticesMax is how many notices may be queued for a blocked output. Further notices are dropped and counted.
 const noticesMax = 256
 
-// outputPatience is how long the program waits for its output to take what workers have printed, when it could end before it is seen.
-const outputPatience = 2 * time.Second
+// outputTimeout is how long the program waits for worker output to be written, at points where the program may exit next.
+const outputTimeout = 2 * time.Second
 
-// printer writes notices from a goroutine of its own, which ends with the session: an output that is stuck stops nobody.
+// printer writes notices from its own goroutine, so that a blocked output stops nothing else. The goroutine exits when the session closes.
 type printer struct {
 	output  io.Writer
 	waiting chan printed
@@ -25,7 +25,7 @@ type printer struct {
 	ended   chan struct{} // closed when the last notice was written
 }
 
-// printed is a notice, or somebody who waits until those before it were written.
+// printed is a queue entry: a notice, or a caller that waits until the earlier notices are written.
 type printed struct {
 	notice *mobulav1.Notice
 	seen   chan struct{}
@@ -35,7 +35,7 @@ func newPrinter(output io.Writer) *printer {
 	return &printer{output: output, waiting: make(chan printed, noticesMax), ended: make(chan struct{})}
 }
 
-// notice takes a notice from the reading goroutine.
+// notice queues a notice. The session's reading goroutine calls it.
 func (p *printer) notice(n *mobulav1.Notice) {
 	select {
 	case p.waiting <- printed{notice: n}:
@@ -60,7 +60,7 @@ func (p *printer) run(done <-chan struct{}) {
 	}
 }
 
-// write writes one notice. It is the program's own output: there is nowhere to say that it failed.
+// write writes one notice. It ignores errors, because the output is the only place to report them.
 func (p *printer) write(x printed) {
 	if x.notice == nil {
 		close(x.seen)
@@ -72,10 +72,10 @@ func (p *printer) write(x printed) {
 	}
 }
 
-// catchUp returns when what has come until now was written, or the output has had its time.
+// catchUp waits until all queued notices are written, for at most outputTimeout.
 func (p *printer) catchUp() {
 	x := printed{seen: make(chan struct{})}
-	late := time.NewTimer(outputPatience)
+	late := time.NewTimer(outputTimeout)
 	defer late.Stop()
 	select {
 	case p.waiting <- x:
@@ -91,9 +91,9 @@ func (p *printer) catchUp() {
 	}
 }
 
-// finish returns when the goroutine has ended, or the output has had its time.
+// finish waits until the goroutine has exited, for at most outputTimeout.
 func (p *printer) finish() {
-	late := time.NewTimer(outputPatience)
+	late := time.NewTimer(outputTimeout)
 	defer late.Stop()
 	select {
 	case <-p.ended:

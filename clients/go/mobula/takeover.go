@@ -10,7 +10,9 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/core"
+	"github.com/mobula-dev/mobula/clients/go/mobula/internal/gotest"
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/session"
+	"github.com/mobula-dev/mobula/clients/go/mobula/internal/usermetrics"
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/worker"
 	"github.com/mobula-dev/mobula/internal/takeover"
 	"github.com/mobula-dev/mobula/internal/telemetry"
@@ -22,9 +24,14 @@ const selfPath = "/proc/self/exe"
 // Takeover turns the process into a worker or a node when it was started as one, and then never returns. Generated code calls it from an
 // init function of package main, after all registrations and before main; a program without generated code calls it first thing in main.
 func Takeover() {
-	if os.Getenv(takeover.EnvRole) != "" && testsFollow() {
+	if os.Getenv(takeover.EnvRole) != "" && (testsFollow() || gotest.PostponeForCoverage(takeOver)) {
 		return
 	}
+	takeOver()
+}
+
+// takeOver runs the role that the process was started for, and exits. It returns only if the process has no role.
+func takeOver() {
 	child, ok, err := takeover.Take()
 	if err != nil {
 		takeover.Exit(err)
@@ -45,7 +52,7 @@ func Takeover() {
 		fmt.Fprintln(os.Stderr, "mobula:", err)
 		code = 1
 	}
-	if child.Kind == takeover.KindWorker {
+	if child.Kind == takeover.KindWorker && !gotest.Covered() {
 		takeover.EndGroup(code) // what user code has started ends too
 	}
 	os.Exit(code) //nolint:forbidigo // in a role there is no main to return to: it is the user's, and must not run
@@ -85,6 +92,7 @@ func runWorker(child *takeover.Child) error {
 		core.Warn("tracing is off: " + err.Error())
 	}
 	w := worker.New()
+	var metrics *usermetrics.Report
 	s, err := session.Open(ctx, child.Conn(), session.Config{
 		Hello: &mobulav1.Hello{
 			Build: Version(), Role: mobulav1.Role_ROLE_WORKER, Secret: child.Secret[:], Language: mobulav1.Language_LANGUAGE_GO,
@@ -92,7 +100,8 @@ func runWorker(child *takeover.Child) error {
 		},
 		Worker: w,
 		Opened: func(s *session.Session) {
-			rt := &core.Runtime{Session: s, Tracer: tracer, Worker: w, AnyRef: anyRef}
+			metrics = usermetrics.Open(s.Welcome().GetAddress(), child.Worker.String())
+			rt := &core.Runtime{Session: s, Tracer: tracer, Worker: w, Metrics: metrics, AnyRef: anyRef}
 			s.SetOwner(rt)
 			w.Attach(rt)
 			core.Enter(rt)
@@ -105,6 +114,7 @@ func runWorker(child *takeover.Child) error {
 	case <-s.Done():
 	case <-w.Exiting():
 	}
+	metrics.Close()
 	end, cancel := context.WithTimeout(ctx, closeTimeout)
 	defer cancel()
 	return tracer.Close(end)

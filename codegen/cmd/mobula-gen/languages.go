@@ -17,21 +17,21 @@ import (
 	"github.com/mobula-dev/mobula/internal/contract"
 )
 
-// targets are what is written beside the Go stubs; empty for nothing.
+// targets are the outputs in addition to the Go stubs. An empty field means that the output is not written.
 type targets struct {
 	// golang, python and typescript are directories, and schema is a file.
 	golang, python, typescript, schema string
 }
 
-// described is a schema with where its parts are in the source.
+// described is a schema with the source positions of its parts.
 type described struct {
 	*schemav1.Schema
-	// file is that of the schema, or the directory of the package.
+	// file is the schema's file, or the package's directory.
 	file   string
 	places map[string]token.Position
 }
 
-// plan returns the files to change for other languages, and what stands in the way.
+// plan returns the files to change for other languages, and the problems that prevent it.
 func (t targets) plan(dir string, packages []*parse.Package, files []string) ([]change, []parse.Problem) {
 	if t == (targets{}) {
 		return nil, nil
@@ -49,7 +49,7 @@ func (t targets) plan(dir string, packages []*parse.Package, files []string) ([]
 	all, problems := describe(root, packages, files)
 	var out []generated
 	for _, d := range all {
-		if t.golang != "" && d.GetLanguage() != schemav1.Language_LANGUAGE_GO { // whose stubs are beside the source
+		if t.golang != "" && d.GetLanguage() != schemav1.Language_LANGUAGE_GO { // the stubs of Go code are next to its source
 			file, err := goStubs(d.Schema)
 			if err != nil {
 				problems = append(problems, d.problem(root, err))
@@ -90,8 +90,8 @@ func (t targets) plan(dir string, packages []*parse.Package, files []string) ([]
 	return changes, append(problems, more...)
 }
 
-// goStubs returns the Go package for a module of another language. The file has the name of its package: those that are called mobula_gen.go belong to annotated
-// code.
+// goStubs returns the Go package for a module of another language. The file is named after its package, because the name mobula_gen.go is reserved for
+// annotated code.
 func goStubs(s *schemav1.Schema) (generated, error) {
 	m, err := schema.Model(s)
 	if err != nil {
@@ -101,7 +101,7 @@ func goStubs(s *schemav1.Schema) (generated, error) {
 	if s.GetLanguage() == schemav1.Language_LANGUAGE_TYPESCRIPT {
 		language = "TypeScript"
 	}
-	content, err := gogen.Foreign(m, language, s.GetModule(), gogen.Config{Header: parse.Header, Contract: contract.Of(schema.Lift(s))})
+	content, err := gogen.CrossLanguage(m, language, s.GetModule(), gogen.Config{Header: parse.Header, Contract: contract.Of(schema.Lift(s))})
 	return generated{filepath.Join(m.Name, m.Name+".go"), content}, err
 }
 
@@ -140,7 +140,7 @@ func describe(root string, packages []*parse.Package, files []string) ([]describ
 		name := moduleName(d.GetName())
 		if had, taken := seen[name]; taken {
 			problems = append(problems, parse.Problem{
-				Path: parse.Relative(root, d.file), Code: parse.NoForeignName, What: fmt.Sprintf("%s and %s are both called %s", had, d.GetModule(), name),
+				Path: parse.Relative(root, d.file), Code: parse.NoCrossLanguageName, What: fmt.Sprintf("%s and %s are both called %s", had, d.GetModule(), name),
 				Why: "what is generated for them would have one name", Fix: "rename one of them, or generate them into two directories",
 			})
 		}
@@ -149,11 +149,11 @@ func describe(root string, packages []*parse.Package, files []string) ([]describ
 	return out, problems
 }
 
-// problem presents an error of a generator.
+// problem converts an error of a generator to a problem.
 func (d described) problem(root string, err error) parse.Problem {
 	p := parse.Problem{Path: parse.Relative(root, d.file), Code: parse.GeneratorBroken, What: "a package cannot be written", Why: err.Error(), Fix: "report it"}
 	if name, ok := errors.AsType[*schema.NameError](err); ok {
-		p.Code, p.What, p.Why, p.Fix = parse.NoForeignName, name.What, name.Why, name.Fix
+		p.Code, p.What, p.Why, p.Fix = parse.NoCrossLanguageName, name.What, name.Why, name.Fix
 		if at, ok := d.places[name.ID]; ok {
 			p.Path, p.Line, p.Column = parse.Relative(root, at.Filename), at.Line, at.Column
 		}
@@ -161,7 +161,7 @@ func (d described) problem(root string, err error) parse.Problem {
 	return p
 }
 
-// differences returns the changes that make files what they should be.
+// differences returns the changes that bring the files up to date.
 func differences(root string, files []generated) ([]change, []parse.Problem) {
 	var changes []change
 	var problems []parse.Problem
@@ -177,7 +177,7 @@ func differences(root string, files []generated) ([]change, []parse.Problem) {
 	return changes, problems
 }
 
-// printSchema prints what can be called, and returns the exit code.
+// printSchema prints the schema and returns the exit code.
 func (s session) printSchema(c command, packages []*parse.Package) int {
 	root, err := filepath.Abs(s.dir)
 	if err != nil {

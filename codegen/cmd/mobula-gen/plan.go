@@ -14,13 +14,13 @@ import (
 	"github.com/mobula-dev/mobula/codegen/schema"
 )
 
-// change is one file that is not what it should be.
+// change is one file that is out of date.
 type change struct {
 	// Path is relative to the working directory where that is shorter.
 	Path string `json:"path"`
 	// Kind is create, update or remove.
 	Kind string `json:"change"`
-	// Diff is a unified diff from what the file is to what it should be.
+	// Diff is a unified diff from the file's current content to its new content.
 	Diff string `json:"diff"`
 
 	file    string // absolute
@@ -29,7 +29,7 @@ type change struct {
 	content []byte // nil to remove
 }
 
-// plan returns the files to change, and what stands in the way.
+// plan returns the files to change, and the problems that prevent it.
 func plan(dir string, packages []*parse.Package) ([]change, []parse.Problem) {
 	changes, problems := []change{}, []parse.Problem(nil)
 	root, err := filepath.Abs(dir)
@@ -59,7 +59,7 @@ func plan(dir string, packages []*parse.Package) ([]change, []parse.Problem) {
 	return changes, problems
 }
 
-// generated is a file as it should be: absent if content is nil.
+// generated is the desired state of a file. If content is nil, the file must not exist.
 type generated struct {
 	file    string
 	content []byte
@@ -87,7 +87,7 @@ func generate(p *parse.Package) ([]generated, error) {
 		}
 		out = append(out, generated{at(t.File), content})
 	}
-	for _, name := range parse.GeneratedIn(p.Dir) { // by earlier runs, and earlier versions
+	for _, name := range parse.GeneratedIn(p.Dir) { // written by earlier runs, including those of earlier versions
 		if name == parse.StubFile && p.Model == nil && parse.Annotated(p.Dir) {
 			continue // the stubs of another platform, or of other tags
 		}
@@ -98,7 +98,7 @@ func generate(p *parse.Package) ([]generated, error) {
 	return out, nil
 }
 
-// compare returns the change that makes a file what it should be; nil if it is.
+// compare returns the change that brings a file up to date, or nil if it is up to date.
 func compare(root string, g generated) (*change, *parse.Problem) {
 	path := parse.Relative(root, g.file)
 	old, err := os.ReadFile(g.file)
@@ -106,13 +106,13 @@ func compare(root string, g generated) (*change, *parse.Problem) {
 	if err != nil && !missing {
 		return nil, fileFailed(path, "the file cannot be read", err)
 	}
-	foreign := !missing && !ours(g.file, old)
+	usersFile := !missing && !ours(g.file, old)
 	switch {
-	case missing && g.content == nil, foreign && g.content == nil, !missing && g.content != nil && bytes.Equal(old, g.content):
+	case missing && g.content == nil, usersFile && g.content == nil, !missing && g.content != nil && bytes.Equal(old, g.content):
 		return nil, nil
-	case foreign:
+	case usersFile:
 		return nil, &parse.Problem{
-			Path: path, Code: parse.ForeignFile, What: "the file has the name of a generated one",
+			Path: path, Code: parse.FileNameTaken, What: "the file has the name of a generated one",
 			Why: "it does not begin with the header of mobula-gen, which never touches such files", Fix: "rename it",
 		}
 	}
@@ -138,7 +138,7 @@ func ours(path string, content []byte) bool {
 	}
 }
 
-// apply makes the changes. It goes on after a failure: each file is right or as it was.
+// apply makes the changes, and continues after a failure. Each file is either fully updated or unchanged.
 func apply(changes []change) []parse.Problem {
 	var problems []parse.Problem
 	for _, c := range changes {
@@ -155,14 +155,13 @@ func apply(changes []change) []parse.Problem {
 	return problems
 }
 
-// sourceMode is the mode of what is written: source that everybody may read.
+// sourceMode is the mode of generated files: source that everybody may read.
 const sourceMode = 0o644
 
-// folderMode is the mode of a directory for it.
+// folderMode is the mode of their directories.
 const folderMode = 0o755
 
-// write replaces a file, so that nobody ever sees a part of it. The temporary file's name begins with a dot: the go command
-// does not take it for source.
+// write replaces a file atomically. The temporary file's name begins with a dot, so that the go command ignores it.
 func write(path string, content []byte) (err error) {
 	if err := os.MkdirAll(filepath.Dir(path), folderMode); err != nil {
 		return fmt.Errorf("make the directory: %w", err)
@@ -189,7 +188,7 @@ func write(path string, content []byte) (err error) {
 	return nil
 }
 
-// fileFailed is the problem of a file that the system refuses.
+// fileFailed is the problem of a failed file operation.
 func fileFailed(path, what string, err error) *parse.Problem {
 	return &parse.Problem{Path: path, Code: parse.FileFailed, What: what, Why: err.Error(), Fix: "correct that and run mobula-gen again"}
 }

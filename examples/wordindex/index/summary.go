@@ -32,7 +32,7 @@ type Entry struct {
 	Files    int `json:"files"`
 	Packages int `json:"packages"`
 	// FirstFile is the number of the first file in which it occurs.
-	FirstFile int `json:"-"`
+	FirstFile int `json:"-" mobula:"FirstFile"`
 }
 
 // Summarise returns the summary of an index, with the top entries in each list. packageOf has the number of each file's package; the

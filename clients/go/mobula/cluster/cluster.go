@@ -21,14 +21,14 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mobula-dev/mobula/agent"
+	"github.com/mobula-dev/mobula/agent/cluster"
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/head"
-	"github.com/mobula-dev/mobula/head/cluster"
 )
 
 //nolint:gochecknoinits // A node is this program, taken over before main. Only programs that import this package shall carry the code.
-func init() { head.EmbedClusters(cluster.Open) }
+func init() { agent.EmbedClusters(cluster.Open) }
 
 // Node is what a node has.
 type Node struct {
@@ -48,13 +48,13 @@ type Node struct {
 // Member is a node that runs.
 type Member struct {
 	cluster *Cluster
-	process *head.Spawned
+	process *agent.Spawned
 }
 
 // Cluster is nodes of which the first is the head. Its methods are for one goroutine.
 type Cluster struct {
 	members []*Member
-	join    *head.Join
+	join    *agent.Join
 }
 
 const (
@@ -79,7 +79,7 @@ func Start(ctx context.Context, nodes ...Node) (*Cluster, error) {
 
 // Add starts one more node.
 func (c *Cluster) Add(ctx context.Context, n Node) (*Member, error) {
-	cfg := head.Config{
+	cfg := agent.Config{
 		CPUs: n.CPUs, GPUs: &n.GPUs, Memory: n.Memory, StoreBytes: n.StoreBytes, Resources: maps.Clone(n.Resources), Labels: maps.Clone(n.Labels), Build: mobula.Version(),
 		Listen: "127.0.0.1", Join: c.join,
 	}
@@ -89,27 +89,27 @@ func (c *Cluster) Add(ctx context.Context, n Node) (*Member, error) {
 	if cfg.StoreBytes == 0 {
 		cfg.StoreBytes = storeBytes
 	}
-	p, err := head.Spawn(ctx, cfg, true)
+	p, err := agent.Spawn(ctx, cfg, true)
 	if err != nil {
 		return nil, err
 	}
 	m := &Member{cluster: c, process: p}
 	c.members = append(c.members, m)
 	if c.join == nil {
-		if c.join, err = invitation(ctx, p.Dir()); err != nil {
+		if c.join, err = joinInfo(ctx, p.Dir()); err != nil {
 			return nil, errors.Join(fmt.Errorf("ask the head how others join it: %w", err), m.Stop())
 		}
 	}
 	return m, nil
 }
 
-// invitation returns what other nodes need to join that of a directory.
-func invitation(ctx context.Context, dir string) (*head.Join, error) {
+// joinInfo returns the address and the token with which other nodes join the node that runs in dir.
+func joinInfo(ctx context.Context, dir string) (*agent.Join, error) {
 	token, err := os.ReadFile(filepath.Join(dir, "join-token"))
 	if err != nil {
 		return nil, err
 	}
-	client, err := head.Dial(ctx, dir)
+	client, err := agent.Dial(ctx, dir)
 	if err != nil {
 		return nil, err
 	}
@@ -117,7 +117,7 @@ func invitation(ctx context.Context, dir string) (*head.Join, error) {
 	if err := errors.Join(err, client.Close()); err != nil {
 		return nil, err
 	}
-	return &head.Join{Address: nodes.GetNodes()[0].GetRecord().GetAddress(), Token: strings.TrimSpace(string(token))}, nil
+	return &agent.Join{Address: nodes.GetNodes()[0].GetRecord().GetAddress(), Token: strings.TrimSpace(string(token))}, nil
 }
 
 // Address returns that of the head, for mobula.WithAddress; empty when no node runs.

@@ -9,7 +9,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/mobula-dev/mobula/serve/proxy"
+	"github.com/mobula-dev/mobula/internal/serve/proxy"
 )
 
 // HTTPConfig holds the limits of the HTTP server. Its zero value is usable.

@@ -22,7 +22,7 @@ import (
 	"time"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
-	"github.com/mobula-dev/mobula/serve/pool"
+	"github.com/mobula-dev/mobula/internal/serve/pool"
 )
 
 // Errors of calls that no replica has run. HTTP answers them with 503.

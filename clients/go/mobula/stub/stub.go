@@ -10,13 +10,14 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
+	"github.com/mobula-dev/mobula/clients/go/mobula/internal/codec"
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/core"
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/session"
 )
 
-// V1, V2 and V3 are versions of this package's contract with generated code. Generated files name the version that they need; a library that
-// lacks it is too old for them. With V2 the types of a function are those of one type of functions, so that their order is known. V3 has schemas and
-// the contracts of foreign modules.
+// V1, V2 and V3 are versions of this package's contract with generated code. A generated file names the version that it needs, so it does not compile
+// against an older library. V2 gives a function's types as one function type, so that their order is known. V3 adds schemas and the contracts of
+// cross-language modules.
 const (
 	V1 = 1
 	V2 = 2
@@ -32,7 +33,7 @@ type (
 	Call = core.Call
 	// Args are the arguments of a running call.
 	Args = core.Args
-	// Results take the results of a running call.
+	// Results collects the results of a running call.
 	Results = core.Results
 	// Refs are the results of a submitted call.
 	Refs struct {
@@ -45,17 +46,17 @@ type (
 type FuncInfo struct {
 	// Name is "import/path.Func".
 	Name string
-	// Fingerprint is that of its signature.
+	// Fingerprint is the fingerprint of its signature.
 	Fingerprint uint64
 	// Params are the names of its parameters, for errors.
 	Params []string
 	// Returns is the number of results, errors not counted.
 	Returns int
-	// Stream says that the only result is a stream, whose items have the type that Types has.
+	// Stream says that the only result is a stream. Types gives the type of its items.
 	Stream bool
-	// Options are those of its annotation.
+	// Options are the options of its annotation.
 	Options []mobula.Option
-	// Types are the types of its parameters and results, checked at start: those of a type of functions, or one by one.
+	// Types are the types of its parameters and results, either as one function type or one by one. They are checked at start.
 	Types []reflect.Type
 	// Handler runs it.
 	Handler func(ctx context.Context, in *Args, out *Results) error
@@ -73,7 +74,7 @@ func Function(i FuncInfo) *Func {
 type ActorInfo struct {
 	// Name is "import/path.Type".
 	Name string
-	// Options are those of its annotation.
+	// Options are the options of its annotation.
 	Options []mobula.Option
 }
 
@@ -84,7 +85,7 @@ func Actor(i ActorInfo) *Class { return &Class{Name: i.Name, Options: i.Options}
 type ConstructorInfo struct {
 	// Name is "import/path.NewType".
 	Name string
-	// Fingerprint is that of its signature.
+	// Fingerprint is the fingerprint of its signature.
 	Fingerprint uint64
 	// Params are the names of its parameters.
 	Params []string
@@ -106,7 +107,7 @@ func Constructor(c *Class, i ConstructorInfo) *Func {
 type MethodInfo struct {
 	// Name is "import/path.Type.Method".
 	Name string
-	// Fingerprint is that of its signature.
+	// Fingerprint is the fingerprint of its signature.
 	Fingerprint uint64
 	// Params are the names of its parameters.
 	Params []string
@@ -114,7 +115,7 @@ type MethodInfo struct {
 	Returns int
 	// Stream is as in FuncInfo.
 	Stream bool
-	// Options are those of its annotation.
+	// Options are the options of its annotation.
 	Options []mobula.Option
 	// Types are the types of its parameters and results.
 	Types []reflect.Type
@@ -133,6 +134,10 @@ func Method(c *Class, i MethodInfo) *Func {
 // Schema registers the schema of a package, as JSON.
 func Schema(path, schema string) { core.RegisterSchema(path, schema) }
 
+// OmitJSONIgnored stops the program from sending these fields, which have the tag json:"-" and no mobula tag. A generated file names those that its
+// signatures reach, each as "import/path.Type.Field".
+func OmitJSONIgnored(fields ...string) { codec.OmitJSONIgnored(fields...) }
+
 // NewCall begins a call of a function or a constructor.
 func NewCall(ctx context.Context, f *Func, args int, opts []mobula.Option) *Call {
 	return core.Begin(ctx, f, args, opts)
@@ -141,11 +146,12 @@ func NewCall(ctx context.Context, f *Func, args int, opts []mobula.Option) *Call
 // NewMethodCall begins a call of a method.
 func NewMethodCall(ctx context.Context, h mobula.Handle, f *Func, args int, opts []mobula.Option) *Call {
 	a, err := mobula.ActorOf(h)
-	c := core.BeginMethod(ctx, a, f, args, opts)
 	if err != nil {
+		c := core.Begin(ctx, f, args, opts)
 		c.Fail(err)
+		return c
 	}
-	return c
+	return core.BeginMethod(ctx, a, f, args, opts)
 }
 
 // Arg appends a value to a call.
@@ -208,16 +214,16 @@ func GetActor(ctx context.Context, cls *Class, name string, opts []mobula.Option
 // Next reads the next argument. It belongs to the function.
 func Next[T any](in *Args) T { return core.Next[T](in) }
 
-// NextView reads the next argument, which is lent to the function: an annotation says view= of it.
+// NextView reads the next argument, which the function only borrows because its annotation names it in view=.
 func NextView[T any](in *Args) T { return core.NextView[T](in) }
 
 // Set appends a result.
 func Set[T any](out *Results, v T) { core.Set(out, v) }
 
-// Yield gives the values of a loop as the items of the call's stream.
+// Yield sends the values of an iterator as the items of the call's stream.
 func Yield[T any](out *Results, seq iter.Seq[T]) error { return core.Yield(out, seq) }
 
-// YieldUntil is Yield for a loop that may end with an error.
+// YieldUntil is like Yield, for an iterator that may stop with an error.
 func YieldUntil[T any](out *Results, seq iter.Seq2[T, error]) error { return core.YieldUntil(out, seq) }
 
 // Takeover turns the process into a worker or a node when it was started as one, and then never returns. The init functions that
@@ -227,8 +233,8 @@ func Takeover() { mobula.Takeover() }
 // ErrNotInstantiated is the error of a generic stub that is called with type arguments for which no instantiation is registered.
 var ErrNotInstantiated = errors.New("the generic function is not instantiated for these type arguments: add a //mobula:instantiate line and run go generate")
 
-// Failed returns a ref of an error.
+// Failed returns a ref that resolves to an error.
 func Failed[R any](err error) mobula.Ref[R] { return mobula.RefOf[R](nil, err) }
 
-// FailedStream returns a stream of an error.
+// FailedStream returns a stream that fails with an error.
 func FailedStream[R any](err error) mobula.Stream[R] { return mobula.StreamOf[R](nil, err) }

@@ -126,8 +126,8 @@ func newSearch[C, R any](ctx context.Context, e Experiment[C, R]) (*search[C, R]
 		return nil, errors.New("neither Samples nor Concurrency can be negative")
 	}
 	if e.Concurrency == 0 {
-		total, _, err := mobula.Resources(ctx)
-		if err != nil {
+		total, _, err := mobula.ClusterResources(ctx)
+		if err != nil && !errors.Is(err, mobula.ErrIncomplete) {
 			return nil, fmt.Errorf("count the CPUs: %w", err)
 		}
 		e.Concurrency = max(1, int(total["CPU"]))

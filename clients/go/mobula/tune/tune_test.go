@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula/tune"
-	"github.com/mobula-dev/mobula/tunereport"
+	"github.com/mobula-dev/mobula/services/tunereport"
 )
 
 var errNegative = errors.New("negative")

@@ -3,6 +3,7 @@ package codec
 import (
 	"math/big"
 	"reflect"
+	"slices"
 	"time"
 
 	"github.com/mobula-dev/mobula/internal/contract"
@@ -46,6 +47,10 @@ func describe(t reflect.Type, out *contract.Type, seen map[reflect.Type]*contrac
 			}
 		}
 	}
+	if pl, err := planOf(t); err == nil && pl.json {
+		out.Kind = contract.Text
+		return
+	}
 	switch k := t.Kind(); {
 	case k == reflect.Bool:
 		out.Kind = contract.Bool
@@ -73,7 +78,10 @@ func describe(t reflect.Type, out *contract.Type, seen map[reflect.Type]*contrac
 			return
 		}
 		for _, f := range b.fields {
-			out.Fields = append(out.Fields, contract.Field{Name: f.name, Type: Contract(f.plan.typ, seen), Optional: f.empty != nil})
+			if slices.ContainsFunc(f.jsonIgnored, isOmitted) {
+				continue
+			}
+			out.Fields = append(out.Fields, contract.Field{Name: f.name, Type: Contract(f.plan.typ, seen), Optional: f.optional})
 		}
 	default:
 		out.Kind = contract.Any

@@ -39,6 +39,8 @@ type Decoder struct {
 	// endless copies of a large buffer.
 	used      []uint64
 	lastClass string
+	// zones is the table of time zones, by the position at which a timestamp ends. It is nil until it is needed.
+	zones map[uint64]zone
 }
 
 // Reset begins to read v, whose memory the caller keeps unchanged until the last Decode, and with Options.View until
@@ -309,6 +311,9 @@ func (d *Decoder) leave() { d.depth-- }
 
 // mismatched is the error for an item of the wrong kind, whose head is tok; a Python object has an error of its own.
 func (d *Decoder) mismatched(want string, tok token) error {
+	if tok.kind == kindExt && tok.ext == extScript {
+		return unreadable("only TypeScript can read it: %s", d.take(tok.n))
+	}
 	if tok.kind != kindExt || tok.ext != extPickle {
 		return mismatch(want, tok)
 	}

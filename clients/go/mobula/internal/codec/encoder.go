@@ -38,14 +38,15 @@ type Encoder struct {
 	meta    []byte
 	buffers [][]byte
 	refs    []byte
+	zones   []byte // the table of time zones; see zone.go
 	depth   int
 
 	// keys and entries are stacks of encoded map keys, used while maps are sorted.
 	keys         []byte
 	entries      []entry
 	exportedOnly bool
-	home         any // the session that sends the value; nil when it does not matter
-	// holds are those of the refs inside: what the caller has encoded may be garbage before the value is sent, and its refs with it.
+	sender       any // the session that sends the value; nil when it does not matter
+	// holds keep the refs inside the value alive. The caller's value, with its refs, may be garbage before it is sent.
 	holds []any
 	// inKey is true while a map key is encoded: keys are whole, without buffers.
 	inKey bool
@@ -57,23 +58,23 @@ const keepMax = 1 << 20
 // Reset forgets the value written so far. What Finish returned must not be used any more.
 func (e *Encoder) Reset() {
 	clear(e.buffers)
-	*e = Encoder{exportedOnly: e.exportedOnly, meta: keep(e.meta), buffers: keep(e.buffers), refs: keep(e.refs), keys: keep(e.keys), entries: keep(e.entries)}
+	*e = Encoder{exportedOnly: e.exportedOnly, meta: keep(e.meta), buffers: keep(e.buffers), refs: keep(e.refs), zones: keep(e.zones), keys: keep(e.keys), entries: keep(e.entries)}
 }
 
-// Release returns what keeps the objects of the refs inside, and forgets it. Until the value is on its way its sender must have that, or the Encoder.
+// Release returns the holds on the refs inside the value, and forgets them. The sender must keep the holds or the Encoder until the value is sent.
 func (e *Encoder) Release() []any {
 	holds := e.holds
 	e.holds = nil
 	return holds
 }
 
-// ExportedOnly says whether structs may leave behind what their unexported fields hold, as in errors, whose text says the rest. Reset keeps it.
+// ExportedOnly sets whether the unexported fields of structs may be left out, as in errors, whose text says the rest. Reset keeps the setting.
 func (e *Encoder) ExportedOnly(may bool) { e.exportedOnly = may }
 
-// SentBy names the session that sends the value, until the next Reset: refs of others cannot stand in it.
-func (e *Encoder) SentBy(session any) { e.home = session }
+// SentBy sets the session that sends the value, until the next Reset. The value must not contain refs of other sessions.
+func (e *Encoder) SentBy(session any) { e.sender = session }
 
-// keep empties a slice, and drops one that has become too large to hold on to.
+// keep empties a slice, or drops it if it has become too large to keep.
 func keep[T any](s []T) []T {
 	if uintptr(cap(s))*unsafe.Sizeof(*new(T)) > keepMax {
 		return nil
@@ -89,6 +90,9 @@ func (e *Encoder) Nil() { e.meta = append(e.meta, 0xc0) }
 
 // Finish returns what was written. It stays valid until the next Reset or Encode.
 func (e *Encoder) Finish() Encoded {
+	if len(e.zones) > 0 {
+		return Encoded{Meta: e.meta, Buffers: append(slices.Clip(e.buffers), e.zones), Refs: e.refs}
+	}
 	return Encoded{Meta: e.meta, Buffers: e.buffers, Refs: e.refs}
 }
 
@@ -122,23 +126,22 @@ func Encode[T any](e *Encoder, v T) error {
 	return encodeAt(e, reflect.TypeFor[T](), unsafe.Pointer(&h))
 }
 
-// encodeAt appends the value of type t at p, or nothing.
+// encodeAt appends the value of type t at p. If that fails, it appends nothing.
 func encodeAt(e *Encoder, t reflect.Type, p unsafe.Pointer) error {
 	pl, err := planOf(t)
 	if err != nil {
 		return err
 	}
-	meta, buffers, refs := len(e.meta), len(e.buffers), len(e.refs)
+	mark := e.Mark()
 	if err := pl.enc(e, p); err != nil {
-		clear(e.buffers[buffers:])
-		e.meta, e.buffers, e.refs = e.meta[:meta], e.buffers[:buffers], e.refs[:refs]
+		e.Rewind(mark)
 		e.keys, e.entries, e.inKey, e.depth = e.keys[:0], e.entries[:0], false, 0
 		return finish(err, t)
 	}
 	return nil
 }
 
-// enter goes one level down; what nests too deep is nearly always a cycle.
+// enter goes one level down. A value that nests too deeply nearly always contains a cycle.
 func (e *Encoder) enter() error {
 	if e.depth++; e.depth > depthMax {
 		return unsendable(fmt.Sprintf("it nests more than %d levels deep, so it is probably a cycle; send a list with indices instead", depthMax))
@@ -194,8 +197,8 @@ func (e *Encoder) ref(r Ref) error {
 		e.Nil()
 		return nil
 	}
-	if r.Session != nil && e.home != nil && r.Session != e.home {
-		return &TypeError{Reason: errForeign.Error(), Err: errForeign}
+	if r.Session != nil && e.sender != nil && r.Session != e.sender {
+		return &TypeError{Reason: errOtherSession.Error(), Err: errOtherSession}
 	}
 	index := len(e.refs) / id.ObjectSize
 	if index > math.MaxUint32 {

@@ -49,6 +49,8 @@ func slicePlan(pl, elem *plan) {
 			return err
 		case tok.kind == kindNil:
 			return nil
+		case tok.kind == kindExt && (tok.ext == extArray || tok.ext == extInline):
+			return d.arrayAsList(tok, list, p)
 		case tok.kind != kindArray:
 			return d.mismatched("a list", tok)
 		default:
@@ -67,12 +69,42 @@ func arrayPlan(pl, elem *plan) {
 		switch {
 		case err != nil:
 			return err
+		case tok.kind == kindExt && (tok.ext == extArray || tok.ext == extInline):
+			return d.arrayAsList(tok, list, p)
 		case tok.kind != kindArray:
 			return d.mismatched("a list", tok)
 		default:
 			return list(d, tok, p)
 		}
 	}
+}
+
+// arrayAsList reads the rest of an array of numbers as if it were a list of them, for element types such as any, *float64 and big.Int.
+func (d *Decoder) arrayAsList(tok token, list func(d *Decoder, tok token, p unsafe.Pointer) error, p unsafe.Pointer) error {
+	a, err := d.array(tok)
+	if err != nil {
+		return err
+	}
+	if a.dims != 1 || a.dtype == Float16 || a.dtype == BFloat16 || a.dtype >= Complex64 {
+		return d.mismatched("a list", tok)
+	}
+	var items []byte
+	for i := range a.count {
+		number, ok := element(a.dtype, a.data[i*a.dtype.Size():])
+		switch {
+		case !ok:
+			return d.malformed("a bool that is neither 0 nor 1")
+		case number.kind == kindBool:
+			items = appendBool(items, number.bits != 0)
+		case number.kind == kindUint:
+			items = appendUint(items, number.bits)
+		case number.kind == kindInt:
+			items = appendInt(items, int64(number.bits))
+		default:
+			items = appendFloat64(items, number.float())
+		}
+	}
+	return list(&Decoder{data: items, depth: d.depth}, token{kind: kindArray, n: a.count}, p)
 }
 
 // list writes n elements that lie size bytes apart from p on.

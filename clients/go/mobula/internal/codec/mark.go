@@ -1,16 +1,16 @@
 package codec
 
 // Mark is a place in what an Encoder has written.
-type Mark struct{ meta, buffers, refs int }
+type Mark struct{ meta, buffers, refs, zones int }
 
 // Mark returns the present place.
 func (e *Encoder) Mark() Mark {
-	return Mark{meta: len(e.meta), buffers: len(e.buffers), refs: len(e.refs)}
+	return Mark{meta: len(e.meta), buffers: len(e.buffers), refs: len(e.refs), zones: len(e.zones)}
 }
 
 // Since returns how many bytes were written since m, buffers included.
 func (e *Encoder) Since(m Mark) int {
-	n := len(e.meta) - m.meta + len(e.refs) - m.refs
+	n := len(e.meta) - m.meta + len(e.refs) - m.refs + len(e.zones) - m.zones
 	for _, b := range e.buffers[m.buffers:] {
 		n += len(b)
 	}
@@ -20,5 +20,5 @@ func (e *Encoder) Since(m Mark) int {
 // Rewind takes back what was written since m.
 func (e *Encoder) Rewind(m Mark) {
 	clear(e.buffers[m.buffers:])
-	e.meta, e.buffers, e.refs = e.meta[:m.meta], e.buffers[:m.buffers], e.refs[:m.refs]
+	e.meta, e.buffers, e.refs, e.zones = e.meta[:m.meta], e.buffers[:m.buffers], e.refs[:m.refs], e.zones[:m.zones]
 }

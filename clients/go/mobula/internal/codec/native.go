@@ -1,8 +1,10 @@
 package codec
 
 import (
+	"bytes"
 	"encoding"
 	"encoding/binary"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
@@ -22,6 +24,8 @@ var (
 	textUnmarshalerType   = reflect.TypeFor[encoding.TextUnmarshaler]()
 	binaryMarshalerType   = reflect.TypeFor[encoding.BinaryMarshaler]()
 	binaryUnmarshalerType = reflect.TypeFor[encoding.BinaryUnmarshaler]()
+	jsonMarshalerType     = reflect.TypeFor[json.Marshaler]()
+	jsonUnmarshalerType   = reflect.TypeFor[json.Unmarshaler]()
 )
 
 // as returns the pointer p, to a value of type t, as an interface that methodForms has found it to implement.
@@ -29,13 +33,13 @@ func as[I any](t reflect.Type, p unsafe.Pointer) I {
 	return reflect.NewAt(t, p).Interface().(I) //nolint:errcheck // t has a plan with this method form only if it holds
 }
 
-// timePlan fills the plan of time.Time: MessagePack's timestamp. It is read in UTC; the location and the monotonic reading
-// are not sent.
+// timePlan fills the plan of time.Time: MessagePack's timestamp, and an entry in the table of zones. The monotonic reading is not sent.
 func timePlan(pl *plan) {
 	pl.special = true
 	pl.enc = func(e *Encoder, p unsafe.Pointer) error {
 		t := (*time.Time)(p)
 		e.time(t.Unix(), uint32(t.Nanosecond()))
+		e.zone(t)
 		return nil
 	}
 	pl.dec = func(d *Decoder, p unsafe.Pointer) error {
@@ -86,7 +90,7 @@ func (d *Decoder) time(tok token) (time.Time, error) {
 	if nanoseconds >= 1e9 {
 		return time.Time{}, d.malformed("a time with %d nanoseconds", nanoseconds)
 	}
-	return time.Unix(seconds, int64(nanoseconds)).UTC(), nil
+	return d.inZone(time.Unix(seconds, int64(nanoseconds)).UTC())
 }
 
 // durationPlan fills the plan of time.Duration.
@@ -163,10 +167,29 @@ func (d *Decoder) errorText(tok token) error { return errors.New(string(d.take(t
 // textPlan fills the plan of a type with encoding.TextMarshaler and TextUnmarshaler: a string, which every language can
 // read. It is preferred to the binary form for that reason.
 func textPlan(pl *plan) {
-	t := pl.typ
+	stringPlan(pl, methods{
+		typ:     pl.typ,
+		marshal: func(p unsafe.Pointer) ([]byte, error) { return as[encoding.TextMarshaler](pl.typ, p).MarshalText() },
+		unmarshal: func(p unsafe.Pointer, b []byte) error {
+			return as[encoding.TextUnmarshaler](pl.typ, p).UnmarshalText(b)
+		},
+	})
+}
+
+// jsonPlan fills the plan of a type that can be sent only through json.Marshaler and Unmarshaler: a string that holds its JSON.
+func jsonPlan(pl *plan) {
+	stringPlan(pl, methods{
+		typ:       pl.typ,
+		marshal:   func(p unsafe.Pointer) ([]byte, error) { return as[json.Marshaler](pl.typ, p).MarshalJSON() },
+		unmarshal: func(p unsafe.Pointer, b []byte) error { return as[json.Unmarshaler](pl.typ, p).UnmarshalJSON(b) },
+	})
+}
+
+// stringPlan fills the plan of a type whose methods convert it to and from a string.
+func stringPlan(pl *plan, m methods) {
 	pl.special = true
 	pl.enc = func(e *Encoder, p unsafe.Pointer) error {
-		text, err := as[encoding.TextMarshaler](t, p).MarshalText()
+		text, err := m.marshal(p)
 		if err != nil {
 			return &TypeError{Reason: err.Error(), Err: err}
 		}
@@ -177,20 +200,22 @@ func textPlan(pl *plan) {
 		if err != nil {
 			return err
 		}
-		err = as[encoding.TextUnmarshaler](t, p).UnmarshalText([]byte(text))
-		if err != nil {
-			return &TypeError{Decoding: true, Reason: err.Error(), Err: err}
-		}
-		return nil
+		return m.read(p, []byte(text))
 	}
 }
 
 // binaryPlan fills the plan of a type with encoding.BinaryMarshaler and BinaryUnmarshaler only: bytes.
 func binaryPlan(pl *plan) {
-	t := pl.typ
+	m := methods{
+		typ:     pl.typ,
+		marshal: func(p unsafe.Pointer) ([]byte, error) { return as[encoding.BinaryMarshaler](pl.typ, p).MarshalBinary() },
+		unmarshal: func(p unsafe.Pointer, b []byte) error {
+			return as[encoding.BinaryUnmarshaler](pl.typ, p).UnmarshalBinary(b)
+		},
+	}
 	pl.special = true
 	pl.enc = func(e *Encoder, p unsafe.Pointer) error {
-		b, err := as[encoding.BinaryMarshaler](t, p).MarshalBinary()
+		b, err := m.marshal(p)
 		if err != nil {
 			return &TypeError{Reason: err.Error(), Err: err}
 		}
@@ -204,11 +229,40 @@ func binaryPlan(pl *plan) {
 		if !d.view {
 			b = d.own(b) // an UnmarshalBinary must copy what it keeps, and many do not
 		}
-		if err := as[encoding.BinaryUnmarshaler](t, p).UnmarshalBinary(b); err != nil {
-			return &TypeError{Decoding: true, Reason: err.Error(), Err: err}
-		}
+		return m.read(p, b)
+	}
+}
+
+// methods is a type's pair of methods that convert the value at p to and from bytes.
+type methods struct {
+	typ       reflect.Type
+	marshal   func(p unsafe.Pointer) ([]byte, error)
+	unmarshal func(p unsafe.Pointer, b []byte) error
+}
+
+// read unmarshals b into the zero value at p. Some types, such as uuid.NullUUID, cannot read what they write for their zero value. That form is read as
+// the zero value.
+func (m methods) read(p unsafe.Pointer, b []byte) error {
+	err := m.unmarshal(p, b)
+	if err == nil {
 		return nil
 	}
+	if !m.isZeroForm(b) {
+		return &TypeError{Decoding: true, Reason: err.Error(), Err: err}
+	}
+	reflect.NewAt(m.typ, p).Elem().SetZero()
+	return nil
+}
+
+// isZeroForm reports whether the zero value marshals to b.
+func (m methods) isZeroForm(b []byte) (is bool) {
+	defer func() {
+		if recover() != nil { // the methods of a type need not work on its zero value
+			is = false
+		}
+	}()
+	zero, err := m.marshal(reflect.New(m.typ).UnsafePointer())
+	return err == nil && bytes.Equal(zero, b)
 }
 
 // bytes reads bytes, which alias the value.

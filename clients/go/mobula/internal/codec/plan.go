@@ -1,6 +1,7 @@
 package codec
 
 import (
+	"maps"
 	"math/big"
 	"reflect"
 	"sync"
@@ -24,6 +25,8 @@ type plan struct {
 	set setFunc
 	// special is true for types that do not encode as their kind does.
 	special bool
+	// json is true for types that are sent as their JSON text.
+	json bool
 }
 
 // compiled is what the cache holds for a type: its plan, or why it has none.
@@ -107,6 +110,38 @@ func (c *compiler) compile(pl *plan) *TypeError {
 	if done, err := c.special(pl); done || err != nil {
 		return err
 	}
+	if !hasJSONForm(pl.typ) {
+		return c.byKind(pl)
+	}
+	if c.try(func() *TypeError { return c.byKind(pl) }) != nil {
+		pl.json = true
+		jsonPlan(pl)
+	}
+	return nil
+}
+
+// hasJSONForm reports whether a type has its own JSON methods. They are used only if the type cannot be sent in any other way.
+func hasJSONForm(t reflect.Type) bool {
+	marshals := both(jsonMarshalerType, jsonUnmarshalerType)
+	if t.Kind() == reflect.Pointer || t.Kind() == reflect.Interface || !marshals(t) {
+		return false
+	}
+	promoted, err := mayBePromoted(t, marshals)
+	return !promoted && err == nil
+}
+
+// try runs compile. If compile fails, try forgets the incomplete plans that it has left.
+func (c *compiler) try(compile func() *TypeError) *TypeError {
+	before := maps.Clone(c.seen)
+	err := compile()
+	if err != nil {
+		c.seen = before
+	}
+	return err
+}
+
+// byKind fills the plan of a type that is sent as its kind is.
+func (c *compiler) byKind(pl *plan) *TypeError {
 	t := pl.typ
 	if scalarPlan(pl) {
 		return nil

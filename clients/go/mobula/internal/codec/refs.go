@@ -22,7 +22,7 @@ const (
 // classMax is the longest class name of an actor handle, in bytes.
 const classMax = 4 << 10
 
-// Ref is a ref as it stands in a value. A Ref is itself a value that can be encoded and decoded.
+// Ref is a ref as it appears in a value. A Ref is itself a value that can be encoded and decoded.
 //
 //nolint:recvcheck // it is read into, so RefDecoder needs a pointer, while RefEncoder is for values
 type Ref struct {
@@ -33,17 +33,17 @@ type Ref struct {
 	Kind RefKind
 	// Class is the name of the actor's class; empty for an object.
 	Class string
-	// Session is to whom the ref means something, compared with Encoder.SentBy; it is not sent. Nil fits every session.
+	// Session is the session that the ref belongs to. It is compared with Encoder.SentBy, and is not sent. Nil fits every session.
 	Session any
-	// Hold is what keeps the object for the program; it is not sent. The Encoder has it until Release.
+	// Hold keeps the object alive for the program, and is not sent. The Encoder keeps it until Release.
 	Hold any
 }
 
-// errForeign is the error of a ref or an actor handle that is given to another session than its own.
-var errForeign = errors.New("it belongs to another session of this program: a session knows only its own refs and actors")
+// errOtherSession is the error of a ref or an actor handle that is used in a session other than its own.
+var errOtherSession = errors.New("it belongs to another session of this program: a session knows only its own refs and actors")
 
-// RefSource is what a reader of refs needs to know, such as the session that the value came through. The codec hands it
-// on and does not look inside, but for AnyRefMaker.
+// RefSource is the context that a reader of refs needs, such as the session that the value came through. The codec passes it on, and only checks whether it
+// is an AnyRefMaker.
 type RefSource = any
 
 // RefEncoder is implemented by types that are sent as refs, at any depth inside a value.

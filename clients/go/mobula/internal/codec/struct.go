@@ -2,11 +2,15 @@ package codec
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
+	"unicode"
 	"unicode/utf8"
 	"unsafe"
 )
@@ -22,6 +26,37 @@ type field struct {
 	plan   *plan
 	// empty reports whether the field is to be left out; nil when it never is.
 	empty func(p unsafe.Pointer) bool
+	// optional is true if its tag has omitempty or omitzero.
+	optional bool
+	// jsonIgnored names the field, and the embedded structs that it is in, if they have the tag json:"-" and no mobula tag. See OmitJSONIgnored.
+	jsonIgnored []string
+}
+
+// omittedFields is the set of the names that were given to OmitJSONIgnored.
+var omittedFields sync.Map
+
+// OmitJSONIgnored leaves out these fields, which have the tag json:"-" and no mobula tag, from now on. Other such fields are sent, because nobody was warned
+// of their loss, and stubs that an earlier generator wrote expect them.
+//
+// A name is "import/path.Type.Field", without type arguments, or "struct.Field" for a struct type without a name.
+func OmitJSONIgnored(names ...string) {
+	for _, name := range names {
+		omittedFields.Store(name, nil)
+	}
+}
+
+// qualifiedName returns the name that OmitJSONIgnored takes for field f of t.
+func qualifiedName(t reflect.Type, f reflect.StructField) string {
+	if name, _, _ := strings.Cut(t.Name(), "["); name != "" {
+		return t.PkgPath() + "." + name + "." + f.Name
+	}
+	return "struct." + f.Name
+}
+
+// isOmitted reports whether OmitJSONIgnored was given this name.
+func isOmitted(name string) bool {
+	_, ok := omittedFields.Load(name)
+	return ok
 }
 
 // structure fills the plan of a struct: a map from names to fields, ordered like every other map.
@@ -30,14 +65,14 @@ func (c *compiler) structure(pl *plan) *TypeError {
 	if err := b.add(pl.typ, 0, ""); err != nil {
 		return err
 	}
-	if len(b.fields) == 0 && len(b.hidden) > 0 {
+	if len(b.fields) == 0 && len(b.hidden) > 0 && !b.ignores {
 		return unsendable("it has only unexported fields, which would be lost; export them, or implement encoding.TextMarshaler and TextUnmarshaler")
 	}
 	slices.SortFunc(b.fields, func(x, y field) int { return bytes.Compare(x.key, y.key) })
-	byName := make(map[string]int, len(b.fields))
+	byName := fieldIndex{exact: make(map[string]int, len(b.fields)), folded: make(map[string]int, len(b.fields))}
 	optional := false
 	for i, f := range b.fields {
-		byName[f.name] = i
+		byName.add(f.name, i)
 		optional = optional || f.empty != nil
 	}
 	fields := b.fields
@@ -50,7 +85,7 @@ func (c *compiler) structure(pl *plan) *TypeError {
 			return e.fields(fields, optional, p)
 		}
 	}
-	pl.dec = func(d *Decoder, p unsafe.Pointer) error { return d.fields(fields, byName, p) }
+	pl.dec = func(d *Decoder, p unsafe.Pointer) error { return d.fields(fields, &byName, p) }
 	return nil
 }
 
@@ -58,10 +93,12 @@ func (c *compiler) structure(pl *plan) *TypeError {
 type fieldsOf struct {
 	c      *compiler
 	fields []field
-	// names finds double names. That one field hides another of its name, as Go allows, would lose the other.
+	// names finds duplicate names. That one field hides another of its name, as Go allows, would lose the other.
 	names map[string]bool
 	// hidden are the unexported fields, which cannot be sent.
 	hidden []hidden
+	// ignores is true if some field has the tag json:"-".
+	ignores bool
 }
 
 // hidden is an unexported field of which nobody has said that it may stay behind.
@@ -100,6 +137,8 @@ func (b *fieldsOf) add(t reflect.Type, offset uintptr, path string) *TypeError {
 			_ = at(err, t, path+"."+f.Name) // adds the step to err itself
 			return err
 		case name == "-" || f.Name == "_" || isLock(f.Type) && (f.Anonymous || !f.IsExported()):
+		case isJSONIgnored(f):
+			b.addJSONIgnored(t, f, offset, path)
 		case b.flattens(f):
 			if err := b.add(f.Type, offset+f.Offset, path+"."+f.Name); err != nil {
 				return err
@@ -116,6 +155,35 @@ func (b *fieldsOf) add(t reflect.Type, offset uintptr, path string) *TypeError {
 		}
 	}
 	return nil
+}
+
+// isJSONIgnored reports whether an exported field has the tag json:"-" and no mobula tag.
+func isJSONIgnored(f reflect.StructField) bool {
+	_, tagged := f.Tag.Lookup("mobula")
+	return !tagged && f.IsExported() && f.Tag.Get("json") == "-"
+}
+
+// addJSONIgnored adds a field that is left out after OmitJSONIgnored. If the field cannot be sent, it is always left out.
+func (b *fieldsOf) addJSONIgnored(t reflect.Type, f reflect.StructField, offset uintptr, path string) {
+	inner := fieldsOf{c: b.c, names: maps.Clone(b.names)}
+	err := b.c.try(func() *TypeError {
+		if b.flattens(f) {
+			return inner.add(f.Type, offset+f.Offset, path+"."+f.Name)
+		}
+		return inner.field(t, f, f.Name, "", offset, path)
+	})
+	b.ignores = true
+	if err != nil {
+		return
+	}
+	b.names = inner.names
+	name := qualifiedName(t, f)
+	for _, added := range inner.fields {
+		empty := added.empty
+		added.jsonIgnored = append(added.jsonIgnored, name)
+		added.empty = func(p unsafe.Pointer) bool { return isOmitted(name) || empty != nil && empty(p) }
+		b.fields = append(b.fields, added)
+	}
 }
 
 // flattens reports whether the fields of an embedded struct count as fields of the struct itself. An embedded pointer is a
@@ -151,7 +219,7 @@ func loses(t reflect.Type) bool {
 }
 
 // field adds field f of t.
-func (b *fieldsOf) field(t reflect.Type, f reflect.StructField, name string, omit bool, offset uintptr, path string) *TypeError {
+func (b *fieldsOf) field(t reflect.Type, f reflect.StructField, name, omit string, offset uintptr, path string) *TypeError {
 	step := path + "." + f.Name
 	if b.names[name] {
 		err := unsendable(fmt.Sprintf("two fields have the name %q; give one another name with a mobula tag", name))
@@ -165,19 +233,22 @@ func (b *fieldsOf) field(t reflect.Type, f reflect.StructField, name string, omi
 		return err
 	}
 	added := field{key: appendString(nil, name), name: name, step: step, offset: offset + f.Offset, plan: pl}
-	if omit {
+	switch added.optional = omit != ""; omit {
+	case "omitempty":
 		added.empty = emptiness(f.Type)
+	case "omitzero":
+		added.empty = func(p unsafe.Pointer) bool { return reflect.NewAt(f.Type, p).Elem().IsZero() }
 	}
 	b.fields = append(b.fields, added)
 	return nil
 }
 
-// parseTag reads the tag of a field: mobula:"name,omitempty", or "-" to skip it.
-func parseTag(f reflect.StructField) (name string, omit bool, err *TypeError) {
+// parseTag reads the tag of a field: mobula:"name", with the option omitempty or omitzero if it has one, or "-" to skip it.
+func parseTag(f reflect.StructField) (name, omit string, err *TypeError) {
 	tag, tagged := f.Tag.Lookup("mobula")
 	name, option, _ := strings.Cut(tag, ",")
 	switch {
-	case name == "-" && option != "" || option != "" && option != "omitempty":
+	case name == "-" && option != "" || option != "" && option != "omitempty" && option != "omitzero":
 		err = unsendable(fmt.Sprintf("its tag is mobula:%q; want mobula:\"name\", mobula:\"name,omitempty\" or mobula:\"-\"", tag))
 	case !utf8.ValidString(name) || len(name) > nameMax:
 		err = unsendable(fmt.Sprintf("its name is not UTF-8 of at most %d bytes", nameMax))
@@ -190,7 +261,7 @@ func parseTag(f reflect.StructField) (name string, omit bool, err *TypeError) {
 	if name == "" {
 		name = f.Name
 	}
-	return name, option == "omitempty", err
+	return name, option, err
 }
 
 // emptiness returns a function that reports whether the value of type t at p is empty: zero, or of length zero.
@@ -238,7 +309,7 @@ func (e *Encoder) fields(fields []field, optional bool, p unsafe.Pointer) error 
 
 // fields reads a map into the struct at p. Names that it does not know are skipped, fields that are missing stay zero: so
 // programs of different versions understand each other.
-func (d *Decoder) fields(fields []field, byName map[string]int, p unsafe.Pointer) error {
+func (d *Decoder) fields(fields []field, byName *fieldIndex, p unsafe.Pointer) error {
 	tok, err := d.next()
 	if err != nil {
 		return err
@@ -249,46 +320,92 @@ func (d *Decoder) fields(fields []field, byName map[string]int, p unsafe.Pointer
 	if err := d.enter(); err != nil {
 		return err
 	}
+	var small [64]bool
+	read := small[:]
+	if len(fields) > len(small) {
+		read = make([]bool, len(fields))
+	}
 	expected := 0
 	for range tok.n {
-		i, err := d.fieldName(fields, byName, expected)
+		i, exact, err := d.fieldName(fields, byName, expected)
 		if err != nil {
 			return err
 		}
-		if i < 0 {
+		if i < 0 || read[i] && !exact { // the exact name wins over another spelling
 			if err := d.Skip(); err != nil {
 				return err
 			}
 			continue
 		}
 		f := &fields[i]
-		if err := f.plan.dec(d, unsafe.Add(p, f.offset)); err != nil {
+		q := unsafe.Add(p, f.offset)
+		if read[i] {
+			reflect.NewAt(f.plan.typ, q).Elem().SetZero()
+		}
+		if err := f.plan.dec(d, q); err != nil {
 			return at(err, f.plan.typ, f.step)
 		}
-		expected = i + 1
+		read[i], expected = true, i+1
 	}
 	d.leave()
 	return nil
 }
 
-// fieldName reads a name and returns the number of its field, or -1. Most senders know the same fields, in the same
-// order, so the expected one is tried first.
-func (d *Decoder) fieldName(fields []field, byName map[string]int, expected int) (int, error) {
+// fieldName reads a name and returns the number of its field, or -1, and whether the name is spelled as the field's is. Most senders know the same fields,
+// in the same order, so the expected one is tried first.
+func (d *Decoder) fieldName(fields []field, byName *fieldIndex, expected int) (i int, exact bool, err error) {
 	if expected < len(fields) && bytes.HasPrefix(d.data[d.pos:], fields[expected].key) {
 		d.pos += len(fields[expected].key)
-		return expected, nil
+		return expected, true, nil
 	}
 	start := d.pos
 	tok, err := d.next()
 	if err != nil {
-		return -1, err
+		return -1, false, err
 	}
-	if tok.kind == kindStr {
-		if i, ok := byName[string(d.take(tok.n))]; ok {
-			return i, nil
+	if tok.kind != kindStr {
+		d.pos = start
+		return -1, false, d.Skip()
+	}
+	name := d.take(tok.n)
+	if i, ok := byName.exact[string(name)]; ok {
+		return i, true, nil
+	}
+	switch i, ok := byName.folded[fold(string(name))]; {
+	case !ok:
+		return -1, false, nil
+	case i == ambiguous:
+		return -1, false, unreadable("the name %.64q matches several fields; spell it as one of them is spelled", name)
+	default:
+		return i, false, nil
+	}
+}
+
+// fieldIndex finds the fields of a struct by name.
+type fieldIndex struct {
+	exact  map[string]int
+	folded map[string]int // by the result of fold
+}
+
+// ambiguous stands in fieldIndex.folded for a name that several fields have.
+const ambiguous = -1
+
+func (x *fieldIndex) add(name string, i int) {
+	x.exact[name] = i
+	folded := fold(name)
+	if _, taken := x.folded[folded]; taken {
+		i = ambiguous
+	}
+	x.folded[folded] = i
+}
+
+// fold returns the letters and digits of a name in lower case, so that OwnerID, ownerId and owner_id are equal. A value that was put, or that a task
+// returned, has the spelling of the language that wrote it. A name without letters or digits stays as it is.
+func fold(name string) string {
+	return cmp.Or(strings.Map(func(r rune) rune {
+		if unicode.IsLetter(r) || unicode.IsDigit(r) {
+			return unicode.ToLower(r)
 		}
-		return -1, nil
-	}
-	d.pos = start
-	return -1, d.Skip()
+		return -1
+	}, name), name)
 }

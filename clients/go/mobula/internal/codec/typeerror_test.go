@@ -79,8 +79,8 @@ func TestTypesThatCannotBeSentAreRefusedWithThePath(t *testing.T) {
 			B int `mobula:"x"`
 		}](), `element B: int cannot be sent: two fields have the name "x"; give one another name with a mobula tag`},
 		{reflect.TypeFor[struct {
-			A int `mobula:"x,omitzero"`
-		}](), `element A: int cannot be sent: its tag is mobula:"x,omitzero"; want mobula:"name", mobula:"name,omitempty" or mobula:"-"`},
+			A int `mobula:"x,inline"`
+		}](), `element A: int cannot be sent: its tag is mobula:"x,inline"; want mobula:"name", mobula:"name,omitempty" or mobula:"-"`},
 		{reflect.TypeFor[struct {
 			a int `mobula:"x"`
 		}](), "element a: int cannot be sent: it has a mobula tag but is unexported, so it cannot be sent; export it or remove the tag"},

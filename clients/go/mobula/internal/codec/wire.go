@@ -22,6 +22,7 @@ const (
 	extError     = 10 // text of an error
 	extProto     = 11 // protobuf message: MessagePack array of full name and bytes
 	extPickle    = 12 // Python object: MessagePack array of type name, stream, buffer numbers
+	extScript    = 20 // JavaScript value without a portable form: UTF-8 text that says what and where it is
 )
 
 const (

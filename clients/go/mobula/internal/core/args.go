@@ -13,14 +13,14 @@ import (
 	"github.com/mobula-dev/mobula/internal/segment"
 )
 
-// Args are the arguments of a running call, read in order. What Next returns belongs to the function: it may keep and change it. What NextView
-// returns is lent until Close.
+// Args are the arguments of a running call, read in order. The function owns a value from Next, and may keep and change it. It only borrows a value from
+// NextView, until Close.
 type Args struct {
 	rt       *Runtime
 	dec      codec.Decoder
 	options  codec.Options
 	resolved []*mobulav1.ResolvedArg
-	opened   []Opened // the arguments, and those that were refs, in order
+	opened   []Opened // the argument list, then the values of the ref arguments, in order
 	loans    []*segment.Loan
 	count    int
 	at       int
@@ -29,8 +29,8 @@ type Args struct {
 	complete bool // all were read, and the function runs or has run
 }
 
-// NewArgs opens the arguments of an Execute frame, and tells b when it has to wait for one. Refs inside belong to the returned scope, which is nil when there
-// are none.
+// NewArgs opens the arguments of an Execute frame, and notifies b if it has to wait for one. Refs inside the arguments belong to the returned scope, which
+// is nil if there are none.
 func NewArgs(rt *Runtime, f *Func, m *mobulav1.Execute, b session.Blocker) (*Args, *session.Scope, error) {
 	in := &Args{rt: rt, resolved: m.GetResolved(), fn: f}
 	var inside []byte
@@ -66,26 +66,26 @@ func NewArgs(rt *Runtime, f *Func, m *mobulav1.Execute, b session.Blocker) (*Arg
 	return in, sc, nil
 }
 
-// valueOf returns the value of an argument that was a ref. The node leaves it out when it does not fit the frame with the others, or was lost and is being
-// made again; it keeps the object until the call is done.
+// valueOf returns the value of a ref argument. The node leaves the value out if it does not fit the frame with the other arguments, or if it was lost and
+// is being reconstructed. The node keeps the object until the call is done.
 func (rt *Runtime) valueOf(r *mobulav1.ResolvedArg, b session.Blocker) []byte {
 	if r.GetValue() != nil {
 		return r.GetValue()
 	}
 	oid, err := id.ObjectFromBytes(r.GetObjectId())
 	if err != nil {
-		return nil // which cannot be opened
+		return nil // opening nil fails with an error
 	}
 	o := rt.Session.NewScope(r).Object(oid)
 	encoded, err := o.Await(context.Background(), b)
 	if err != nil {
 		return nil
 	}
-	o.EndRead(encoded) // the node keeps an argument where it is until the call is done
+	o.EndRead(encoded) // the node does not move an argument until the call is done
 	return encoded
 }
 
-// Close ends what was lent. It comes before the node hears of the outcome, after which the arguments' memory may hold other objects.
+// Close invalidates the borrowed arguments. It must run before the outcome is sent, because the node may then reuse their memory for other objects.
 func (in *Args) Close() {
 	for _, l := range in.loans {
 		if err := l.End(); err != nil {
@@ -98,11 +98,11 @@ func (in *Args) Close() {
 	in.loans, in.opened = nil, nil
 }
 
-// Next reads the next argument. After an error it returns zero values, and Err the error.
+// Next reads the next argument. After an error it returns zero values, and Err returns the error.
 func Next[T any](in *Args) T { return next[T](in, false) }
 
-// NextView is Next for a parameter that is read in place: numeric slices and byte slices of a value that lies in shared memory are not
-// copied. They are read-only, and gone after Close.
+// NextView is like Next, for a parameter that is read in place. If the value is in shared memory, its numeric slices and byte slices are not copied. They
+// are read-only, and invalid after Close.
 func NextView[T any](in *Args) T { return next[T](in, true) }
 
 func next[T any](in *Args, view bool) T {
@@ -144,8 +144,8 @@ func next[T any](in *Args, view bool) T {
 	return v
 }
 
-// lend returns the value at an address of its own, or false when it is to be copied: because it came inline, or because nothing can be lent
-// here.
+// lend maps the value at an address of its own. It returns false if the value must be copied, because it arrived inline or because this process cannot map
+// it.
 func (in *Args) lend(o *Opened) (codec.Encoded, bool) {
 	if o.block == nil {
 		return o.Encoded, false
@@ -171,8 +171,8 @@ func (in *Args) fail(position int, err error) {
 	in.err = badValue(fmt.Errorf("argument %s: %w", name, err))
 }
 
-// Err returns what was wrong with the arguments, too many included. The handler asks once it has read them all, and when nothing was wrong it
-// calls the function next.
+// Err returns the error in the arguments, if there is one. Too many arguments are an error too. The handler calls Err after it has read all arguments, and
+// calls the function next if Err returns nil.
 func (in *Args) Err() error {
 	if in.err == nil && in.at != in.count {
 		in.err = badValue(fmt.Errorf("the call has %d arguments, want %d", in.count, in.at))
@@ -181,5 +181,5 @@ func (in *Args) Err() error {
 	return in.err
 }
 
-// Complete reports whether the arguments were right, so that the function was called.
+// Complete reports whether the arguments were valid, so that the function was called.
 func (in *Args) Complete() bool { return in.complete }

@@ -20,14 +20,14 @@ import (
 // inlineMax is the longest argument list or value that goes inline; longer ones go through the object store.
 const inlineMax = 100 << 10
 
-// together is how many bytes of arguments, or of results, go inline together: half of a frame. The rest of it is for what stands in place of the
-// others, of which there are 10,000 at most.
+// together is the limit on the total inline bytes of a call's arguments, or of its results: half of a frame. The rest of the frame is for the refs that
+// replace larger values, of which there are at most 10,000.
 const together = 512 << 10
 
-// argsMax is the most arguments of a call.
+// argsMax is the maximum number of arguments of a call.
 const argsMax = 10_000
 
-// Call is one call under construction: begun, given its arguments in order, submitted.
+// Call is a call under construction. It is begun, receives its arguments in order, and is then submitted.
 type Call struct {
 	ctx   context.Context
 	rt    *Runtime
@@ -36,11 +36,11 @@ type Call struct {
 	tmpl  *template
 	enc   *codec.Encoder
 	refs  []session.RefArg
-	keep  []*session.Object // objects that large arguments became
+	keep  []*session.Object // the objects that hold large arguments
 	actor *session.Actor
 	at    int      // next argument
-	args  int      // how many there will be
-	names []string // of the last arguments, which are given by name
+	args  int      // the total number of arguments
+	names []string // the names of the trailing keyword arguments
 	err   error
 
 	inline int // bytes of the arguments that go inline
@@ -48,7 +48,7 @@ type Call struct {
 
 var encoders = sync.Pool{New: func() any { return new(codec.Encoder) }}
 
-// giveBack returns an encoder whose value is on its way: what its refs are held by is garbage as soon as the program says so.
+// giveBack returns an encoder to its pool after its value was sent. The encoder drops its holds, so that the program alone decides how long the refs live.
 func giveBack(e *codec.Encoder) {
 	e.Release()
 	encoders.Put(e)
@@ -82,7 +82,7 @@ func BeginMethod(ctx context.Context, a *session.Actor, f *Func, args int, optio
 	switch {
 	case c.err != nil:
 	case a == nil:
-		c.err = errors.New("the actor handle is empty: it was not made by a constructor's stub or got from a value")
+		c.err = errors.New("the actor handle is empty: it came neither from a constructor's stub nor from a value")
 	case a.Object.Session() != c.rt.Session:
 		c.err = errors.New("the actor handle belongs to another session")
 	default:
@@ -111,22 +111,22 @@ func Arg[T any](c *Call, v T) {
 	c.at++
 }
 
-// Keyword appends a value that is given by its parameter's name. None without a name can follow.
+// Keyword appends a keyword argument. No positional argument may follow it.
 func Keyword[T any](c *Call, name string, v T) {
 	Arg(c, v)
 	c.Name(name)
 }
 
-// Name gives the last argument by its parameter's name.
+// Name turns the last argument into a keyword argument.
 func (c *Call) Name(name string) { c.names = append(c.names, name) }
 
 // Full reports whether the call has all its arguments.
 func (c *Call) Full() bool { return c.err != nil || c.at >= c.args }
 
-// argMin is how long an argument is at least that is worth an object.
+// argMin is the smallest size of an argument that is worth storing as an object.
 const argMin = 32
 
-// large makes an object of an argument that is too large to go inline, by itself or with the others.
+// large stores an argument as an object, because it is too large to go inline, alone or together with the other arguments.
 func (c *Call) large(write func(*codec.Encoder) error) {
 	o, err := c.rt.put(c.ctx, write)
 	if err != nil {
@@ -137,7 +137,7 @@ func (c *Call) large(write func(*codec.Encoder) error) {
 	c.ArgObject(o)
 }
 
-// ArgObject appends a ref: the runtime waits for it and hands its value on.
+// ArgObject appends a ref. The runtime waits for the object and passes its value.
 func (c *Call) ArgObject(o *session.Object) {
 	switch {
 	case c.err != nil:
@@ -177,7 +177,7 @@ type valueBuffer struct {
 	bytes   []byte
 }
 
-// encode makes the encoded Value of what the encoder has.
+// encode builds the encoded Value of the encoder's content.
 func (b *valueBuffer) encode(e codec.Encoded) ([]byte, error) {
 	b.message = mobulav1.Value{
 		Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK, Meta: e.Meta, Buffers: e.Buffers, Refs: e.Refs,
@@ -203,7 +203,7 @@ func (c *Call) SubmitStream() (*session.Stream, error) {
 	return stream, err
 }
 
-// submit returns the results of a call, or its stream. It is as far below the caller's code as runtime.Callers is told.
+// submit returns the results of a call, or its stream. Its depth below the user's code must match the skip count that runtime.Callers gets.
 func (c *Call) submit() ([]session.Object, *session.Stream, error) {
 	if c.enc != nil {
 		defer giveBack(c.enc)
@@ -222,7 +222,7 @@ func (c *Call) submit() ([]session.Object, *session.Stream, error) {
 		sub.TaskID = c.rt.Session.NextID()
 	} else {
 		sub.Parent = c.task.Handle
-		if c.task.MayRunAgain && c.f.Kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION && !c.f.Stream { // each attempt has actors, calls and streams of its own
+		if c.task.MayRunAgain && c.f.Kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION && !c.f.Stream { // each attempt gets its own actors, method calls and streams
 			sub.TaskID = c.task.child(c.f, args, c.refs)
 		} else {
 			sub.TaskID = c.rt.Session.NextID()
@@ -265,7 +265,7 @@ func (c *Call) submit() ([]session.Object, *session.Stream, error) {
 	return objects, stream, err
 }
 
-// callSite is the place of a call for its span.
+// callSite is the source position of a call, for its span.
 func callSite(pc uintptr) string {
 	if pc == 0 {
 		return ""

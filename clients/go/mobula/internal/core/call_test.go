@@ -91,9 +91,7 @@ func TestALargeArgumentThatIsNotSentTakesNoRoom(t *testing.T) {
 	n.Receive(mobulav1.FrameKind_FRAME_KIND_SEGMENT_GONE, &gone)
 	granted := make(chan error, 1)
 	go func() {
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		defer cancel()
-		b, err := rt.Session.Store(ctx, 1<<20, func([]byte) error { return nil }, nil)
+		b, err := rt.Session.Store(t.Context(), 1<<20, func([]byte) error { return nil }, nil)
 		granted <- errors.Join(err, rt.Session.Discard(b))
 	}()
 	var r mobulav1.GrantRequest
@@ -114,22 +112,22 @@ func TestAMistakeInACallIsItsErrorAndNamesTheArgument(t *testing.T) {
 	_, rt := runtimeOn(t)
 	_, other := runtimeOn(t)
 	ctx := WithRuntime(t.Context(), rt)
-	foreign := other.Session.Held(id.Task{1}.Object(0))
+	ofOtherSession := other.Session.Held(id.Task{1}.Object(0))
 	for name, c := range map[string]struct {
 		call func() *Call
 		want string
 	}{
 		"a channel":     {func() *Call { c := Begin(ctx, work, 1, nil); Arg(c, make(chan int)); return c }, "argument x of coretest.Work"},
 		"no ref":        {func() *Call { c := Begin(ctx, work, 1, nil); c.ArgObject(nil); return c }, "argument x of coretest.Work: the ref is empty"},
-		"another's ref": {func() *Call { c := Begin(ctx, work, 1, nil); c.ArgObject(foreign); return c }, "belongs to another session"},
+		"another's ref": {func() *Call { c := Begin(ctx, work, 1, nil); c.ArgObject(ofOtherSession); return c }, "belongs to another session"},
 		"another's ref in a value": {func() *Call {
 			c := Begin(ctx, work, 1, nil)
-			Arg(c, []any{codec.Ref{ID: foreign.ID(), Session: other.Session}})
+			Arg(c, []any{codec.Ref{ID: ofOtherSession.ID(), Session: other.Session}})
 			return c
 		}, "belongs to another session"},
 		"too many arguments": {func() *Call { return Begin(ctx, work, argsMax+1, nil) }, "the most is 10000"},
 		"no actor":           {func() *Call { return BeginMethod(ctx, nil, work, 0, nil) }, "the actor handle is empty"},
-		"another's actor":    {func() *Call { return BeginMethod(ctx, &session.Actor{Object: foreign}, work, 0, nil) }, "belongs to another session"},
+		"another's actor":    {func() *Call { return BeginMethod(ctx, &session.Actor{Object: ofOtherSession}, work, 0, nil) }, "belongs to another session"},
 		"an option": {func() *Call {
 			return Begin(ctx, work, 0, []Option{{Apply: func(*mobulav1.Options) error { return errClosed }}})
 		}, errClosed.Error()},
@@ -144,7 +142,7 @@ func TestAMistakeInACallIsItsErrorAndNamesTheArgument(t *testing.T) {
 	}
 }
 
-func TestAGetThatIsGivenUpSaysThatTheTaskGoesOn(t *testing.T) {
+func TestAGetThatTimesOutReturnsDeadlineExceeded(t *testing.T) {
 	t.Parallel()
 	_, rt := runtimeOn(t)
 	ctx := WithRuntime(t.Context(), rt)

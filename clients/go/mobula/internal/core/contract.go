@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"reflect"
+	"strings"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/contract"
@@ -39,17 +40,62 @@ func (f *Func) variadic(i int) bool {
 	return f.signature != nil && f.signature.IsVariadic() && i == f.signature.NumIn()-1
 }
 
-// Stale returns the error of callers whose contract the function does not keep; nil if calls work.
-func (f *Func) Stale(believed string) error {
+// contractMax is the longest contract that a call of this program's own method carries, in bytes.
+const contractMax = 32 << 10
+
+// describe returns the function's contract as text. It returns "" if the text is too long, or if the function itself would not satisfy it, which happens
+// when two of its types have one name.
+func (f *Func) describe() string {
 	own := f.Contract()
-	if believed == "" || own == nil {
+	if own == nil {
+		return ""
+	}
+	text := f.shortName() + own.String()
+	if len(text) > contractMax || contract.Stale(text, "", func(string) *contract.Func { return own }) != nil {
+		return ""
+	}
+	return text
+}
+
+// shortName returns the name without the directories of its import path: "shop.Book.Enter".
+func (f *Func) shortName() string { return f.Name[strings.LastIndexByte(f.Name, '/')+1:] }
+
+// CheckStubs returns the error for calls of a template whose stubs do not fit the function, or nil if they fit. Stubs of Go must have the function's
+// fingerprint. Stubs of other languages must have a contract that the function satisfies.
+func (f *Func) CheckStubs(t *mobulav1.Template) error {
+	var e *mobulav1.ErrorValue
+	switch {
+	case t.GetFingerprint() != 0 && f.Fingerprint != 0:
+		if t.GetFingerprint() != f.Fingerprint {
+			e = f.otherBuild(t)
+		}
+	case t.GetContract() != "" && f.signature != nil:
+		own := f.Contract()
+		e = contract.Stale(t.GetContract(), os.Args[0], func(string) *contract.Func { return own })
+	}
+	if e == nil {
 		return nil
 	}
-	if e := contract.Stale(believed, os.Args[0], func(string) *contract.Func { return own }); e != nil {
-		e.Function = f.Name
-		return &Error{Value: e}
+	e.Function = f.Name
+	return &Error{Value: e}
+}
+
+// Stale is CheckStubs for a caller of which only the contract is known.
+func (f *Func) Stale(believed string) error {
+	return f.CheckStubs(&mobulav1.Template{Contract: believed})
+}
+
+// otherBuild returns the error for a caller whose build has another signature of the function.
+func (f *Func) otherBuild(t *mobulav1.Template) *mobulav1.ErrorValue {
+	signature := func(text string, fingerprint uint64) string {
+		return strings.TrimSpace(fmt.Sprintf("%s (fingerprint %016x)", strings.ReplaceAll(text, "\n", "; "), fingerprint))
 	}
-	return nil
+	return &mobulav1.ErrorValue{
+		Kind: mobulav1.ErrorKind_ERROR_KIND_STALE_STUBS, Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
+		Message: Clip(fmt.Sprintf("the caller and the actor are different builds, and the signature of %s differs:\n  caller: %s\n  actor:  %s",
+			f.Name, signature(t.GetContract(), t.GetFingerprint()), signature(f.describe(), f.Fingerprint))),
+		Hint: "kill the actor and create it again from the caller's build, or call it from the build that created it",
+	}
 }
 
 // signatureBytes bounds all signatures of a handshake, which is one frame; functions beyond it are listed without one.

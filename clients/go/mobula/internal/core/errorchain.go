@@ -179,29 +179,29 @@ func remake(chain []*mobulav1.ErrorLink) (rest []*mobulav1.ErrorLink, err error)
 			if whole && l.GetPlace() == 0 {
 				return chain, err
 			}
-			return chain, &remade{link: l, causes: append([]error{err}, causes...)}
+			return chain, &encodedError{link: l, causes: append([]error{err}, causes...)}
 		}
 	}
 	if l.GetTypePath() == "" && len(causes) == 0 {
 		return chain, nil
 	}
-	return chain, &remade{link: l, causes: causes}
+	return chain, &encodedError{link: l, causes: causes}
 }
 
-// remade is an error of another process of which this program may know the type: errors.Is and errors.As ask it.
-type remade struct {
+// encodedError is an error from another process whose type this program may know. errors.Is and errors.As decode it through its methods.
+type encodedError struct {
 	link   *mobulav1.ErrorLink
 	causes []error
 }
 
 // Error implements error.
-func (r *remade) Error() string { return r.link.GetMessage() }
+func (r *encodedError) Error() string { return r.link.GetMessage() }
 
 // Unwrap returns the causes.
-func (r *remade) Unwrap() []error { return r.causes }
+func (r *encodedError) Unwrap() []error { return r.causes }
 
 // Is reports whether target is the package-level error that this one was, or an equal value.
-func (r *remade) Is(target error) bool {
+func (r *encodedError) Is(target error) bool {
 	t := reflect.TypeOf(target)
 	if r.link.GetTypePath() == "" || typePath(t) != r.link.GetTypePath() {
 		return false
@@ -213,8 +213,8 @@ func (r *remade) Is(target error) bool {
 	return err != nil && reflect.ValueOf(err).Comparable() && reflect.ValueOf(target).Comparable() && err == target
 }
 
-// As makes the error anew when target points to a variable of its type.
-func (r *remade) As(target any) bool {
+// As decodes the error into a new value when target points to a variable of its type.
+func (r *encodedError) As(target any) bool {
 	v := reflect.ValueOf(target).Elem()
 	if r.link.GetTypePath() == "" || typePath(v.Type()) != r.link.GetTypePath() {
 		return false

@@ -14,12 +14,12 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/codec"
 )
 
-// The fields of errors are mostly unexported, and an error that lost them would lie or panic. So an error is sent through its twin: a type without
-// methods and with the same layout in memory, in which every field is exported. Both ends are the same program, or have registered the type.
+// Most fields of errors are unexported, and an error without them would give wrong answers or panic. An error is therefore sent through its wire type: a
+// type with the same memory layout, no methods and only exported fields. Both ends are the same program, or have registered the type.
 
-var errNoTwin = errors.New("the type has parts that cannot be sent")
+var errNoWireType = errors.New("the type has parts that cannot be sent")
 
-// encodeFields writes what an error consists of.
+// encodeFields writes the fields of an error.
 func encodeFields(e *codec.Encoder, err error) error {
 	v := reflect.ValueOf(err)
 	t := v.Type()
@@ -28,15 +28,15 @@ func encodeFields(e *codec.Encoder, err error) error {
 		p.Elem().Set(v)
 		v = p
 	}
-	twin, ok := twinOf(v.Type().Elem())
+	wireType, ok := wireTypeOf(v.Type().Elem())
 	if !ok {
-		return errNoTwin
+		return errNoWireType
 	}
-	return codec.Encode[any](e, reflect.NewAt(twin, v.UnsafePointer()).Elem().Interface())
+	return codec.Encode[any](e, reflect.NewAt(wireType, v.UnsafePointer()).Elem().Interface())
 }
 
-// decodeFields makes an error of type t, which is nil when its fields did not come or do not fit. Fields that held one of the causes hold it again; whole
-// says whether that is so for all of them.
+// decodeFields builds an error of type t. The error is nil if its fields were not sent or do not fit the type. Fields that held one of the causes hold it
+// again, and whole reports whether that is true for all causes.
 func decodeFields(t reflect.Type, payload *mobulav1.Value, causes []error) (whole bool, made error) {
 	if payload == nil {
 		return false, nil
@@ -45,15 +45,15 @@ func decodeFields(t reflect.Type, payload *mobulav1.Value, causes []error) (whol
 	if t.Kind() == reflect.Pointer {
 		elem = t.Elem()
 	}
-	twin, ok := twinOf(elem)
+	wireType, ok := wireTypeOf(elem)
 	if !ok {
 		return false, nil
 	}
-	v := reflect.New(twin)
+	v := reflect.New(wireType)
 	var d codec.Decoder
 	d.Reset(codec.Encoded{Meta: payload.GetMeta(), Buffers: payload.GetBuffers()}, codec.Options{})
 	if wrong := codec.DecodeInto(&d, v.Interface()); wrong != nil {
-		return false, nil //nolint:nilerr // this program's type of that name differs: the text crosses, the fields do not
+		return false, nil //nolint:nilerr // this program's type of that name is different, so only the text is kept
 	}
 	whole = restore(v.Elem(), causes)
 	value := reflect.NewAt(elem, v.UnsafePointer())
@@ -64,7 +64,7 @@ func decodeFields(t reflect.Type, payload *mobulav1.Value, causes []error) (whol
 	return whole && made != nil, made
 }
 
-// restore puts causes where only their text came, and reports whether each has its place.
+// restore puts each cause into the field for which only its text was sent, and reports whether every cause has found its field.
 func restore(v reflect.Value, causes []error) bool {
 	if v.Kind() != reflect.Struct {
 		return len(causes) == 0
@@ -101,21 +101,21 @@ var (
 	errorsType = reflect.TypeFor[[]error]()
 )
 
-// twinOf returns the twin of a type; false when it has parts that cannot be sent.
-func twinOf(t reflect.Type) (twin reflect.Type, ok bool) {
-	defer func() { // reflect makes no types of some odd fields, and says so by a panic
+// wireTypeOf returns the wire type of t. It returns false if t has parts that cannot be sent.
+func wireTypeOf(t reflect.Type) (wireType reflect.Type, ok bool) {
+	defer func() { // reflect panics if it cannot build a type with some unusual field
 		if recover() != nil {
-			twin, ok = nil, false
+			wireType, ok = nil, false
 		}
 	}()
-	return (&twins{}).of(t, true)
+	return (&wireTypes{}).of(t, true)
 }
 
-// twins are the types that are under way: a type that contains itself has no twin.
-type twins struct{ within []reflect.Type }
+// wireTypes builds wire types. It tracks the types in progress, because a type that contains itself has no wire type.
+type wireTypes struct{ within []reflect.Type }
 
-// of returns the twin of a type. The outermost loses its methods, or the codec would write its text.
-func (w *twins) of(t reflect.Type, outermost bool) (reflect.Type, bool) {
+// of returns the wire type of t. The outermost type loses its methods, because the codec would otherwise write its text.
+func (w *wireTypes) of(t reflect.Type, outermost bool) (reflect.Type, bool) {
 	if !outermost && ownForm(t) {
 		return t, true
 	}
@@ -138,7 +138,7 @@ func (w *twins) of(t reflect.Type, outermost bool) (reflect.Type, bool) {
 		}
 	case reflect.Map:
 		elem, ok := w.of(t.Elem(), false)
-		return t, ok && elem == t.Elem() // a map of other elements has another layout
+		return t, ok && elem == t.Elem() // a map with a different element type has a different layout
 	case reflect.Struct:
 		return w.structure(t)
 	case reflect.Func, reflect.Chan, reflect.UnsafePointer, reflect.Invalid:
@@ -148,8 +148,8 @@ func (w *twins) of(t reflect.Type, outermost bool) (reflect.Type, bool) {
 	}
 }
 
-// structure makes the twin of a struct.
-func (w *twins) structure(t reflect.Type) (reflect.Type, bool) {
+// structure builds the wire type of a struct.
+func (w *wireTypes) structure(t reflect.Type) (reflect.Type, bool) {
 	if slices.Contains(w.within, t) {
 		return nil, false
 	}
@@ -157,20 +157,20 @@ func (w *twins) structure(t reflect.Type) (reflect.Type, bool) {
 	defer func() { w.within = w.within[:len(w.within)-1] }()
 	fields := make([]reflect.StructField, 0, t.NumField())
 	for f := range t.Fields() {
-		twin := reflect.StructField{Name: f.Name, Type: f.Type, Tag: f.Tag}
+		wireType := reflect.StructField{Name: f.Name, Type: f.Type, Tag: f.Tag}
 		if !f.IsExported() {
-			twin.Name = fmt.Sprintf("Hidden%d_%s", f.Index[0], f.Name)
+			wireType.Name = fmt.Sprintf("Hidden%d_%s", f.Index[0], f.Name)
 		}
-		if f.Name == "_" || f.Type.PkgPath() == "sync" { // a lock is not part of what an error says
-			twin.Tag = `mobula:"-"`
+		if f.Name == "_" || f.Type.PkgPath() == "sync" { // a lock is not part of an error's content
+			wireType.Tag = `mobula:"-"`
 		}
-		if twin.Tag.Get("mobula") != "-" {
+		if wireType.Tag.Get("mobula") != "-" {
 			var ok bool
-			if twin.Type, ok = w.of(f.Type, false); !ok {
+			if wireType.Type, ok = w.of(f.Type, false); !ok {
 				return nil, false
 			}
 		}
-		fields = append(fields, twin)
+		fields = append(fields, wireType)
 	}
 	return reflect.StructOf(fields), true
 }
@@ -186,7 +186,7 @@ func ownForm(t reflect.Type) bool {
 			p.Implements(reflect.TypeFor[encoding.BinaryMarshaler]()) && p.Implements(reflect.TypeFor[encoding.BinaryUnmarshaler]()))
 }
 
-// plain are the types without methods of the kinds that need no twin.
+// plain maps each kind that needs no wire type to its type without methods.
 var plain = map[reflect.Kind]reflect.Type{
 	reflect.Bool: reflect.TypeFor[bool](), reflect.String: reflect.TypeFor[string](),
 	reflect.Int: reflect.TypeFor[int](), reflect.Int8: reflect.TypeFor[int8](), reflect.Int16: reflect.TypeFor[int16](),

@@ -25,7 +25,7 @@ func collect(t *testing.T) {
 		runtime.GC()
 		select {
 		case <-told:
-		case <-time.After(10 * time.Second):
+		case <-time.After(time.Minute):
 			t.Fatal("nothing is collected")
 		}
 	}

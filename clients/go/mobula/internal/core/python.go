@@ -6,8 +6,8 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// pythonFuncs are the functions, classes and methods of Python and TypeScript that this process has named. Each is made once, however often it is named, since a
-// session knows a template by its Func. They are not in the registry: this process does not serve them.
+// pythonFuncs are the Python and TypeScript functions, classes and methods that this process has named. A session identifies a template by its Func, so
+// each Func is created only once. They are not in the registry, because this process does not serve them.
 var pythonFuncs = struct {
 	mu     sync.Mutex // guards the field below
 	byName map[pythonName]*Func
@@ -20,18 +20,18 @@ type pythonName struct {
 	stream   bool
 }
 
-// Python returns the Func of a function, a class (as what makes its actors) or a method of Python. The name is "module.function", "module.Class" or
-// "module.Class.method"; the class is that of a class or a method.
+// Python returns the Func of a Python function, constructor or method. The name is "module.function", "module.Class" or "module.Class.method". The class is
+// set for a constructor or a method.
 func Python(kind mobulav1.TemplateKind, name, class string) *Func {
-	return foreign(pythonName{language: mobulav1.Language_LANGUAGE_PYTHON, kind: kind, name: name}, class)
+	return crossLanguageFunc(pythonName{language: mobulav1.Language_LANGUAGE_PYTHON, kind: kind, name: name}, class)
 }
 
-// TypeScript is Python for what is written in TypeScript. The name is "module#function", "module#Class" or "module#Class.method".
+// TypeScript is like Python, for code in TypeScript. The name is "module#function", "module#Class" or "module#Class.method".
 func TypeScript(kind mobulav1.TemplateKind, name, class string) *Func {
-	return foreign(pythonName{language: mobulav1.Language_LANGUAGE_TYPESCRIPT, kind: kind, name: name}, class)
+	return crossLanguageFunc(pythonName{language: mobulav1.Language_LANGUAGE_TYPESCRIPT, kind: kind, name: name}, class)
 }
 
-func foreign(key pythonName, class string) *Func {
+func crossLanguageFunc(key pythonName, class string) *Func {
 	pythonFuncs.mu.Lock()
 	defer pythonFuncs.mu.Unlock()
 	if f := pythonFuncs.byName[key]; f != nil {

@@ -1,5 +1,5 @@
-// Package core is what the public Go API, the generated stubs and the worker share: the registry of remote functions, calls under
-// construction, the task that a context belongs to, and errors as values.
+// Package core holds what the public Go API, the generated stubs and the worker share: the registry of remote functions, calls under construction, the task
+// that a context belongs to, and errors as values.
 package core
 
 import (
@@ -26,7 +26,7 @@ type Option struct{ Apply func(*mobulav1.Options) error }
 type (
 	// FunctionHandler runs a task.
 	FunctionHandler func(ctx context.Context, in *Args, out *Results) error
-	// ConstructorHandler makes an actor.
+	// ConstructorHandler creates an actor.
 	ConstructorHandler func(ctx context.Context, in *Args) (any, error)
 	// MethodHandler runs a method of an actor.
 	MethodHandler func(ctx context.Context, actor any, in *Args, out *Results) error
@@ -40,21 +40,23 @@ type Func struct {
 	Params      []string
 	Returns     int
 	Stream      bool   // its only result is a stream of values
-	Class       *Class // of a constructor or a method
-	// Language serves it; not set is Go. A function of another language is not registered (see Python), and its results are portable.
+	Class       *Class // the class of a constructor or a method
+	// Language is the language of the function; unset means Go. A cross-language function is not registered (see Python), and its results are portable.
 	Language mobulav1.Language
-	// Program serves a function of Go that is not of this program, an absolute path; empty for others.
+	// Program is the absolute path of the program that serves a Go function of another program. It is empty for all other functions.
 	Program string
-	// Believed is the contract of a function of another language; empty is unchecked.
+	// Believed is the contract that the stubs of a cross-language function expect. If it is empty, calls are not checked.
 	Believed    string
 	Function    FunctionHandler
 	Constructor ConstructorHandler
 	Method      MethodHandler
 
-	signature reflect.Type // of a function with the parameters and results that are sent; nil if the generated code is older than that
+	signature reflect.Type // a function type with the parameters and results that are sent; nil if the generated code predates this field
 	options   *mobulav1.Options
-	plain     template // without options of a call
+	plain     template // the template of a call without options
 	err       error    // why it cannot be called
+	// ownContract returns the contract that calls of this program's method carry. It is nil for everything else.
+	ownContract func() string
 }
 
 // Class is one registered actor class.
@@ -67,11 +69,11 @@ type Class struct {
 var registry struct {
 	mu      sync.RWMutex // guards the fields below
 	funcs   map[string]*Func
-	schemas map[string]string // of the packages that have them, by import path
-	modules []*Module         // of other languages, for which there are stubs
+	schemas map[string]string // the schemas of packages, by import path
+	modules []*Module         // the cross-language modules that have stubs
 }
 
-// Register enters a function. What is wrong with it is told by its calls and by Problems: a package variable has nobody to tell.
+// Register adds a function to the registry. A package variable cannot return an error, so the function's calls and Problems report any mistake.
 func Register(f *Func, options []Option, types []reflect.Type) *Func {
 	f.options = &mobulav1.Options{Streaming: f.Stream}
 	for _, o := range options {
@@ -89,6 +91,9 @@ func Register(f *Func, options []Option, types []reflect.Type) *Func {
 		}
 	}
 	f.plain = template{f: f, options: f.options, key: f}
+	if f.Kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD {
+		f.ownContract = sync.OnceValue(f.describe)
+	}
 	registry.mu.Lock()
 	defer registry.mu.Unlock()
 	if registry.funcs == nil {
@@ -102,8 +107,8 @@ func Register(f *Func, options []Option, types []reflect.Type) *Func {
 	return f
 }
 
-// Foreign completes a function that another language serves. It is not registered: this process does not have it.
-func Foreign(f *Func, options []Option) *Func {
+// CrossLanguage completes a function that another language serves. It is not registered, because this process does not serve it.
+func CrossLanguage(f *Func, options []Option) *Func {
 	f.options = &mobulav1.Options{Streaming: f.Stream}
 	for _, o := range options {
 		if err := o.Apply(f.options); err != nil && f.err == nil {
@@ -204,9 +209,13 @@ func (t *template) Template() *mobulav1.Template {
 		class = t.f.Class.Name
 	}
 	language := cmp.Or(t.f.Language, mobulav1.Language_LANGUAGE_GO)
+	believed := t.f.Believed
+	if t.f.ownContract != nil { // the actor may be of another build
+		believed = t.f.ownContract()
+	}
 	return &mobulav1.Template{
 		Class: class, Kind: t.f.Kind, Name: t.f.Name, Language: language, Fingerprint: t.f.Fingerprint,
 		NumReturns: uint32(t.f.Returns), Options: t.options, Portable: language != mobulav1.Language_LANGUAGE_GO || t.f.Program != "", Executable: t.f.Program,
-		Contract: t.f.Believed,
+		Contract: believed,
 	}
 }

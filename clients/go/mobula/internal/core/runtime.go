@@ -12,25 +12,28 @@ import (
 
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/codec"
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/session"
+	"github.com/mobula-dev/mobula/clients/go/mobula/internal/usermetrics"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/telemetry"
 )
 
-// Runtime is a process's connection to its node and what belongs to it.
+// Runtime is a process's session with its node, and the state that belongs to the session.
 type Runtime struct {
 	Session *session.Session
 	Tracer  *telemetry.Tracer
-	// Worker is told of gets that block; nil in a driver.
+	// Metrics holds the metrics that the program records; nil if the node serves none.
+	Metrics *usermetrics.Report
+	// Worker is notified of gets that block; nil in a driver.
 	Worker Worker
-	// CatchUp returns when what workers have printed until now was written, or that takes too long; nil in a worker and when nobody reads it.
+	// CatchUp waits until the worker output received so far is written, or until a timeout. It is nil in a worker, and if worker output is not printed.
 	CatchUp func()
-	// AnyRef makes the public type of a ref or a handle that is read into an empty interface.
+	// AnyRef builds the public type of a ref or a handle that is decoded into an empty interface.
 	AnyRef func(codec.RefSource, codec.Ref) (any, error)
 
 	watch watches
 }
 
-// Worker is what the client tells the worker that it runs in.
+// Worker is the client's view of the worker that it runs in.
 type Worker interface {
 	// Blocker returns the blocker of a get that does not know its task.
 	Blocker() session.Blocker
@@ -45,7 +48,7 @@ var opened struct {
 	all []*Runtime
 }
 
-// Enter notes that rt is open. The one that was opened first is the runtime of contexts that carry none.
+// Enter records that rt is open. The runtime that was opened first is the default for contexts that carry none.
 func Enter(rt *Runtime) {
 	opened.mu.Lock()
 	defer opened.mu.Unlock()
@@ -53,15 +56,17 @@ func Enter(rt *Runtime) {
 	choose()
 }
 
-// Leave notes that rt is closed; contexts that carry none then have the next one, if there is one.
+// Leave records that rt is closed. The next open runtime, if there is one, becomes the default.
 func Leave(rt *Runtime) {
+	rt.watch.stopAll()
 	opened.mu.Lock()
 	defer opened.mu.Unlock()
 	opened.all = slices.DeleteFunc(opened.all, func(other *Runtime) bool { return other == rt })
 	choose()
 }
 
-// choose sets the default: the first whose session has not ended, or one that has, so that calls say how it ended. It needs opened.mu.
+// choose sets the default to the first runtime whose session is still open. If there is none it takes a closed one, so that calls report why it closed. It
+// needs opened.mu.
 func choose() {
 	var first *Runtime
 	for _, rt := range opened.all {
@@ -82,7 +87,7 @@ func Default() *Runtime { return current.Load() }
 // ErrNoRuntime means that no session was opened.
 var ErrNoRuntime = errors.New("mobula is not initialised: call mobula.Init first, and pass on the context that it returns")
 
-// ErrReturned is the cause with which a task's context ends when the task has returned. What the task submitted goes on.
+// ErrReturned is the cause with which a task's context is cancelled when the task has returned. The tasks that it submitted continue.
 var ErrReturned = errors.New("the task has returned")
 
 type contextKey struct{}
@@ -121,29 +126,29 @@ type Task struct {
 	Incarnation uint32
 	Resources   map[string]int64
 	GPUs        []uint32
+	GPUIDs      []string
 	MayRunAgain bool
-	// Blocker lends the task's CPU while it waits.
+	// Blocker releases the task's CPU while the task is blocked.
 	Blocker session.Blocker
 
-	exit atomic.Bool // the actor ends itself with this call
+	exit atomic.Bool // the actor exits after this call
 
 	mu   sync.Mutex // guards seen
 	seen map[id.Task]uint32
 }
 
-// ExitActor marks the actor to end when the call has returned.
+// ExitActor marks the actor to exit when the call has returned.
 func (t *Task) ExitActor() { t.exit.Store(true) }
 
 // Exits reports whether ExitActor was called.
 func (t *Task) Exits() bool { return t.exit.Load() }
 
-// child makes the id of a task that t submits: the same in each attempt for an equal call, so that a task that runs again finds the
-// work of the first attempt. The id is the hash of the parent, the
-// function, the encoded arguments and the count of equal calls before it.
+// child derives the id of a task that t submits. An equal call gets the same id in every attempt, so that a retried task finds the work of the first
+// attempt. The id is the hash of the parent, the function, the encoded arguments and the number of equal calls before it.
 func (t *Task) child(f *Func, args []byte, refs []session.RefArg) id.Task {
 	h := sha256.New()
 	var n [8]byte
-	_, _ = h.Write(t.ID[:]) // a hash takes everything
+	_, _ = h.Write(t.ID[:]) // writing to a hash never fails
 	_, _ = h.Write([]byte(f.Name))
 	_, _ = h.Write(args)
 	for _, r := range refs {
@@ -168,7 +173,7 @@ func (t *Task) child(f *Func, args []byte, refs []session.RefArg) id.Task {
 	return id.Task(again[:id.TaskSize])
 }
 
-// Blocker returns what to tell when a get with ctx blocks; nil in a driver.
+// Blocker returns the blocker for a get with ctx, or nil in a driver.
 func Blocker(ctx context.Context, rt *Runtime) session.Blocker {
 	if s, ok := ctx.Value(contextKey{}).(*scope); ok && s.task != nil {
 		return s.task.Blocker
@@ -179,7 +184,7 @@ func Blocker(ctx context.Context, rt *Runtime) session.Blocker {
 	return nil
 }
 
-// Warn writes a warning of the library where a person sees it.
+// Warn writes a warning to standard error.
 func Warn(text string) {
-	_, _ = os.Stderr.WriteString("mobula: " + text + "\n") // there is no other place to tell
+	_, _ = os.Stderr.WriteString("mobula: " + text + "\n") // there is nowhere else to report a failure
 }

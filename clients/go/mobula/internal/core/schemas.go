@@ -16,29 +16,29 @@ import (
 )
 
 const (
-	// schemaMax is the longest schema that is sent, with a contract: they go in one frame.
+	// schemaMax is the size limit of a schema together with a contract. Both must fit in one frame.
 	schemaMax = 1000 << 10
-	// connectTimeout is how long a driver waits for modules to be compared with its stubs. Those that take longer are compared when they are called.
+	// connectTimeout is how long a driver waits for modules to be compared with its stubs. A module that takes longer is compared when it is called.
 	connectTimeout = 10 * time.Second
 )
 
-// Module is a module of another language, as generated stubs know it.
+// Module is a cross-language module, as its generated stubs describe it.
 type Module struct {
-	prefix  string // of the names of its functions
+	prefix  string // the prefix of the names of its functions
 	funcs   map[string]*contract.Func
 	connect *Func
 }
 
-// RegisterModule enters a module with the contract of its stubs.
+// RegisterModule registers a module with the contract of its stubs.
 func RegisterModule(language mobulav1.Language, name, believed string) *Module {
 	m := &Module{prefix: name + "."}
 	if language == mobulav1.Language_LANGUAGE_TYPESCRIPT {
 		m.prefix = name + "#"
 	}
-	if set, err := contract.Parse(believed); err == nil { // else no node could read it either
+	if set, err := contract.Parse(believed); err == nil { // if the contract does not parse, no node could read it either
 		m.funcs = set.Funcs
 	}
-	m.connect = Foreign(&Func{Kind: mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION, Name: m.prefix + contract.Connect, Language: language, Returns: 1, Believed: believed}, nil)
+	m.connect = CrossLanguage(&Func{Kind: mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION, Name: m.prefix + contract.Connect, Language: language, Returns: 1, Believed: believed}, nil)
 	m.connect.options.NumCpus, m.connect.options.MaxRetries = new(int64), new(int32)
 	registry.mu.Lock()
 	defer registry.mu.Unlock()
@@ -46,7 +46,7 @@ func RegisterModule(language mobulav1.Language, name, believed string) *Module {
 	return m
 }
 
-// Concerning returns the contract of the function with a whole name; empty if there is none.
+// Concerning returns the contract of the function with the given full name, or "" if there is none.
 func (m *Module) Concerning(name string) string {
 	if m == nil {
 		return ""
@@ -58,7 +58,7 @@ func (m *Module) Concerning(name string) string {
 	return ""
 }
 
-// RegisterSchema enters the schema of a package of this program.
+// RegisterSchema registers the schema of a package of this program.
 func RegisterSchema(path, schema string) {
 	registry.mu.Lock()
 	defer registry.mu.Unlock()
@@ -68,8 +68,8 @@ func RegisterSchema(path, schema string) {
 	registry.schemas[path] = schema
 }
 
-// Connect has a driver's schemas kept with its job, and its stubs of other languages compared with their modules. It fails for stubs that are stale: a module that
-// cannot be loaded now may never be called, or at another node only.
+// Connect stores a driver's schemas with its job, and compares its cross-language stubs with their modules. It fails only for stale stubs. A module that
+// cannot be loaded now is no error, because it may never be called, or only on another node.
 func (rt *Runtime) Connect(ctx context.Context) error {
 	bounded, cancel := context.WithTimeout(WithRuntime(ctx, rt), connectTimeout)
 	defer cancel()
@@ -95,17 +95,17 @@ func (rt *Runtime) Connect(ctx context.Context) error {
 	return cause.Of(ctx)
 }
 
-// PutSchemas has the schemas of this program kept with the job.
+// PutSchemas stores the schemas of this program with the job.
 func (rt *Runtime) PutSchemas(ctx context.Context) {
 	registry.mu.RLock()
 	schemas := maps.Clone(registry.schemas)
 	registry.mu.RUnlock()
 	for _, schema := range schemas {
-		_ = rt.putSchema(ctx, schema, "") // they are for people and tools: the job runs without them
+		_ = rt.putSchema(ctx, schema, "") // schemas are only for people and tools, so the job runs without them
 	}
 }
 
-// Compare answers a call of contract.Connect: it returns the error of callers whose contract a package of this program does not keep.
+// Compare answers a call of contract.Connect. It returns an error if a package of this program does not satisfy the caller's contract.
 func (rt *Runtime) Compare(ctx context.Context, path, believed string) error {
 	registry.mu.RLock()
 	schema := registry.schemas[path]
@@ -113,7 +113,7 @@ func (rt *Runtime) Compare(ctx context.Context, path, believed string) error {
 	return rt.putSchema(ctx, schema, believed)
 }
 
-// putSchema gives the node a schema, which it keeps and compares with a contract.
+// putSchema sends a schema to the node, which stores it and compares it with a contract.
 func (rt *Runtime) putSchema(ctx context.Context, schema, believed string) error {
 	if schema == "" || len(schema)+len(believed) > schemaMax {
 		return nil

@@ -14,16 +14,16 @@ import (
 // ErrUnread means that nobody reads a stream any more.
 var ErrUnread = errors.New("nobody reads the stream any more")
 
-// Yielder takes the items of a stream, in order.
+// Yielder receives the items of a stream, in order.
 type Yielder interface {
-	// Yield waits until the next item may be given, has it encoded, and sends it. The end of the call's context ends the wait. It fails with
-	// ErrUnread when no item is wanted.
+	// Yield waits until the next item may be sent, then encodes and sends it. The wait stops when the call's context is done. Yield returns ErrUnread if
+	// the reader wants no more items.
 	Yield(encode func() ([]byte, error)) error
-	// Pace waits until the reader is as near as the call's options want it.
+	// Pace waits until the reader has caught up as far as the call's options require.
 	Pace() error
 }
 
-// Yield gives the values of seq as the items of the call's stream. It leaves the loop early when nobody reads them any more.
+// Yield sends the values of seq as the items of the call's stream. It stops early if nobody reads them any more.
 func Yield[T any](out *Results, seq iter.Seq[T]) error {
 	return YieldUntil(out, func(yield func(T, error) bool) {
 		for v := range seq {
@@ -34,7 +34,7 @@ func Yield[T any](out *Results, seq iter.Seq[T]) error {
 	})
 }
 
-// YieldUntil is Yield for values that come with errors: the first that is not nil ends the stream.
+// YieldUntil is like Yield, for values that come with errors. The first error that is not nil finishes the stream.
 func YieldUntil[T any](out *Results, seq iter.Seq2[T, error]) error {
 	count := 0
 	for v, err := range seq {
@@ -62,7 +62,7 @@ func YieldUntil[T any](out *Results, seq iter.Seq2[T, error]) error {
 
 func yieldItem[T any](out *Results, index int, v T) error {
 	var encoded []byte
-	var holds []any // of the refs inside, until the item is on its way
+	var holds []any // keeps the refs inside the item held until the item is sent
 	err := out.Items.Yield(func() ([]byte, error) {
 		e, _ := encoders.Get().(*codec.Encoder)
 		defer giveBack(e)
@@ -83,16 +83,16 @@ func yieldItem[T any](out *Results, index int, v T) error {
 	return err
 }
 
-// Streaming returns a function that Python returned as one whose results are a stream.
+// Streaming returns the streaming variant of a Func that Python or TypeScript returned.
 func Streaming(f *Func) *Func {
 	class := ""
 	if f.Class != nil {
 		class = f.Class.Name
 	}
-	return foreign(pythonName{language: f.Language, kind: f.Kind, name: f.Name, stream: true}, class)
+	return crossLanguageFunc(pythonName{language: f.Language, kind: f.Kind, name: f.Name, stream: true}, class)
 }
 
-// Take is Get for an object that nobody else has: it is given up at once, unless refs came inside its value, which need it.
+// Take is like Get, for an object that nobody else holds. It releases the object immediately, unless the value contains refs, which depend on it.
 func Take[T any](ctx context.Context, rt *Runtime, o *session.Object) (T, error) {
 	var v T
 	bare := true
@@ -108,7 +108,7 @@ func Take[T any](ctx context.Context, rt *Runtime, o *session.Object) (T, error)
 	return v, err
 }
 
-// NextItem waits for the next item of a stream and returns it; nil when there are no more, and the error that ended them.
+// NextItem waits for the next item of a stream and returns it. After the last item it returns nil and the stream's error, if there is one.
 func NextItem(ctx context.Context, rt *Runtime, s *session.Stream) (*session.Object, error) {
 	o, err := s.Next(ctx, Blocker(ctx, rt))
 	if errors.Is(err, session.ErrStreamClosed) {

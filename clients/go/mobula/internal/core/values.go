@@ -15,7 +15,7 @@ import (
 	"github.com/mobula-dev/mobula/internal/segment"
 )
 
-// Put makes an object of a value.
+// Put stores a value as an object.
 func Put[T any](ctx context.Context, rt *Runtime, v T) (*session.Object, error) {
 	return rt.put(ctx, func(e *codec.Encoder) error { return encode(e, v) })
 }
@@ -39,7 +39,7 @@ func (rt *Runtime) put(ctx context.Context, write func(*codec.Encoder) error) (*
 	return o, nil
 }
 
-// discard gives back what seal took for a value that is not sent after all.
+// discard frees the room that seal took for a value that is not sent after all.
 func (rt *Runtime) discard(encoded []byte) error {
 	var m mobulav1.Value
 	if err := m.UnmarshalVTUnsafe(encoded); err != nil || m.GetBlock() == nil {
@@ -48,7 +48,7 @@ func (rt *Runtime) discard(encoded []byte) error {
 	return rt.Session.Discard(m.GetBlock())
 }
 
-// seal makes an encoded Value, in the object store when it is longer than inline. The result is the caller's to keep.
+// seal builds an encoded Value. A value that is too long to go inline is written to the object store. The caller owns the result.
 func (rt *Runtime) seal(ctx context.Context, e codec.Encoded, inline int) ([]byte, error) {
 	m := mobulav1.Value{Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK, Refs: e.Refs}
 	if e.Size()-len(e.Refs) <= inline {
@@ -66,14 +66,14 @@ func (rt *Runtime) seal(ctx context.Context, e codec.Encoded, inline int) ([]byt
 	return m.MarshalVT()
 }
 
-// copyInto copies large buffers with as many CPUs as help.
+// copyInto copies large buffers, on several CPUs if that is faster.
 func copyInto(dst, src []byte) { segment.CopyInto(dst, src) }
 
 // Opened is an encoded value that can be decoded. A stored one is mapped until Release.
 type Opened struct {
 	codec.Encoded
 	view  segment.View
-	block *mobulav1.Block // where it is stored; nil when it came inline
+	block *mobulav1.Block // where the value is stored; nil if it arrived inline
 }
 
 // Release ends the use of the value's memory.
@@ -84,7 +84,7 @@ func (o *Opened) Release() {
 	o.view = segment.View{}
 }
 
-// Open returns the codec's view of an encoded Value, or the error that the value is.
+// Open returns the codec's view of an encoded Value. If the value is an error, Open returns that error.
 func (rt *Runtime) Open(encoded []byte) (Opened, error) {
 	var m mobulav1.Value
 	if err := m.UnmarshalVTUnsafe(encoded); err != nil {
@@ -96,7 +96,7 @@ func (rt *Runtime) Open(encoded []byte) (Opened, error) {
 		if err := e.UnmarshalVT(m.GetMeta()); err != nil {
 			return Opened{}, fmt.Errorf("read error value: %w", err)
 		}
-		rt.lastWords(e)
+		rt.awaitFinalOutput(e)
 		return Opened{}, FromValue(e)
 	case mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK:
 	default:
@@ -115,12 +115,12 @@ func (rt *Runtime) Open(encoded []byte) (Opened, error) {
 		o.Release()
 		return Opened{}, fmt.Errorf("read stored value: %w", err)
 	}
-	o.Refs = m.GetRefs() // the node's list counts: it is what the holds are on
+	o.Refs = m.GetRefs() // use the node's list, because the holds are on those refs
 	return o, nil
 }
 
-// lastWords lets the output be seen that explains why a process has ended: many a program ends itself when it sees the error.
-func (rt *Runtime) lastWords(e *mobulav1.ErrorValue) {
+// awaitFinalOutput waits until the output that explains why a process exited has been printed. Many programs exit as soon as they see the error.
+func (rt *Runtime) awaitFinalOutput(e *mobulav1.ErrorValue) {
 	if rt.CatchUp == nil {
 		return
 	}
@@ -130,11 +130,11 @@ func (rt *Runtime) lastWords(e *mobulav1.ErrorValue) {
 	}
 }
 
-// errPickled is the error of a value of which only Python knows the form.
+// errPickled is the error of a pickled value, which only Python can read.
 var errPickled = errors.New("the value cannot be read here: it is pickled, and only Python opens pickles; in Python, make it with" +
 	" put(value, portable=True) or in a task with the option portable=True")
 
-// RefSource makes handles for the refs inside one value.
+// RefSource creates handles for the refs inside one value.
 type RefSource struct {
 	RT    *Runtime
 	Scope *session.Scope
@@ -168,7 +168,7 @@ func View[T any](ctx context.Context, rt *Runtime, o *session.Object, f func(T) 
 	})
 }
 
-// use waits for an object and calls f with its value, which is not valid any more when f has returned.
+// use waits for an object and calls f with its value. The value is valid only until f returns.
 func use(ctx context.Context, rt *Runtime, o *session.Object, f func(codec.Encoded, codec.RefSource) error) error {
 	encoded, err := o.Await(ctx, Blocker(ctx, rt))
 	if err != nil {
@@ -185,7 +185,7 @@ func use(ctx context.Context, rt *Runtime, o *session.Object, f func(codec.Encod
 		refs = &RefSource{RT: rt, Scope: rt.Session.NewScope(o)}
 	}
 	err = f(e.Encoded, refs)
-	runtime.KeepAlive(o) // the handle holds what f reads
+	runtime.KeepAlive(o) // the handle keeps the memory that f reads alive
 	return err
 }
 
@@ -205,7 +205,8 @@ func decode[T any](e codec.Encoded, o codec.Options) (T, error) {
 	return v, nil
 }
 
-// waitError makes the error of a get whose context ended say so in the runtime's terms, and what becomes of the task; errors.Is finds the context's cause.
+// waitError converts the error of a get whose context is done to a runtime error that says what happens to the task. errors.Is still finds the context's
+// cause.
 func (rt *Runtime) waitError(ctx context.Context, o *session.Object, err error) error {
 	if ctx.Err() != nil {
 		rt.watch.fire(ctx)
@@ -224,27 +225,27 @@ func (rt *Runtime) waitError(ctx context.Context, o *session.Object, err error) 
 	return &Error{Value: v, Cause: err}
 }
 
-// badValue is the error of a value that is not what the caller wants.
+// badValue is the error of a value that does not have the type that the caller wants.
 func badValue(err error) error {
 	return &Error{Value: &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_BAD_VALUE, Message: err.Error()}, Cause: err}
 }
 
-// Results takes the results of a running call, in order.
+// Results collects the results of a running call, in order.
 type Results struct {
 	ctx    context.Context
 	rt     *Runtime
 	Values [][]byte
-	Items  Yielder // of a stream
-	inline int     // bytes of them that go inline
+	Items  Yielder // receives the items if the result is a stream
+	inline int     // total bytes of the results that go inline
 	err    error
 	failed bool
-	holds  []any // of the refs inside
+	holds  []any // the holds on the refs inside the results
 }
 
 // NewResults returns an empty list; ctx bounds the wait for room in the object store.
 func NewResults(ctx context.Context, rt *Runtime) *Results { return &Results{ctx: ctx, rt: rt} }
 
-// Set appends a result. The refs inside it are held for as long as out is there.
+// Set appends a result. The refs inside it stay held for as long as out is reachable.
 func Set[T any](out *Results, v T) {
 	if out.err != nil {
 		return
@@ -270,7 +271,7 @@ func Set[T any](out *Results, v T) {
 // Err returns why the results cannot be sent, or nil.
 func (out *Results) Err() error { return out.err }
 
-// Discard gives up the results: the call failed after they were set.
+// Discard drops the results of a call that failed after it had set them.
 func (out *Results) Discard() {
 	for _, encoded := range out.Values {
 		if err := out.rt.discard(encoded); err != nil {
@@ -280,11 +281,11 @@ func (out *Results) Discard() {
 	out.Values = nil
 }
 
-// Fail returns err and notes that it is the user's own. The handler returns it at once.
+// Fail returns err and notes that the user's function returned it. The handler must return it immediately.
 func (out *Results) Fail(err error) error {
 	out.failed = true
 	return err
 }
 
-// Failed reports whether the handler's error is the user's own.
+// Failed reports whether the handler's error came from the user's function.
 func (out *Results) Failed() bool { return out.failed }

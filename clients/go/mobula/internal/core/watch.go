@@ -46,6 +46,16 @@ func (w *watches) add(ctx context.Context, o *session.Object) {
 	}
 }
 
+// stopAll stops watching all contexts. A context that outlives the session would otherwise keep the whole session in memory.
+func (w *watches) stopAll() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, x := range w.all {
+		x.stop()
+	}
+	w.all = nil
+}
+
 // drop forgets tasks that are done.
 func (x *watch) drop() {
 	live := x.tasks[:0]

@@ -6,6 +6,7 @@ import (
 	"runtime"
 	"testing"
 	"time"
+	"weak"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 
@@ -98,24 +99,23 @@ func nothing(t testing.TB) []byte {
 
 func TestWhatATaskLeavesBehindGoesOnWhenItReturns(t *testing.T) {
 	t.Parallel()
-	for name, end := range map[string]func(context.Context) context.Context{
-		"the task returned": func(ctx context.Context) context.Context {
+	for name, start := range map[string]func(context.Context) (ctx context.Context, end func()){
+		"the task returned": func(ctx context.Context) (context.Context, func()) {
 			ctx, cancel := context.WithCancelCause(ctx)
-			cancelLater(t, func() { cancel(ErrReturned) })
-			return ctx
+			return ctx, func() { cancel(ErrReturned) }
 		},
-		"its time is over, which the node knows": func(ctx context.Context) context.Context {
-			ctx, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
-			t.Cleanup(cancel)
-			return ctx
+		"its time is over, which the node knows": func(ctx context.Context) (context.Context, func()) {
+			done := make(chan struct{})
+			return expiring{context.WithoutCancel(ctx), done}, func() { close(done) }
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			n, rt := runtimeOn(t)
-			ctx := end(WithRuntime(t.Context(), rt))
+			ctx, end := start(WithRuntime(t.Context(), rt))
 			left := begin(ctx, t)
-			<-ctx.Done()
+			end()
+			rt.watch.fire(ctx) // The watch does this too, but on another goroutine.
 			other, cancel := context.WithCancel(WithRuntime(t.Context(), rt))
 			o := begin(other, t)
 			cancel()
@@ -128,11 +128,22 @@ func TestWhatATaskLeavesBehindGoesOnWhenItReturns(t *testing.T) {
 	}
 }
 
-// cancelLater calls cancel when the test that begins with it has had the time to submit.
-func cancelLater(t *testing.T, cancel func()) {
-	t.Helper()
-	timer := time.AfterFunc(50*time.Millisecond, cancel)
-	t.Cleanup(func() { timer.Stop() })
+// expiring is a context whose deadline expires when the test closes done.
+type expiring struct {
+	context.Context //nolint:containedctx // It is a context itself.
+
+	done chan struct{}
+}
+
+func (c expiring) Done() <-chan struct{} { return c.done }
+
+func (c expiring) Err() error {
+	select {
+	case <-c.done:
+		return context.DeadlineExceeded
+	default:
+		return nil
+	}
 }
 
 func TestAWatchForgetsTasksThatAreDone(t *testing.T) {
@@ -194,5 +205,18 @@ func TestACallWithAContextThatHasEndedIsNotSubmitted(t *testing.T) {
 		if _, err := call.Submit(); !errors.Is(err, c.want) || (c.want == nil) != (err == nil) {
 			t.Errorf("a call with a context that is %s: %v, want %v", name, err, c.want)
 		}
+	}
+}
+
+func TestAContextDoesNotKeepAClosedRuntimeInMemory(t *testing.T) { //nolint:paralleltest // Leave sets the process's default runtime
+	closed := func() weak.Pointer[Runtime] {
+		rt := new(Runtime)
+		rt.watch.add(t.Context(), new(session.Object))
+		Leave(rt)
+		return weak.Make(rt)
+	}()
+	runtime.GC()
+	if closed.Value() != nil {
+		t.Error("the runtime was not collected")
 	}
 }

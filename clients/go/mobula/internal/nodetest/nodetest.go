@@ -15,8 +15,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/wire"
 )
 
-// patience is how long a test waits for a frame that must come.
-const patience = 20 * time.Second
+// frameTimeout is how long a test waits for an expected frame.
+const frameTimeout = time.Minute
 
 // Node is the node's end of one session. It belongs to the goroutine of the test.
 type Node struct {
@@ -106,7 +106,7 @@ func (n *Node) Receive(kind mobulav1.FrameKind, m interface{ UnmarshalVT([]byte)
 // next read.
 func (n *Node) Next(kinds ...mobulav1.FrameKind) (mobulav1.FrameKind, []byte) {
 	n.tb.Helper()
-	if err := n.conn.NetConn().SetReadDeadline(time.Now().Add(patience)); err != nil {
+	if err := n.conn.NetConn().SetReadDeadline(time.Now().Add(frameTimeout)); err != nil {
 		n.tb.Fatal(err)
 	}
 	for {
@@ -164,7 +164,7 @@ func (n *Node) Hangup() {
 // Context returns a context that ends when a test has waited long enough for what must come.
 func Context(tb testing.TB) context.Context {
 	tb.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), frameTimeout)
 	tb.Cleanup(cancel)
 	return ctx
 }

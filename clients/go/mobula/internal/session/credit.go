@@ -8,15 +8,14 @@ import (
 	"github.com/mobula-dev/mobula/internal/cause"
 )
 
-// ErrQueueFull means that the node gave no credit for more work before the caller's ctx ended.
+// ErrQueueFull means that the node gave no credit for more work before the caller's ctx was done.
 var ErrQueueFull = errors.New("the job's queue at the node is full")
 
-// credit counts what may be sent: the node grants totals of bytes and of frames of Submit and Put. Guarded by the session's mu.
+// credit tracks how much the session may send. The node grants running totals of bytes and of Submit and Put frames. Guarded by the session's mu.
 type credit struct {
-	bytes, count         uint64 // granted in all
+	bytes, count         uint64 // granted in total
 	usedBytes, usedCount uint64
-	acked                uint64
-	changed              chan struct{} // closed and replaced when credit comes; nil while nobody waits
+	changed              chan struct{} // closed and replaced when credit arrives; nil while nobody waits
 	failed               bool
 }
 
@@ -24,9 +23,8 @@ func (c *credit) init(w *mobulav1.Welcome) {
 	c.bytes, c.count = w.GetCreditBytes(), w.GetCreditCount()
 }
 
-// grantLocked takes a Credit frame.
+// grantLocked handles a Credit frame.
 func (c *credit) grantLocked(m *mobulav1.Credit) {
-	c.acked = max(c.acked, m.GetAcked())
 	c.bytes, c.count = max(c.bytes, m.GetBytes()), max(c.count, m.GetCount())
 	c.wake()
 }
@@ -49,14 +47,14 @@ func (c *credit) giveBackLocked(bytes, count uint64) {
 	c.usedCount -= count
 }
 
-// unblock tells the blocker that the wait is over, if it was told of one.
+// unblock tells the blocker that the wait is over, if the wait was reported to it.
 func unblock(b Blocker, blocked bool) {
 	if blocked {
 		b.Unblock(nil)
 	}
 }
 
-// reserveLocked takes credit for one frame of the given size, waiting for it under ctx; mu is released meanwhile.
+// reserveLocked takes credit for one frame of the given size. It waits for credit until ctx is done, and releases mu while it waits.
 func (s *Session) reserveLocked(ctx context.Context, size uint64, b Blocker) error {
 	c := &s.credit
 	blocked := false

@@ -187,7 +187,7 @@ func TestTheCollectorIsRunWhenTheNodeIsShortOfMemory(t *testing.T) {
 	t.Parallel()
 	n, s := open(t)
 	func() { s.Held(id.Task{2}.Object(0)) }()
-	for range 3 { // one run at a time, and each request is heard
+	for range 3 { // one run at a time, and each request is handled
 		n.Send(mobulav1.FrameKind_FRAME_KIND_COLLECT, new(mobulav1.Collect))
 	}
 	if got := released(t, n); len(got) != 1 || got[0] != (id.Task{2}).Object(0) {

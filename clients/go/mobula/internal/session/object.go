@@ -15,7 +15,7 @@ import (
 
 // State of an object in this process.
 const (
-	// stateUnknown: nobody asked yet (a ref that came inside a value).
+	// stateUnknown: the ref arrived inside a value, and nobody has asked for the object yet.
 	stateUnknown uint32 = iota
 	// statePending: a result or an answer will come.
 	statePending
@@ -25,14 +25,14 @@ const (
 	stateHere
 )
 
-// Object is this process's handle of an object. The hold that the process has on it ends when the handle is collected or released,
-// or, for a ref that came inside a value, when what it came in is.
+// Object is this process's handle of an object. The process's hold on the object is dropped when the handle is collected or released. For a ref that
+// arrived inside a value, the hold is dropped with that value's handle.
 type Object struct {
 	s        *Session
 	id       id.Object
-	keep     any // what holds the object for us, when this handle does not: a container's handle or a task's scope
+	keep     any // holds the object if this handle does not: a container's handle or a task's scope
 	state    atomic.Uint32
-	ended    atomic.Bool // the context with which its task was submitted has ended; beside state, where there is room
+	ended    atomic.Bool // the context of the task's submission is done; next to state, to fill its padding
 	value    []byte      // encoded Value; immutable once state is stateHere
 	waiters  []*waiter   // guarded by s.mu
 	shared   bool        // one cleanup serves several handles
@@ -43,29 +43,29 @@ type Object struct {
 // waiter waits until need more objects are ready.
 type waiter struct {
 	ch   chan struct{} // closed when need is 0
-	need int           // guarded by the session's mu; 0 or less: done or given up
+	need int           // guarded by the session's mu; 0 or less means done or abandoned
 	here bool          // whether values are wanted, not only readiness
 	on   Awaited
 }
 
-// Awaited is what a task waits for, from Blocker.Block to Blocker.Unblock. Next and Since are the blocker's.
+// Awaited describes what a task waits for, from Blocker.Block to Blocker.Unblock. Next and Since belong to the blocker.
 type Awaited struct {
 	one  *Object
 	many []*Object
-	need int // of many
+	need int // how many objects of many are needed
 
 	Next  *Awaited
 	Since int64
 }
 
 const (
-	// AskedMax is how many objects are named when a wait begins.
+	// AskedMax is the most objects that are reported to the node when a wait begins.
 	AskedMax = 16
-	// AwaitedMax is how many are when it lasts. Nobody waits in a circle for more.
+	// AwaitedMax is the most objects that are reported for a long wait. A wait for more objects is not checked for deadlock.
 	AwaitedMax = 1000
 )
 
-// Frame says what is still missing, for the node; nil when nothing is, or more than so many objects.
+// Frame describes the missing objects for the node. It returns nil if none is missing, or if more than the given number are.
 func (a *Awaited) Frame(most int) *mobulav1.Awaited {
 	if a == nil {
 		return nil
@@ -103,21 +103,21 @@ func (o *Object) Session() *Session { return o.s }
 // Ready reports whether the outcome is known to this process.
 func (o *Object) Ready() bool { return o.state.Load() >= stateReady }
 
-// EndTask notes that the context with which the object's task was submitted has ended, and the task with it.
+// EndTask records that the context of the task's submission is done, which cancels the task.
 func (o *Object) EndTask() { o.ended.Store(true) }
 
 // TaskEnds reports whether EndTask was called.
 func (o *Object) TaskEnds() bool { return o.ended.Load() }
 
-// Blocker is told when a task is about to wait and when it goes on, so that it can lend its CPU.
+// Blocker is notified when a task is about to wait and when it continues, so that the task can release its CPU while it is blocked.
 type Blocker interface {
-	// Block says that the task waits; on is what for, nil when that is not for objects.
+	// Block says that the task waits. The argument describes the objects, and is nil if the wait is not for objects.
 	Block(on *Awaited)
-	// Unblock says that the wait is over that began with the same.
+	// Unblock says that the wait that began with the same argument is over.
 	Unblock(on *Awaited)
 }
 
-// Await waits for the value and returns its encoded form, which the caller gives to EndRead when it needs it no more. A nil Blocker is allowed.
+// Await waits for the value and returns its encoded form. The caller passes that to EndRead when it is done with it. A nil Blocker is allowed.
 func (o *Object) Await(ctx context.Context, b Blocker) ([]byte, error) {
 	s := o.s
 	for o.state.Load() != stateHere {
@@ -130,7 +130,7 @@ func (o *Object) Await(ctx context.Context, b Blocker) ([]byte, error) {
 			s.mu.Unlock()
 			return nil, err
 		}
-		if o.state.Load() == stateHere { // by now, or since the session has ended
+		if o.state.Load() == stateHere { // the value has arrived meanwhile, or the session has closed
 			s.mu.Unlock()
 			break
 		}
@@ -144,7 +144,7 @@ func (o *Object) Await(ctx context.Context, b Blocker) ([]byte, error) {
 	return o.value, nil
 }
 
-// wait flushes, tells the blocker and waits for w.
+// wait flushes the connection, notifies the blocker and waits for w.
 func (s *Session) wait(ctx context.Context, w *waiter, b Blocker) error {
 	if b != nil {
 		b.Block(&w.on)
@@ -175,10 +175,11 @@ func (s *Session) Err() error {
 	return s.err
 }
 
-// Wait waits until k of the objects are ready or ctx ends, and reports how many are, up to k; running out of time is not an error here.
+// Wait waits until k of the objects are ready or ctx is done, and returns how many are ready, up to k. Running out of time is not an error here.
 //
-// The waiter of who waits for one more stays with the objects for the next Wait, which is mostly for what this one leaves: so a loop that takes
-// results one by one does not register anew with all of them each time. It may then be told of an object that is none of the present ones.
+// If the caller waits for just one more object, its waiter stays registered for the next Wait, which is usually for the remaining objects. A loop that
+// takes results one by one then does not register with all of them each time. As a result, the waiter may be woken by an object that is not in the current
+// list.
 func (s *Session) Wait(ctx context.Context, objects []*Object, k int, b Blocker) (int, error) {
 	s.mu.Lock()
 	var w *waiter
@@ -232,7 +233,7 @@ func countReady(objects []*Object, k int) int {
 	return ready
 }
 
-// wantLocked sees to it that an answer for the object is under way.
+// wantLocked ensures that an answer for the object is on its way.
 func (s *Session) wantLocked(o *Object, readyOnly bool) error {
 	state := o.state.Load()
 	switch {
@@ -259,7 +260,7 @@ func (s *Session) wantLocked(o *Object, readyOnly bool) error {
 	return nil
 }
 
-// sendGetLocked asks the node. When the connection has failed the reading goroutine will resolve what is wanted.
+// sendGetLocked asks the node for an object. If the connection has failed, the reading goroutine resolves the object.
 func (s *Session) sendGetLocked(o *Object, readyOnly bool) {
 	_ = s.conn.Send(mobulav1.FrameKind_FRAME_KIND_GET, &mobulav1.Get{ObjectIds: o.id[:], ReadyOnly: readyOnly})
 }
@@ -278,7 +279,7 @@ func (s *Session) upgradeLocked(o *Object, readyOnly bool) error {
 	return nil
 }
 
-// addWaiterLocked registers w; waiters that gave up are dropped when they pile up.
+// addWaiterLocked registers w. Abandoned waiters are dropped when too many have accumulated.
 func (o *Object) addWaiterLocked(w *waiter) { o.waiters = addWaiter(o.waiters, w) }
 
 func addWaiter(list []*waiter, w *waiter) []*waiter {
@@ -294,7 +295,7 @@ func addWaiter(list []*waiter, w *waiter) []*waiter {
 	return append(list, w)
 }
 
-// resolveLocked gives the object its value and wakes who waits.
+// resolveLocked gives the object its value and wakes its waiters.
 func (s *Session) resolveLocked(o *Object, value []byte) {
 	if o.state.Load() == stateHere {
 		return
@@ -311,7 +312,7 @@ func (o *Object) tellLocked() {
 	o.waiters = nil
 }
 
-// placedLocked notes that it is known where the value of an object lies. The place of one that is not held by its handle is forgotten with that.
+// placedLocked records that the location of an object's value is known. If the handle does not hold the object, the location is forgotten with the handle.
 func (s *Session) placedLocked(o *Object) {
 	if o.state.Load() != stateHere {
 		o.state.Store(stateReady)
@@ -364,12 +365,12 @@ func (s *Session) resultLocked(payload []byte) error {
 		return fmt.Errorf("result %d of submission %d, which waits for none", r.GetIndex(), r.GetSequence())
 	}
 	stored := s.storedLocked(o.id, r.GetValue())
-	s.settleLocked(o, r.GetValue(), stored)
-	s.pending.settle(r.GetSequence())
+	s.completeLocked(o, r.GetValue(), stored)
+	s.pending.removeIfComplete(r.GetSequence())
 	return nil
 }
 
-// storedLocked takes note of a value that lies in the object store, and reports whether this one does.
+// storedLocked reports whether a value is in the object store, and records its location if it is.
 func (s *Session) storedLocked(oid id.Object, value []byte) bool {
 	b := blockIn(value)
 	if b == nil {
@@ -380,8 +381,8 @@ func (s *Session) storedLocked(oid id.Object, value []byte) bool {
 	return true
 }
 
-// settleLocked gives an object its value, or only its readiness when the value was not sent.
-func (s *Session) settleLocked(o *Object, value []byte, stored bool) {
+// completeLocked gives an object its value. If the value was not sent, it only marks the object ready.
+func (s *Session) completeLocked(o *Object, value []byte, stored bool) {
 	switch {
 	case stored:
 		s.placedLocked(o)
@@ -395,7 +396,7 @@ func (s *Session) settleLocked(o *Object, value []byte, stored bool) {
 		if err := s.wantLocked(o, false); err != nil {
 			s.resolveLocked(o, errorvalue.Encode(s.lostError()))
 		}
-		s.conn.Kick() // who waits has written what there was
+		s.conn.Kick() // the waiter has already flushed the connection, so flush it again
 	}
 }
 
@@ -408,16 +409,16 @@ func (s *Session) answerLocked(r *mobulav1.Result) error {
 	stored := s.storedLocked(oid, r.GetValue())
 	w := s.wanted[oid]
 	if w == nil || (r.GetValue() == nil && !w.readyOnly) {
-		return nil // an answer to a ready-only question that was overtaken
+		return nil // a late answer to a question about readiness only
 	}
 	delete(s.wanted, oid)
 	for _, o := range w.objects {
-		s.settleLocked(o, r.GetValue(), stored)
+		s.completeLocked(o, r.GetValue(), stored)
 	}
 	return nil
 }
 
-// consumeLocked takes note of pushed bytes and lets the node push more when half of the window is used.
+// consumeLocked counts pushed bytes, and lets the node push more when half of the window is used.
 func (s *Session) consumeLocked(n uint64) {
 	s.consumed += n
 	if s.granted-s.consumed > resultWindow/2 {

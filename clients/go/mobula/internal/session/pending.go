@@ -3,16 +3,16 @@ package session
 // pendingBlock is how many submissions share one block.
 const pendingBlock = 256
 
-// pending are the submissions without all results, by their sequence, which counts from 1 without gaps. Blocks of pointers, in place of a
-// map with an entry for each, keep a million of them in 8 MB.
+// pending holds the submissions that still lack results, by sequence number. The sequence counts from 1 without gaps. With blocks of pointers instead of a
+// map, a million submissions take 8 MB.
 type pending struct {
 	blocks  map[uint64]*block
-	several map[uint64][]Object // the results of those with more than one
-	streams map[uint64]*items   // of those whose results are a stream, which has its end as its only result here
+	several map[uint64][]Object // the results of submissions that have more than one
+	streams map[uint64]*items   // the items of streaming submissions, whose only result in the blocks is the stream's end
 }
 
 type block struct {
-	first [pendingBlock]*Object // the first result of each; nil when all results are there
+	first [pendingBlock]*Object // the first result of each submission; nil once all its results have arrived
 	done  int
 }
 
@@ -20,7 +20,7 @@ func newPending() pending {
 	return pending{blocks: make(map[uint64]*block), several: make(map[uint64][]Object), streams: make(map[uint64]*items)}
 }
 
-// at returns a submission's block, which may be nil, with the number of that block and the place in it.
+// at returns a submission's block, which may be nil, the number of that block and the index in it.
 func (p *pending) at(sequence uint64) (b *block, number uint64, place int) {
 	number, place = (sequence-1)/pendingBlock, int((sequence-1)%pendingBlock)
 	return p.blocks[number], number, place
@@ -38,7 +38,7 @@ func (p *pending) add(sequence uint64, objects []Object) {
 	}
 }
 
-// object returns a result of a submission, or nil when there is none that could still come.
+// object returns a result of a submission, or nil if no such result is expected.
 func (p *pending) object(sequence uint64, index uint32) *Object {
 	if objects := p.several[sequence]; int(index) < len(objects) {
 		return &objects[index]
@@ -49,8 +49,8 @@ func (p *pending) object(sequence uint64, index uint32) *Object {
 	return nil
 }
 
-// settle takes out a submission if all its results are there. The last of its block takes the block along.
-func (p *pending) settle(sequence uint64) {
+// removeIfComplete removes a submission if all its results have arrived. Removing the last submission of a block frees the block.
+func (p *pending) removeIfComplete(sequence uint64) {
 	if objects := p.several[sequence]; objects != nil {
 		for i := range objects {
 			if !objects[i].Ready() {
@@ -67,7 +67,7 @@ func (p *pending) settle(sequence uint64) {
 	}
 }
 
-// drain takes out every submission and yields the results of each.
+// drain removes every submission and yields the results of each.
 func (p *pending) drain(yield func(*Object)) {
 	for _, b := range p.blocks {
 		for _, o := range b.first {

@@ -48,17 +48,17 @@ func TestPendingHasWhatIsNotReady(t *testing.T) {
 					if o.state.Store(stateHere); o != &several[sequence][index] {
 						t.Fatalf("submission %d has another result %d", sequence, index)
 					}
-					p.settle(sequence)
+					p.removeIfComplete(sequence)
 				}
 			},
 			"": func(t *rapid.T) {
 				for at, o := range oracle {
-					settled := true
+					complete := true
 					for i := range several[at.sequence] {
-						settled = settled && several[at.sequence][i].Ready()
+						complete = complete && several[at.sequence][i].Ready()
 					}
-					if got := p.object(at.sequence, at.index); settled && got != nil || !settled && got != o {
-						t.Fatalf("result %d of submission %d is %p, want %p, or nothing if it is settled: %v", at.index, at.sequence, got, o, settled)
+					if got := p.object(at.sequence, at.index); complete && got != nil || !complete && got != o {
+						t.Fatalf("result %d of submission %d is %p, want %p, or nothing if it is complete: %v", at.index, at.sequence, got, o, complete)
 					}
 				}
 				if p.object(0, 0) != nil || p.object(last+1, 0) != nil || last > 0 && p.object(last, 3) != nil {
@@ -82,7 +82,7 @@ func TestPendingKeepsNoFinishedBlock(t *testing.T) {
 		objects := results(1)
 		p.add(sequence, objects)
 		objects[0].state.Store(stateHere)
-		p.settle(sequence)
+		p.removeIfComplete(sequence)
 	}
 	if len(p.blocks) > 0 {
 		t.Fatalf("%d blocks are left", len(p.blocks))

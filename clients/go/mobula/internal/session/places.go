@@ -5,18 +5,19 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 )
 
-// place is where a stored value lies. The node pins the value there each time that it tells this process, and the process unpins it as often once nobody
-// wants to know the place any more: the handles are gone, or memory is short and the node wants to move values to disk. Then it asks again when it needs it.
+// place is the location of a stored value. The node pins the value each time it sends the location to this process. The process unpins it the same number
+// of times when the handles are gone, or when memory is short and the node wants to spill values to disk. If the process needs the value later, it asks
+// again.
 type place struct {
 	value    []byte // the encoded Value
 	pins     int
 	readers  int
-	unwanted bool // it ends with its last reader
+	unwanted bool // the place is forgotten when its last reader is done
 }
 
-// blockIn returns where an encoded Value lies, nil when it is inline: those have their metadata behind the format.
+// blockIn returns the block of an encoded Value, or nil if the value is inline. In an inline value, the metadata follows the format.
 func blockIn(encoded []byte) *mobulav1.Block {
-	const meta = 2<<3 | 2 // its tag
+	const meta = 2<<3 | 2 // the tag of the metadata field
 	if len(encoded) < 3 || encoded[2] == meta {
 		return nil
 	}
@@ -27,7 +28,7 @@ func blockIn(encoded []byte) *mobulav1.Block {
 	return v.GetBlock()
 }
 
-// placeLocked notes where a value lies that the node has pinned.
+// placeLocked records the location of a value that the node has pinned.
 func (st *store) placeLocked(oid id.Object, value []byte) {
 	p := st.places[oid]
 	if p == nil {
@@ -39,7 +40,7 @@ func (st *store) placeLocked(oid id.Object, value []byte) {
 	p.pins++
 }
 
-// readLocked returns the value of an object whose place is known, nil for others. It stays there until endRead.
+// readLocked returns the value of an object whose place is known, or nil. The value does not move until EndRead.
 func (st *store) readLocked(oid id.Object) []byte {
 	p := st.places[oid]
 	if p == nil || p.unwanted {
@@ -49,7 +50,7 @@ func (st *store) readLocked(oid id.Object) []byte {
 	return p.value
 }
 
-// EndRead is called when what Await returned is not read any more.
+// EndRead must be called when the caller has finished reading a value that Await returned.
 func (o *Object) EndRead(encoded []byte) {
 	if blockIn(encoded) == nil {
 		return
@@ -66,7 +67,7 @@ func (o *Object) EndRead(encoded []byte) {
 	st.s.releases.addUnpin(o.id, pins)
 }
 
-// forgetLocked forgets a place, now or when its last reader has ended, and returns how often it is to be unpinned.
+// forgetLocked forgets a place, now or when its last reader is done. It returns how many pins to release.
 func (st *store) forgetLocked(oid id.Object) int {
 	p := st.places[oid]
 	if p == nil {
@@ -81,7 +82,7 @@ func (st *store) forgetLocked(oid id.Object) int {
 	return p.pins
 }
 
-// forget forgets the places of objects that this process has released, and appends their ids to unpin as often as they are pinned.
+// forget forgets the places of objects that this process has released. It appends each id to unpin once for each pin.
 func (st *store) forget(ids, unpin []byte) []byte {
 	if st.known.Load() == 0 {
 		return unpin
@@ -98,8 +99,8 @@ func (st *store) forget(ids, unpin []byte) []byte {
 	return unpin
 }
 
-// letGo forgets the places at which nobody reads.
-func (st *store) letGo() {
+// forgetUnread forgets the places that have no reader.
+func (st *store) forgetUnread() {
 	st.s.mu.Lock()
 	var ids []byte
 	for oid, p := range st.places {
@@ -111,7 +112,7 @@ func (st *store) letGo() {
 	st.s.releases.addForgotten(ids)
 }
 
-// SizeOf returns how many bytes an encoded Value has, in the object store or outside.
+// SizeOf returns the size of an encoded Value in bytes, whether it is stored or inline.
 func SizeOf(encoded []byte) uint64 {
 	if b := blockIn(encoded); b != nil {
 		return b.GetSize()

@@ -23,7 +23,7 @@ import (
 	"github.com/mobula-dev/mobula/internal/wire"
 )
 
-// resultWindow is how many bytes of results the node may push before this client has made room.
+// resultWindow is how many bytes of results the node may push before this client has consumed them.
 const resultWindow = 64 << 20
 
 // handshakeTimeout bounds the time from dialling to Welcome.
@@ -39,11 +39,11 @@ type WorkerHandler interface {
 type Config struct {
 	// Hello is the first frame; version, pid and credit are filled in.
 	Hello *mobulav1.Hello
-	// Executable goes beside Hello when set; the session takes it over.
+	// Executable is sent together with Hello if it is set. The session takes ownership of it.
 	Executable *os.File
 	// Worker gets worker frames; nil for a driver.
 	Worker WorkerHandler
-	// Opened is called when the node has welcomed the session, before any other frame is handled; nil is nothing.
+	// Opened, if not nil, is called when the node has welcomed the session, before any other frame is handled.
 	Opened func(*Session)
 	// Notice is called for each Notice, by the reading goroutine; nil drops them.
 	Notice func(*mobulav1.Notice)
@@ -56,7 +56,7 @@ type Session struct {
 	config  Config
 	jobID   id.Job
 	root    [8]byte
-	counter atomic.Uint64 // of ids made from root
+	counter atomic.Uint64 // counts the ids derived from root
 
 	owner any
 
@@ -67,13 +67,13 @@ type Session struct {
 	sequence  uint64
 	pending   pending
 	wanted    map[id.Object]*want // objects asked for by Get
-	standing  *waiter             // of the last Wait, for the next one; nil while one has it
+	standing  *waiter             // the waiter of the last Wait, kept for the next; nil while a Wait uses it
 	templates templates
 	callSites map[uintptr]uint32
 	queries   map[uint64]chan *mobulav1.Reply
 	queryID   uint64
 	credit    credit
-	consumed  uint64 // bytes of results that were read off the window
+	consumed  uint64 // total bytes of results that were consumed
 	granted   uint64 // total of result bytes that the node was granted
 
 	releases releases
@@ -81,19 +81,19 @@ type Session struct {
 	closing  atomic.Bool
 }
 
-// want is an object that was asked for, with everyone who wants it.
+// want is a requested object, with every handle that waits for it.
 type want struct {
 	objects   []*Object
 	readyOnly bool
 }
 
-// RefusedError is the node's answer when a session cannot be.
+// RefusedError is the node's refusal to open a session.
 type RefusedError struct{ Value *mobulav1.ErrorValue }
 
 // Error implements error.
 func (e *RefusedError) Error() string { return "session refused: " + e.Value.GetMessage() }
 
-// Dial connects to the node whose socket lies at path and opens a session.
+// Dial connects to the node's socket at path and opens a session.
 func Dial(ctx context.Context, path string, cfg Config) (*Session, error) {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
@@ -104,7 +104,7 @@ func Dial(ctx context.Context, path string, cfg Config) (*Session, error) {
 	}
 	s, err := Open(ctx, nc, cfg)
 	if err != nil {
-		_ = nc.Close() // the session could not be opened: that error counts
+		_ = nc.Close() // the error of Open is the one to report
 		return nil, err
 	}
 	return s, nil
@@ -127,7 +127,7 @@ func Open(ctx context.Context, nc net.Conn, cfg Config) (*Session, error) {
 	err := s.handshake()
 	stop()
 	if err != nil {
-		_ = s.conn.Close() // the handshake's error counts
+		_ = s.conn.Close() // the handshake's error is the one to report
 		return nil, err
 	}
 	s.releases.init(s)
@@ -204,7 +204,7 @@ func (s *Session) Done() <-chan struct{} { return s.done }
 // Send appends a frame that no state of the session depends on; Flush or Kick sends it.
 func (s *Session) Send(kind mobulav1.FrameKind, m wire.Message) error { return s.conn.Send(kind, m) }
 
-// sendLocked appends a frame for a caller. The connection may have ended a moment before the reading goroutine tells the session.
+// sendLocked appends a frame for a caller. The connection may have closed just before the reading goroutine notices it.
 func (s *Session) sendLocked(kind mobulav1.FrameKind, m wire.Message) error {
 	if err := s.conn.Send(kind, m); err != nil {
 		return s.endedLocked(err)
@@ -212,7 +212,7 @@ func (s *Session) sendLocked(kind mobulav1.FrameKind, m wire.Message) error {
 	return nil
 }
 
-// tell sends a frame at once.
+// tell sends a frame immediately.
 func (s *Session) tell(kind mobulav1.FrameKind, m wire.Message) error {
 	err := s.conn.Send(kind, m)
 	if err == nil {
@@ -224,10 +224,10 @@ func (s *Session) tell(kind mobulav1.FrameKind, m wire.Message) error {
 // Flush writes what is pending.
 func (s *Session) Flush() error { return s.conn.Flush() }
 
-// Kick has what is pending written soon.
+// Kick schedules a write of the pending frames.
 func (s *Session) Kick() { s.conn.Kick() }
 
-// Close ends the session in order: releases and everything else that is pending goes out first.
+// Close closes the session gracefully. Releases and all other pending frames are sent first.
 func (s *Session) Close(ctx context.Context) error {
 	if s.closing.Swap(true) {
 		<-s.done
@@ -237,7 +237,7 @@ func (s *Session) Close(ctx context.Context) error {
 	err := s.conn.Send(mobulav1.FrameKind_FRAME_KIND_GOODBYE, &mobulav1.Goodbye{Reason: "closed by the client"})
 	if err == nil {
 		s.conn.Kick()
-		// The node closes its end when it has read everything; the reading goroutine then ends.
+		// The node closes its end when it has read everything, and the reading goroutine then exits.
 		select {
 		case <-s.done:
 		case <-ctx.Done():
@@ -248,7 +248,7 @@ func (s *Session) Close(ctx context.Context) error {
 	return nil
 }
 
-// readLoop reads frames until the connection ends and then resolves everything that waits.
+// readLoop reads frames until the connection closes, and then resolves everything that waits.
 func (s *Session) readLoop() {
 	defer close(s.done)
 	err := s.read()
@@ -268,7 +268,7 @@ func (s *Session) read() error {
 	}
 }
 
-// readBatch handles every frame that one read brought, under one hold of mu where that is possible.
+// readBatch handles every frame of one read, under one hold of mu where that is possible.
 func (s *Session) readBatch() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -334,13 +334,13 @@ func (s *Session) frameLocked(kind mobulav1.FrameKind, payload []byte) error {
 	}
 }
 
-// EndedError means that the node ended the session in order.
+// EndedError means that the node closed the session gracefully.
 type EndedError struct{ Reason string }
 
 // Error implements error.
 func (e *EndedError) Error() string { return "session ended by the node: " + e.Reason }
 
-// fail ends the session: everything that waits resolves to an error.
+// fail closes the session, and resolves everything that waits to an error.
 func (s *Session) fail(err error) {
 	if err == nil {
 		err = errors.New("session ended")
@@ -383,7 +383,7 @@ func (s *Session) lostError() *mobulav1.ErrorValue {
 	}
 }
 
-// NextID makes an id from the session's root.
+// NextID derives an id from the session's root.
 func (s *Session) NextID() id.Task {
 	var t id.Task
 	copy(t[:8], s.root[:])

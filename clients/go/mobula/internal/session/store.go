@@ -16,8 +16,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/wire"
 )
 
-// store is the process's part of the node's object store: a writer with segments of its own and a reader of everybody's. It is the
-// writer's Granter: requests go to the node as frames, answers come back through frameLocked.
+// store is the process's part of the node's object store. It writes to its own segments and reads the segments of all processes. It is the writer's
+// Granter: requests go to the node as frames, and answers come back through frameLocked.
 type store struct {
 	s      *Session
 	writer *segment.Writer
@@ -27,14 +27,14 @@ type store struct {
 	requests map[uint64]chan *mobulav1.Grant
 	nextID   uint64
 
-	pace  uint64 // bytes of stored values after which garbage is collected; 0 until memory has been short
-	since uint64 // bytes that have come since the last time
+	pace  uint64 // bytes of stored values that trigger a garbage collection; 0 until memory has been short
+	since uint64 // bytes received since the last collection
 
 	places map[id.Object]*place
-	known  atomic.Int64 // how many places
+	known  atomic.Int64 // len(places), readable without the lock
 
-	collecting atomic.Bool
-	rested     atomic.Int64 // until when, in Unix nanoseconds, garbage is collected only when the node asks
+	collecting   atomic.Bool
+	collectAfter atomic.Int64 // Unix nanoseconds; until then, garbage is collected only when the node asks
 }
 
 func (st *store) init(s *Session) {
@@ -44,13 +44,13 @@ func (st *store) init(s *Session) {
 	st.writer = segment.NewWriter(segment.WriterConfig{}, st)
 }
 
-// close gives everything up when the session has ended. What fails here has no consequence any more: the process keeps its mappings.
+// close releases everything after the session has closed. A failure has no consequence: the process just keeps its mappings.
 func (st *store) close() {
 	_ = st.writer.Close()
 	_ = st.mapper.Close()
 }
 
-// failLocked wakes who waits for a grant.
+// failLocked wakes the goroutines that wait for a grant.
 func (st *store) failLocked() {
 	for id, ch := range st.requests {
 		delete(st.requests, id)
@@ -58,13 +58,14 @@ func (st *store) failLocked() {
 	}
 }
 
-// grantGrace is how long a wait for room whose deadline has passed still waits for the node, which knows the deadline, to say what fills the store.
-const grantGrace = 100 * time.Millisecond
+// grantGrace is how long a request for room still waits after its deadline. The node knows the deadline, and its answer says what fills the store.
+// On a busy machine that answer can be late by several hundred milliseconds.
+const grantGrace = time.Second
 
 // GrantError is the node's refusal of room in the object store.
 type GrantError struct {
 	Value *mobulav1.ErrorValue
-	// Cause is the end of the caller's context, if the wait ended with it; nil otherwise.
+	// Cause is the error of the caller's context if that stopped the wait, and nil otherwise.
 	Cause error
 }
 
@@ -119,12 +120,12 @@ func granted(ctx context.Context, g *mobulav1.Grant) (segment.Grant, error) {
 		return segment.Grant{Segment: g.GetSegment(), Length: g.GetBytes()}, nil
 	}
 	if deadline, ok := ctx.Deadline(); ok && !time.Now().Before(deadline) {
-		<-ctx.Done() // any moment: the node's clock was quicker than the context's timer
+		<-ctx.Done() // this returns soon: the node's clock was ahead of the context's timer
 	}
 	return segment.Grant{}, &GrantError{Value: g.GetError(), Cause: cause.Of(ctx)}
 }
 
-// withdraw takes a request back; a grant that crossed the withdrawal is given back.
+// withdraw cancels a request. If the node has granted it meanwhile, the grant is returned.
 func (st *store) withdraw(id uint64, ch chan *mobulav1.Grant) {
 	s := st.s
 	s.mu.Lock()
@@ -216,7 +217,11 @@ func (st *store) frameLocked(kind mobulav1.FrameKind, payload []byte) error {
 		if err := m.UnmarshalVT(payload); err != nil {
 			return err
 		}
-		st.pace, st.since = max(paceMin, m.GetHeldBytes()/paceParts), 0
+		if m.GetHeldBytes() > 0 {
+			st.pace, st.since = max(paceMin, m.GetHeldBytes()/paceParts), 0
+		} else if time.Now().UnixNano() < st.collectAfter.Load() {
+			return nil // Memory is not short: the node looks for dropped actors, and it will ask again.
+		}
 		st.collect()
 		return nil
 	default:
@@ -225,38 +230,38 @@ func (st *store) frameLocked(kind mobulav1.FrameKind, payload []byte) error {
 }
 
 const (
-	// paceParts is in how many parts what a client held when memory was short comes in again before it collects garbage of its own accord.
+	// paceParts divides the bytes that a client held when memory was short. The client collects garbage unasked each time it has received one such part.
 	paceParts = 4
-	// paceMin is the least that it waits for.
+	// paceMin is the smallest such part.
 	paceMin = 8 << 20
-	// collectRest is how many times as long as a collection the pause after it is at least, so that they never take much of the time.
+	// collectRest is the minimum pause after a collection, as a multiple of the collection's duration. It limits the time spent on collections.
 	collectRest = 10
 )
 
-// cameLocked takes note of a stored value that has come. Once memory has been short, the client does not wait until it is again, and others with it: it
-// collects garbage whenever as much has come as makes that likely.
+// cameLocked counts a stored value that has arrived. If memory has been short before, the client collects garbage whenever enough has arrived to make
+// another shortage likely. A shortage would make other processes wait too.
 func (st *store) cameLocked(size uint64) {
 	if st.pace == 0 {
 		return
 	}
-	if st.since += size; st.since >= st.pace && time.Now().UnixNano() >= st.rested.Load() {
+	if st.since += size; st.since >= st.pace && time.Now().UnixNano() >= st.collectAfter.Load() {
 		st.since = 0
 		st.collect()
 	}
 }
 
-// collect runs the garbage collector, because the node is short of memory that small handles keep; one run at a time.
+// collect runs the garbage collector, because unreachable handles may keep memory that the node needs. Only one collection runs at a time.
 func (st *store) collect() {
 	if st.collecting.Swap(true) {
 		return
 	}
-	go func() { // ends with the collection
+	go func() { // exits when the collection is done
 		defer st.collecting.Store(false)
 		begin := time.Now()
-		defer func() { st.rested.Store(time.Now().Add(collectRest * time.Since(begin)).UnixNano()) }()
-		st.letGo()
+		defer func() { st.collectAfter.Store(time.Now().Add(collectRest * time.Since(begin)).UnixNano()) }()
+		st.forgetUnread()
 		runtime.GC() // finds the handles
-		runtime.GC() // and, in case cleanups of the first run freed others, those
+		runtime.GC() // finds the handles that the cleanups of the first run have dropped
 		st.s.releases.flush()
 		if _, err := st.writer.Trim(0); err != nil && st.s.Err() == nil {
 			st.s.conn.Fail(fmt.Errorf("give back memory: %w", err))
@@ -268,16 +273,16 @@ func blockOf(b *mobulav1.Block) segment.Block {
 	return segment.Block{Segment: b.GetSegment(), Offset: b.GetOffset(), Size: b.GetSize()}
 }
 
-// grantPatience is how long a task keeps its CPU while it waits for room: the node mostly has some, and answers sooner.
-const grantPatience = time.Millisecond
+// grantBlockDelay is how long a task keeps its CPU while it waits for room. The node usually has room, and answers sooner.
+const grantBlockDelay = time.Millisecond
 
-// lendLater tells the blocker of a wait that lasts longer than grantPatience, until over is called. A nil Blocker is allowed.
-func (s *Session) lendLater(b Blocker) (over func()) {
+// releaseCPULater notifies the blocker if a wait lasts longer than grantBlockDelay. The caller calls over when the wait is over. A nil Blocker is allowed.
+func (s *Session) releaseCPULater(b Blocker) (over func()) {
 	if b == nil {
 		return func() {}
 	}
 	told := make(chan struct{})
-	t := time.AfterFunc(grantPatience, func() {
+	t := time.AfterFunc(grantBlockDelay, func() {
 		b.Block(nil)
 		s.conn.Kick()
 		close(told)
@@ -290,12 +295,12 @@ func (s *Session) lendLater(b Blocker) (over func()) {
 	}
 }
 
-// Store writes an object of size bytes into shared memory and returns its place. It waits for room under ctx.
+// Store writes an object of size bytes into shared memory and returns its block. It waits for room until ctx is done.
 func (s *Session) Store(ctx context.Context, size int, write func(dst []byte) error, b Blocker) (*mobulav1.Block, error) {
 	w := s.store.writer
 	block, dst, err := w.Alloc(uint64(size))
 	if _, full := errors.AsType[*segment.NeedGrantError](err); full {
-		over := s.lendLater(b)
+		over := s.releaseCPULater(b)
 		block, dst, err = w.Acquire(ctx, uint64(size))
 		over()
 	}
@@ -311,7 +316,7 @@ func (s *Session) Store(ctx context.Context, size int, write func(dst []byte) er
 	return &mobulav1.Block{Segment: block.Segment, Offset: block.Offset, Size: block.Size}, nil
 }
 
-// Discard gives back the place of an object that Store has written and that the node was never told of.
+// Discard frees the block of an object that Store has written and that was never sent to the node.
 func (s *Session) Discard(b *mobulav1.Block) error { return s.store.writer.Free(blockOf(b)) }
 
 // Mapped returns a view of a stored object; the caller releases it when no slice of it is used any more.
@@ -320,7 +325,7 @@ func (s *Session) Mapped(b *mobulav1.Block) (segment.View, error) {
 	return v, s.ended(err)
 }
 
-// Lend returns a window on a stored object whose memory can never be mistaken for another's once it has ended; see segment.Loan.
+// Lend maps a stored object at an address that is never reused for another object; see segment.Loan.
 func (s *Session) Lend(b *mobulav1.Block) (*segment.Loan, error) {
 	l, err := s.store.mapper.Lend(blockOf(b))
 	return l, s.ended(err)
@@ -329,7 +334,7 @@ func (s *Session) Lend(b *mobulav1.Block) (*segment.Loan, error) {
 // Lent reports whether an address was ever part of a loan.
 func (s *Session) Lent(address uintptr) bool { return s.store.mapper.Lent(address) }
 
-// ended makes an error that came with the end of the session the session's own.
+// ended replaces an error that the closing of the session caused with the session's own error.
 func (s *Session) ended(err error) error {
 	if err == nil {
 		return nil

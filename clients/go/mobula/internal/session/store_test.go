@@ -159,7 +159,7 @@ func TestARefusalOfRoomIsTheNodesError(t *testing.T) {
 func TestAWaitForRoomEndsWithItsContextAndAGrantThatComesLaterIsGivenBack(t *testing.T) {
 	t.Parallel()
 	n, s := open(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Second) // It must not expire before the request is sent.
 	defer cancel()
 	var c counter
 	if _, err := s.Store(ctx, mebibyte, func([]byte) error { return nil }, &c); !errors.Is(err, context.DeadlineExceeded) {

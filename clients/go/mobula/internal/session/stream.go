@@ -111,7 +111,7 @@ func (s *Session) consumedLocked(i *items, count uint64) {
 // itemLocked takes an item that the node has sent. Each comes once and in order, also when its task runs again.
 func (s *Session) itemLocked(i *items, r *mobulav1.Result) {
 	o := &s.newObjects(i.end.id.Task(), r.GetIndex(), 1)[0]
-	s.settleLocked(o, r.GetValue(), s.storedLocked(o.id, r.GetValue()))
+	s.completeLocked(o, r.GetValue(), s.storedLocked(o.id, r.GetValue()))
 	if i.closed {
 		return // nobody has the handle, so its hold goes when it is collected
 	}

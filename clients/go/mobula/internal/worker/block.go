@@ -7,18 +7,18 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/session"
 )
 
-// A call that waits lends its CPU, or nested gets would deadlock. Gets whose context names their call are counted there. The others are
-// counted in Worker.loose, and for each of them some call that runs stands in: it lends its CPU in place of the one that really waits. When it ends,
-// or waits itself, another takes over, so that as many CPUs are lent as calls wait, whichever these are. What stands behind the one that
-// really waits, in a lane that the node takes for busy, is asked back by the node after its RevokeAfterNs.
+// A blocked call releases its CPU, because nested gets would otherwise deadlock. A get whose context names its call is counted in that call. Any other get
+// is anonymous, and is counted in Worker.anonymousGets. For each anonymous get, some running call is a substitute: it releases its CPU in place of the call
+// that is really blocked. If the substitute finishes or blocks, another call takes over, so the number of released CPUs equals the number of blocked calls.
+// The node still considers the lane of the really blocked call busy, and revokes the calls queued there after its RevokeAfterNs.
 
-// calls is a list of calls. A call that runs is in Worker.busy, or in Worker.standing, or waits itself and is in none.
+// calls is a list of calls. A running call is in Worker.busy or in Worker.substitutes. A blocked call is in no list.
 type calls struct {
 	first, last *call
 	n           int
 }
 
-// move puts a call at the end of a list, or in none, and takes it out of the one in which it was.
+// move removes a call from its list and appends it to another. If to is nil, the call is then in no list.
 func (c *call) move(to *calls) {
 	if from := c.in; from != nil {
 		if c.prev != nil {
@@ -46,7 +46,7 @@ func (c *call) move(to *calls) {
 	to.n++
 }
 
-// began counts a call among those that run. It needs mu.
+// began counts a call as running. It needs mu.
 func (w *Worker) began(c *call) {
 	c.runs = true
 	if c.blocks == 0 {
@@ -55,30 +55,30 @@ func (w *Worker) began(c *call) {
 	}
 }
 
-// ended takes a call out of the account. It needs mu.
+// ended stops counting a call as running. It needs mu.
 func (w *Worker) ended(c *call) {
 	c.runs = false
 	c.move(nil)
 	w.balance()
 }
 
-// balance has as many calls stand in as gets wait that name none, if so many run. It needs mu.
+// balance keeps one substitute for each anonymous get, if enough calls are running. It needs mu.
 func (w *Worker) balance() {
-	for w.standing.n < w.loose && w.busy.first != nil {
+	for w.substitutes.n < w.anonymousGets && w.busy.first != nil {
 		c := w.busy.first
-		c.move(&w.standing)
-		w.lend(c, nil)
+		c.move(&w.substitutes)
+		w.releaseCPU(c, nil)
 	}
-	for w.standing.n > w.loose {
-		c := w.standing.last
+	for w.substitutes.n > w.anonymousGets {
+		c := w.substitutes.last
 		c.move(&w.busy)
-		w.reclaim(c)
+		w.reacquireCPU(c)
 	}
 }
 
-// lend tells the node that a call waits, and gives back what stands behind it. It needs mu, so that what is told keeps its order; a session that
-// has ended ends the wait too. Where it says what was asked for, the node does not lend if that is there.
-func (w *Worker) lend(c *call, asked *mobulav1.Awaited, awaited ...*mobulav1.Awaited) {
+// releaseCPU tells the node that a call is blocked, and returns the calls queued behind it. If asked is set and that object is ready, the node does not
+// release the CPU. It needs mu, so that the frames keep their order. A send error is ignored, because a closed session also stops the wait.
+func (w *Worker) releaseCPU(c *call, asked *mobulav1.Awaited, awaited ...*mobulav1.Awaited) {
 	c.asked = asked != nil
 	m := mobulav1.Blocked{Handle: c.frame.GetHandle(), Asked: asked, Awaited: awaited}
 	if c.lane.limit == 1 && c.task.Actor.IsZero() {
@@ -87,14 +87,14 @@ func (w *Worker) lend(c *call, asked *mobulav1.Awaited, awaited ...*mobulav1.Awa
 	_ = w.rt.Session.Send(mobulav1.FrameKind_FRAME_KIND_BLOCKED, &m)
 }
 
-// reclaim tells the node that a call goes on. It needs mu, as lend does.
-func (w *Worker) reclaim(c *call) {
+// reacquireCPU tells the node that a call continues. It needs mu, as releaseCPU does.
+func (w *Worker) reacquireCPU(c *call) {
 	_ = w.rt.Session.Send(mobulav1.FrameKind_FRAME_KIND_UNBLOCKED, &mobulav1.Unblocked{Handle: c.frame.GetHandle()})
 	w.rt.Session.Kick()
 }
 
-// blocker lends the CPU of one call while it waits. Several goroutines of a call may wait at the same time: the CPU is lent while at
-// least one does. Goroutines that outlive their call have no CPU to lend.
+// blocker releases the CPU of one call while the call is blocked. Several goroutines of a call may block at the same time, and the CPU stays released while
+// at least one does. Goroutines that outlive their call have no CPU to release.
 type blocker struct {
 	w *Worker
 	c *call
@@ -111,10 +111,10 @@ func (b *blocker) Block(on *session.Awaited) {
 	case !c.runs:
 	case c.blocks == 1:
 		c.move(nil)
-		w.lend(c, on.Frame(session.AskedMax)) // again, if it stood in: saying it twice is right
+		w.releaseCPU(c, on.Frame(session.AskedMax)) // a substitute has said this before, and repeating it is correct
 		w.balance()
 	case c.asked:
-		w.lend(c, nil) // what the others wait for may be there
+		w.releaseCPU(c, nil) // the object that the first goroutine asked for may be ready
 	}
 }
 
@@ -127,50 +127,50 @@ func (b *blocker) Unblock(on *session.Awaited) {
 	if c.blocks--; c.blocks > 0 || !c.runs {
 		return
 	}
-	if w.standing.n < w.loose {
-		c.move(&w.standing)
+	if w.substitutes.n < w.anonymousGets {
+		c.move(&w.substitutes)
 		if c.asked {
-			w.lend(c, nil)
+			w.releaseCPU(c, nil)
 			w.rt.Session.Kick()
 		}
 		return
 	}
 	c.move(&w.busy)
-	w.reclaim(c)
+	w.reacquireCPU(c)
 }
 
-// Blocker implements core.Worker: what to tell when a get blocks whose context names no task.
-func (w *Worker) Blocker() session.Blocker { return (*loose)(w) }
+// Blocker implements core.Worker. It returns the blocker for gets whose context names no task.
+func (w *Worker) Blocker() session.Blocker { return (*anonymousBlocker)(w) }
 
-// loose is the blocker of gets that name no task.
-type loose Worker
+// anonymousBlocker is the blocker of gets whose context names no task.
+type anonymousBlocker Worker
 
 // Block implements session.Blocker.
-func (b *loose) Block(on *session.Awaited) {
+func (b *anonymousBlocker) Block(on *session.Awaited) {
 	w := (*Worker)(b)
 	w.mu.Lock()
-	w.await(&w.strays, on)
-	w.loose++
+	w.await(&w.anonymousWaits, on)
+	w.anonymousGets++
 	w.balance()
-	warn := !w.warned && w.standing.n > 0
+	warn := !w.warned && w.substitutes.n > 0
 	w.warned = w.warned || warn
 	var name string
 	if warn {
-		name = w.standing.last.tmpl.frame.GetName()
+		name = w.substitutes.last.tmpl.frame.GetName()
 	}
 	w.mu.Unlock()
 	if warn {
-		core.Warn("a get blocks with a context that names no task; a CPU is lent in the name of " + name +
+		core.Warn("a get blocks with a context that names no task, so the worker releases the CPU of " + name +
 			". Pass on the context that the function was given.")
 	}
 }
 
 // Unblock implements session.Blocker.
-func (b *loose) Unblock(on *session.Awaited) {
+func (b *anonymousBlocker) Unblock(on *session.Awaited) {
 	w := (*Worker)(b)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.strays.remove(on)
-	w.loose--
+	w.anonymousWaits.remove(on)
+	w.anonymousGets--
 	w.balance()
 }

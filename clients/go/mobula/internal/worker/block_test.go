@@ -12,8 +12,9 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 )
 
-// lent receives the frames of the account of CPUs until the call's outcome, or the next frame when handle is 0, and returns for which calls CPUs are lent.
-func (h *host) lent(lent map[uint64]bool, handle uint64) {
+// trackReleased receives Blocked and Unblocked frames, and records in released which calls have released their CPUs. It stops at the call's outcome, or
+// after one frame if handle is 0.
+func (h *host) trackReleased(released map[uint64]bool, handle uint64) {
 	h.t.Helper()
 	for {
 		switch kind, payload := h.Next(); kind {
@@ -22,19 +23,19 @@ func (h *host) lent(lent map[uint64]bool, handle uint64) {
 			if err := m.UnmarshalVT(payload); err != nil {
 				h.t.Fatal(err)
 			}
-			lent[m.GetHandle()] = true
+			released[m.GetHandle()] = true
 		case mobulav1.FrameKind_FRAME_KIND_UNBLOCKED:
 			var m mobulav1.Unblocked
 			if err := m.UnmarshalVT(payload); err != nil {
 				h.t.Fatal(err)
 			}
-			delete(lent, m.GetHandle())
+			delete(released, m.GetHandle())
 		case mobulav1.FrameKind_FRAME_KIND_DONE:
 			var m mobulav1.Done
 			if err := m.UnmarshalVT(payload); err != nil {
 				h.t.Fatal(err)
 			}
-			delete(lent, m.GetHandle())
+			delete(released, m.GetHandle())
 			if m.GetHandle() == handle {
 				return
 			}
@@ -47,7 +48,7 @@ func (h *host) lent(lent map[uint64]bool, handle uint64) {
 	}
 }
 
-func TestAWaitThatNamesNoCallLendsTheCPUOfSomeCallThatRuns(t *testing.T) {
+func TestAnAnonymousWaitReleasesTheCPUOfARunningCall(t *testing.T) {
 	t.Parallel()
 	h := start(t)
 	entered, answer := make(chan struct{}), make(chan struct{})
@@ -59,35 +60,35 @@ func TestAWaitThatNamesNoCallLendsTheCPUOfSomeCallThatRuns(t *testing.T) {
 		b.Unblock(nil)
 		return nil
 	})
-	first, second := h.deaf("first"), h.deaf("second")
+	first, second := h.uncancellableGate("first"), h.uncancellableGate("second")
 	a := h.call(1, uint32(aFunction), first.name)
 	first.wait(t)
 	b := h.call(2, uint32(aFunction), second.name)
 	second.wait(t)
 	c := h.call(3, uint32(aFunction), waits)
 	<-entered
-	lent := make(map[uint64]bool)
+	released := make(map[uint64]bool)
 	expect := func(when string, n int) {
 		t.Helper()
-		if len(lent) != n {
-			t.Fatalf("%s, CPUs are lent for calls %v, want %d of them", when, lent, n)
+		if len(released) != n {
+			t.Fatalf("%s, CPUs are released for calls %v, want %d of them", when, released, n)
 		}
 	}
 	h.w.flush()
-	h.lent(lent, 0)
+	h.trackReleased(released, 0)
 	expect("while one call waits", 1)
 	close(first.open)
-	h.lent(lent, a)
-	expect("when the call that stood in has ended", 1)
+	h.trackReleased(released, a)
+	expect("when the substitute has finished", 1)
 	close(second.open)
-	h.lent(lent, b)
+	h.trackReleased(released, b)
 	expect("when only the call that waits is left", 1)
 	close(answer)
-	h.lent(lent, c)
-	expect("when all have ended", 0)
+	h.trackReleased(released, c)
+	expect("when all have finished", 0)
 }
 
-func TestACallThatStandsInAndThenWaitsItselfIsReplaced(t *testing.T) {
+func TestASubstituteThatBlocksIsReplaced(t *testing.T) {
 	t.Parallel()
 	h := start(t)
 	step := make(chan struct{})
@@ -103,31 +104,31 @@ func TestACallThatStandsInAndThenWaitsItselfIsReplaced(t *testing.T) {
 	})
 	a := h.call(1, uint32(aFunction), own)
 	<-step
-	other := h.deaf("other")
+	other := h.uncancellableGate("other")
 	b := h.call(2, uint32(aFunction), other.name)
 	other.wait(t)
-	lent := make(map[uint64]bool)
-	loose := h.w.Blocker()
-	loose.Block(nil)
+	released := make(map[uint64]bool)
+	anonymous := h.w.Blocker()
+	anonymous.Block(nil)
 	h.w.flush()
-	if h.lent(lent, 0); !lent[a] {
-		t.Fatalf("CPUs are lent for calls %v, want the one that runs longest", lent)
+	if h.trackReleased(released, 0); !released[a] {
+		t.Fatalf("CPUs are released for calls %v, want the one that runs longest", released)
 	}
 	step <- struct{}{}
 	<-step
 	h.w.flush()
-	h.lent(lent, 0)
-	if h.lent(lent, 0); !lent[a] || !lent[b] {
-		t.Fatalf("CPUs are lent for calls %v, want both", lent)
+	h.trackReleased(released, 0)
+	if h.trackReleased(released, 0); !released[a] || !released[b] {
+		t.Fatalf("CPUs are released for calls %v, want both", released)
 	}
-	loose.Unblock(nil)
-	if h.lent(lent, 0); !lent[a] || lent[b] {
-		t.Fatalf("CPUs are lent for calls %v, want the one that waits", lent)
+	anonymous.Unblock(nil)
+	if h.trackReleased(released, 0); !released[a] || released[b] {
+		t.Fatalf("CPUs are released for calls %v, want the one that waits", released)
 	}
 	step <- struct{}{}
-	h.lent(lent, a)
+	h.trackReleased(released, a)
 	close(other.open)
-	h.lent(lent, b)
+	h.trackReleased(released, b)
 }
 
 func TestACallSaysWhatItWaitsForUntilItWaitsForMore(t *testing.T) {

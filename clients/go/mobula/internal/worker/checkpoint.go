@@ -8,22 +8,22 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 )
 
-// keeper is an actor whose state outlives its process.
-type keeper interface {
+// checkpointer is an actor whose state survives the death of its process.
+type checkpointer interface {
 	Checkpoint(ctx context.Context) ([]byte, error)
 	Restore(ctx context.Context, state []byte) error
 }
 
-// keeperOf returns an actor's hooks, nil when it has none or is never made again.
-func keeperOf(c *call, state any) keeper {
-	if k, ok := state.(keeper); ok && c.tmpl.frame.GetOptions().GetMaxRestarts() != 0 {
+// checkpointerOf returns an actor's checkpoint hooks. It returns nil if the actor has none, or is never restarted.
+func checkpointerOf(c *call, state any) checkpointer {
+	if k, ok := state.(checkpointer); ok && c.tmpl.frame.GetOptions().GetMaxRestarts() != 0 {
 		return k
 	}
 	return nil
 }
 
-// restore gives an actor the state that it saved in its process before.
-func (w *Worker) restore(ctx context.Context, c *call, k keeper) error {
+// restore gives an actor the state that its previous incarnation saved.
+func (w *Worker) restore(ctx context.Context, c *call, k checkpointer) error {
 	saved := c.frame.GetCheckpoint()
 	if k == nil || saved == nil {
 		return nil
@@ -35,8 +35,8 @@ func (w *Worker) restore(ctx context.Context, c *call, k keeper) error {
 	return k.Restore(ctx, state)
 }
 
-// save keeps the state of an actor after a call, before anybody hears of the call's outcome.
-func (w *Worker) save(ctx context.Context, aid id.Actor, k keeper) {
+// save saves the state of an actor after a call, before the call's outcome is sent.
+func (w *Worker) save(ctx context.Context, aid id.Actor, k checkpointer) {
 	if k == nil {
 		return
 	}
@@ -45,6 +45,6 @@ func (w *Worker) save(ctx context.Context, aid id.Actor, k keeper) {
 		err = w.rt.Checkpoint(context.WithoutCancel(ctx), aid, state)
 	}
 	if err != nil {
-		core.Warn(fmt.Sprintf("the state of actor %v was not saved; should it be made again, it gets the one that was saved before: %v", aid, err))
+		core.Warn(fmt.Sprintf("the state of actor %v was not saved; if the actor restarts, it gets the state that was saved before: %v", aid, err))
 	}
 }

@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/core"
+	"github.com/mobula-dev/mobula/clients/go/mobula/internal/gotest"
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/session"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/contract"
@@ -21,24 +23,24 @@ import (
 	"github.com/mobula-dev/mobula/internal/telemetry"
 )
 
-// outcome is what became of a call.
+// outcome is the result of running a call.
 type outcome struct {
-	args   *core.Args // open until the outcome has been read: it may be made of them
+	args   *core.Args // open until the outcome has been encoded, because the outcome may refer to them
 	values [][]byte
-	out    *core.Results  // of values; it holds the refs inside
+	out    *core.Results  // holds the refs inside the values
 	keep   *session.Scope // refs that came as arguments; nil when there were none
 	err    error
-	ran    bool // the user's code was called: whatever goes wrong from then on, it may have had effects
+	ran    bool // the user's code was called, so even a failed call may have had effects
 }
 
 // errGoexit is the outcome of a function that neither returned nor panicked.
 var errGoexit = errors.New("the function ended its goroutine and returned nothing: it called runtime.Goexit, as FailNow of package testing does")
 
-// run executes one call and appends its outcome. A panic of user code is the task's failure, not the worker's, and so is the end of the
-// goroutine, which run does not survive: the outcome is appended all the same.
+// run executes one call and appends its outcome. If user code panics or exits the goroutine, the task fails and the worker continues. In the second case
+// run does not return, but it still appends the outcome.
 func (w *Worker) run(c *call) {
 	c.started = time.Now()
-	o := outcome{err: &userError{err: errGoexit}} // stands unless invoke says better
+	o := outcome{err: &userError{err: errGoexit}} // stays unless invoke replaces it
 	defer w.finish(c, &o)
 	w.invoke(c, &o)
 }
@@ -49,6 +51,12 @@ func (w *Worker) finish(c *call, o *outcome) {
 	done := &mobulav1.Done{Handle: m.GetHandle(), Results: o.values}
 	if o.keep != nil {
 		o.keep.Keep()
+	}
+	if race := gotest.NewRace(); race != nil {
+		if o.err == nil && o.out != nil {
+			o.out.Discard()
+		}
+		o.err = &userError{err: errors.Join(race, o.err)}
 	}
 	if o.err != nil {
 		e := w.failure(c, o.err, o.ran)
@@ -62,7 +70,10 @@ func (w *Worker) finish(c *call, o *outcome) {
 	if c.task != nil {
 		done.ExitActor = c.task.Exits()
 	}
+	// CUDA keeps the devices that it saw first, and their memory, so the next task needs a new process.
+	done.ExitWorker = len(m.GetGpus()) > 0 && c.tmpl.frame.GetKind() == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION
 	w.mu.Lock()
+	w.leaving = w.leaving || done.ExitWorker
 	delete(w.calls, m.GetHandle())
 	w.ended(c)
 	more := len(c.lane.queue) > 0
@@ -73,13 +84,16 @@ func (w *Worker) finish(c *call, o *outcome) {
 	if err := w.rt.Session.Send(mobulav1.FrameKind_FRAME_KIND_DONE, done); err != nil {
 		w.tooLarge(c, done, err)
 	}
-	runtime.KeepAlive(o) // or what the results refer to might be released before they are sent
-	if more {
+	runtime.KeepAlive(o) // otherwise the refs in the results might be released before they are sent
+	if done.ExitWorker {
+		w.flush()
+		w.exitOnce.Do(func() { close(w.exit) })
+	} else if more {
 		w.rt.Session.Kick()
 	}
 }
 
-// tooLarge replaces an outcome that does not fit a frame by the error that says so.
+// tooLarge replaces an outcome that does not fit a frame with an error that says so.
 func (w *Worker) tooLarge(c *call, done *mobulav1.Done, err error) {
 	done.Failed, done.ErrorNames = true, nil
 	done.Results = [][]byte{errorvalue.Encode(w.failure(c, fmt.Errorf("results of %s: %w", c.tmpl.frame.GetName(), err), true))}
@@ -101,11 +115,11 @@ func (p *panicked) Unwrap() error {
 	return err
 }
 
-// errLent is the panic of a function that touched memory which is not its own.
+// errLent is the panic of a function that wrote to a borrowed argument, or used it after returning.
 var errLent = errors.New("memory of an argument that is read in place was written to, or was used after its call had returned: the annotation of that" +
 	" call says view=, which lends the argument until the function returns; copy what is to be kept or changed, or take the parameter out of view=")
 
-// explain returns the value of a panic, in words where it is a fault in memory that was lent.
+// explain returns the value of a panic. It replaces a fault in borrowed memory with errLent.
 func (w *Worker) explain(v any) any {
 	if fault, ok := v.(interface{ Addr() uintptr }); ok && w.rt.Session.Lent(fault.Addr()) {
 		return errLent
@@ -127,11 +141,11 @@ func (u *userError) Exception() (name, stack string) {
 	return fmt.Sprintf("%T", u.err), ""
 }
 
-// invoke decodes the arguments, runs the function and encodes its results into o. What it has not set by the time when user code ends the
-// goroutine stays as it was.
+// invoke decodes the arguments, runs the function and encodes its results into o. If user code exits the goroutine, the fields that invoke has not set yet
+// keep their values.
 func (w *Worker) invoke(c *call, o *outcome) {
 	f := c.tmpl.f
-	if c.tmpl.frame.GetExecutable() != "" { // else the driver has done it, whose program this is
+	if c.tmpl.frame.GetExecutable() != "" { // otherwise this is the driver's program, and the driver has done it
 		w.described.Do(func() { w.rt.PutSchemas(context.Background()) })
 	}
 	if f == nil {
@@ -142,11 +156,11 @@ func (w *Worker) invoke(c *call, o *outcome) {
 		o.err = err
 		return
 	}
-	if c.tmpl.stale != nil {
-		o.err = c.tmpl.stale
+	if err := cmp.Or(c.tmpl.stale, c.refused); err != nil {
+		o.err = err
 		return
 	}
-	if want := max(1, int(c.tmpl.frame.GetNumReturns())); c.tmpl.frame.GetPortable() && want != f.Returns { // stubs know it, callers in other languages say it
+	if want := max(1, int(c.tmpl.frame.GetNumReturns())); c.tmpl.frame.GetPortable() && want != f.Returns { // stubs know the number, and callers in other languages state it
 		o.err = fmt.Errorf("%s has %d results, and the call wants %d: give it num_returns=%d", f.Name, f.Returns, want, f.Returns)
 		return
 	}
@@ -162,7 +176,7 @@ func (w *Worker) invoke(c *call, o *outcome) {
 		return
 	}
 	o.args, o.keep = in, keep
-	debug.SetPanicOnFault(true) // so that who touches what was lent fails alone, and not with the process
+	debug.SetPanicOnFault(true) // a fault in borrowed memory then fails only this call, not the process
 	defer func() {
 		o.ran = in.Complete()
 		if v := recover(); v != nil {
@@ -174,7 +188,7 @@ func (w *Worker) invoke(c *call, o *outcome) {
 	o.values, o.err = w.call(ctx, c, in, o.out)
 }
 
-// unregistered is the outcome of a call of what no generated code has registered.
+// unregistered is the outcome of a call to a function that no generated code has registered.
 func (w *Worker) unregistered(t *mobulav1.Template) ([][]byte, error) {
 	path, connects := strings.CutSuffix(t.GetName(), "."+contract.Connect)
 	if !connects {
@@ -206,7 +220,7 @@ func (w *Worker) call(ctx context.Context, c *call, in *core.Args, out *core.Res
 			return nil, fmt.Errorf("actor %v is not in this process", c.task.Actor)
 		}
 		err = f.Method(ctx, a.state, in, out)
-		w.save(ctx, c.task.Actor, a.keeper)
+		w.save(ctx, c.task.Actor, a.checkpointer)
 	default:
 		return nil, fmt.Errorf("template kind %v", f.Kind)
 	}
@@ -226,7 +240,7 @@ func (w *Worker) call(ctx context.Context, c *call, in *core.Args, out *core.Res
 	return out.Values, err
 }
 
-// construct makes an actor.
+// construct creates an actor.
 func (w *Worker) construct(ctx context.Context, c *call, in *core.Args, out *core.Results) error {
 	state, err := c.tmpl.f.Constructor(ctx, in)
 	if err != nil {
@@ -235,14 +249,20 @@ func (w *Worker) construct(ctx context.Context, c *call, in *core.Args, out *cor
 		}
 		return err
 	}
-	k := keeperOf(c, state)
+	k := checkpointerOf(c, state)
 	if err := w.restore(ctx, c, k); err != nil {
 		return out.Fail(err)
 	}
 	limit := max(1, int(c.tmpl.frame.GetOptions().GetMaxConcurrency()))
 	w.mu.Lock()
-	w.actors[c.task.Actor] = &actor{state: state, keeper: k, lane: c.lane.number}
+	w.actors[c.task.Actor] = &actor{state: state, checkpointer: k, lane: c.lane.number}
 	c.lane.limit = limit
+	for name, limit := range c.tmpl.frame.GetOptions().GetConcurrencyGroups() {
+		if c.lane.groups == nil {
+			c.lane.groups = make(map[string]*lane)
+		}
+		c.lane.groups[name] = &lane{number: c.lane.number, limit: int(limit)}
+	}
 	w.mu.Unlock()
 	core.Set(out, struct{}{})
 	return out.Err()
@@ -254,7 +274,7 @@ func (w *Worker) actorOf(aid id.Actor) *actor {
 	return w.actors[aid]
 }
 
-// context makes the context of a call: its task, deadline, cancellation and trace.
+// context creates the context of a call, with its task, deadline, cancellation and trace.
 func (w *Worker) context(c *call) (context.Context, telemetry.Active, error) {
 	m := c.frame
 	tid, err := id.FromBytes[id.Task](m.GetTaskId())
@@ -263,7 +283,10 @@ func (w *Worker) context(c *call) (context.Context, telemetry.Active, error) {
 	}
 	t := &core.Task{
 		ID: tid, Attempt: m.GetAttempt(), Handle: m.GetHandle(), Func: c.tmpl.f, Incarnation: m.GetIncarnation(),
-		Resources: m.GetResources(), GPUs: m.GetGpus(), MayRunAgain: m.GetMayRunAgain(), Blocker: &blocker{w: w, c: c},
+		Resources: m.GetResources(), MayRunAgain: m.GetMayRunAgain(), Blocker: &blocker{w: w, c: c},
+	}
+	if t.GPUs, t.GPUIDs, err = w.gpus.assign(m.GetGpus()); err != nil {
+		return nil, telemetry.Active{}, fmt.Errorf("assign GPUs: %w", err)
 	}
 	if len(m.GetActorId()) > 0 {
 		if t.Actor, err = id.FromBytes[id.Actor](m.GetActorId()); err != nil {
@@ -290,7 +313,7 @@ func (w *Worker) context(c *call) (context.Context, telemetry.Active, error) {
 	w.began(c)
 	stopped := c.stopped
 	w.mu.Unlock()
-	if stopped != nil { // before it began
+	if stopped != nil { // the call was cancelled before it started
 		cancel(stopped)
 		return nil, span, stopped
 	}
@@ -308,8 +331,8 @@ func (w *Worker) failure(c *call, err error, ran bool) *mobulav1.ErrorValue {
 	return e
 }
 
-// valueOf makes an error value, which does not say yet whether the call ran. A user's error may panic when it is read: a nil pointer of a type
-// that implements error is a common mistake.
+// valueOf builds an error value that does not say yet whether the call ran. Reading a user's error may panic: a nil pointer of a type that implements error
+// is a common mistake.
 func valueOf(err error) (e *mobulav1.ErrorValue) {
 	defer func() {
 		if v := recover(); v != nil {

@@ -15,25 +15,25 @@ import (
 )
 
 const (
-	// itemOverhead is what an item spends of the credit for items besides its length.
+	// itemOverhead is the credit that an item costs in addition to its length.
 	itemOverhead = 512
-	// nobodyReads is how many items were read of a stream that nobody reads any more.
+	// nobodyReads is the count of read items that means that the reader has gone.
 	nobodyReads = 1 << 63
 )
 
-// stream takes the items of one call. It may be ahead of its reader by as much as the process has credit for, by one item in any case, and by no more
-// items than the option backpressure says.
+// stream sends the items of one call. It may be ahead of its reader by as much as the process has credit for, and always by one item. The option
+// backpressure further limits the number of items.
 type stream struct {
 	w     *Worker
 	c     *call
-	ctx   context.Context //nolint:containedctx // that of the call, which has one stream
-	items uint64          // that were given
+	ctx   context.Context //nolint:containedctx // the context of the call, which has one stream
+	items uint64          // items sent so far
 }
 
 var _ core.Yielder = (*stream)(nil)
 
-// Yield implements core.Yielder. An item is encoded when there is credit, so that one that has to wait takes no room; when other calls have spent the
-// credit by then it waits again.
+// Yield implements core.Yielder. An item is encoded only when there is credit, so that a waiting item takes no room. If other calls have spent the credit
+// by then, Yield waits again.
 func (s *stream) Yield(encode func() ([]byte, error)) error {
 	if s.items == math.MaxUint32 {
 		return errors.New("a stream has 4,294,967,295 items at most")
@@ -69,11 +69,11 @@ func (s *stream) send(value []byte) bool {
 	s.items++
 	s.w.itemsUsed += session.SizeOf(value) + itemOverhead
 	m := mobulav1.Yield{Handle: s.c.frame.GetHandle(), Index: uint32(s.items), Value: value}
-	_ = s.w.rt.Session.Send(mobulav1.FrameKind_FRAME_KIND_YIELD, &m) // it fails with the session, which ends the process
+	_ = s.w.rt.Session.Send(mobulav1.FrameKind_FRAME_KIND_YIELD, &m) // it fails only with the session, and then the process exits
 	return true
 }
 
-// await waits until may, which is called with Worker.mu held, returns true. The call lends its CPU meanwhile.
+// await waits until may, which is called with Worker.mu held, returns true. The call releases its CPU while it waits.
 func (s *stream) await(may func() bool) error {
 	w, blocker := s.w, s.c.task.Blocker
 	for blocked := false; ; {
@@ -111,7 +111,7 @@ func (s *stream) await(may func() bool) error {
 	}
 }
 
-// mayYield changes what streams wait for, and wakes them.
+// mayYield changes the state that streams wait for, and wakes them.
 func (w *Worker) mayYield(change func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -122,7 +122,7 @@ func (w *Worker) mayYield(change func()) {
 	}
 }
 
-// checkStream returns what is wrong with a call that wants a stream of a function that has none, or the other way about.
+// checkStream returns an error if a call wants a stream and the function returns none, or the reverse.
 func checkStream(f *core.Func, wants bool) error {
 	switch {
 	case f.Stream && !wants:

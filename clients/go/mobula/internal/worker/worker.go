@@ -1,8 +1,8 @@
 // Package worker runs tasks and actors inside a worker process: it takes Execute frames from the session, runs the registered
 // functions on lanes, and sends their outcomes back.
 //
-// A lane runs one call after another on a goroutine of its own, which ends when the lane is empty. An actor with max_concurrency
-// above one runs its calls on as many goroutines. Everything is guarded by Worker.mu; user code runs without it.
+// A lane runs one call after another on its own goroutine, which exits when the lane is empty. An actor with max_concurrency above one runs its calls on
+// that many goroutines. Each concurrency group of an actor is a further lane. Worker.mu guards everything, and user code runs without it.
 package worker
 
 import (
@@ -20,25 +20,27 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 )
 
-// Worker runs what its node sends.
+// Worker runs the calls that its node sends.
 type Worker struct {
-	rt *core.Runtime
+	rt   *core.Runtime
+	gpus gpus
 
-	mu        sync.Mutex // guards the fields below
-	templates map[uint32]*template
-	lanes     map[uint32]*lane
-	actors    map[id.Actor]*actor
-	calls     map[uint64]*call
-	busy      calls // that run and hold their CPUs
-	standing  calls // that lend their CPUs for gets that name no call; see block.go
-	loose     int   // gets that wait and name no call
-	strays    awaits
-	warned    bool  // of such a get
-	tick      int64 // counts the looks at gets that last; see stalls.go
-	ticking   bool  // another look will come
+	mu             sync.Mutex // guards the fields below
+	templates      map[uint32]*template
+	lanes          map[uint32]*lane
+	actors         map[id.Actor]*actor
+	calls          map[uint64]*call
+	busy           calls // running calls that hold their CPUs
+	substitutes    calls // running calls that have released their CPUs for anonymous gets; see block.go
+	anonymousGets  int   // blocked gets whose context names no call
+	anonymousWaits awaits
+	warned         bool  // the warning about anonymous gets was printed
+	tick           int64 // counts the checks for long waits; see longwait.go
+	leaving        bool  // the worker has told the node that it starts no more calls
+	ticking        bool  // another check is scheduled
 
-	itemsUsed, itemsGranted uint64        // bytes of items of streams
-	itemsMoved              chan struct{} // closed when more may be given; nil while nobody waits
+	itemsUsed, itemsGranted uint64        // bytes of stream items
+	itemsMoved              chan struct{} // closed when more items may be sent; nil while nobody waits
 
 	exit     chan struct{} // closed by an Exit frame
 	exitOnce sync.Once
@@ -46,49 +48,51 @@ type Worker struct {
 	described sync.Once // the node has been given the schemas of this program
 }
 
-// template is what the node registered under a number.
+// template is a function and its options, which the node registered under a number.
 type template struct {
 	frame *mobulav1.Template
 	f     *core.Func // nil when this program does not have it
-	stale error      // why no call can work, by what its callers believe of the function; nil otherwise
+	stale error      // why the callers' stubs do not fit the function; nil if they fit
 }
 
-// actor is one actor that lives here.
+// actor is an actor in this process.
 type actor struct {
-	state  any
-	keeper keeper // nil when it does not save its state
-	lane   uint32
+	state        any
+	checkpointer checkpointer // nil if the actor does not save its state
+	lane         uint32
 }
 
-// lane is a queue of calls; running counts those that have begun.
+// lane is a queue of calls; running counts the calls that have started.
 type lane struct {
 	number  uint32
 	queue   []*call
 	running int
 	limit   int
+	groups  map[string]*lane // the concurrency groups of the lane's actor, which have queues and limits of their own
 }
 
-// call is one Execute frame on its way.
+// call is one Execute frame, from its arrival to its outcome.
 type call struct {
 	frame   *mobulav1.Execute
 	tmpl    *template
 	lane    *lane
+	refused error // why the call must not run; nil if it may
 	begun   bool
 	cancel  context.CancelCauseFunc
 	stopped *cancelled
 	started time.Time
 	task    *core.Task
 
-	runs       bool   // its task has begun and has not ended
+	runs       bool   // its task has started and has not finished
 	read       uint64 // items of its stream that were read
-	blocks     int    // gets in which the task waits at the moment
-	asked      bool   // the node may not have lent its CPU, because what was asked for is there
+	blocks     int    // the number of gets in which the task is blocked
+	asked      bool   // the node may not have released its CPU, because the requested object may be ready
 	awaits     awaits
-	in         *calls // the list in which it is; nil for none
+	in         *calls // the list that contains the call; nil if none does
 	prev, next *call
 }
 
-// New returns a worker. Attach must be called before frames come.
+// New returns a worker. Attach must be called before frames arrive.
 func New() *Worker {
 	return &Worker{
 		templates: make(map[uint32]*template), lanes: make(map[uint32]*lane), actors: make(map[id.Actor]*actor),
@@ -103,7 +107,7 @@ func (w *Worker) Attach(rt *core.Runtime) {
 	w.rt, w.itemsGranted = rt, cmp.Or(rt.Session.Welcome().GetItemCreditBytes(), math.MaxUint64)
 }
 
-// Exiting is closed when the node has asked the worker to end.
+// Exiting is closed when the node has asked the worker to exit, or a task with GPUs has finished.
 func (w *Worker) Exiting() <-chan struct{} { return w.exit }
 
 // Frame implements session.WorkerHandler.
@@ -124,7 +128,7 @@ func (w *Worker) Frame(kind mobulav1.FrameKind, payload []byte) error {
 		if m.GetName() != "" {
 			t := &template{frame: m, f: core.Lookup(m.GetName())}
 			if t.f != nil {
-				t.stale = t.f.Stale(m.GetContract())
+				t.stale = t.f.CheckStubs(m)
 			}
 			w.templates[m.GetId()] = t
 		} else {
@@ -193,7 +197,16 @@ func (w *Worker) execute(m *mobulav1.Execute) error {
 		l = &lane{number: m.GetLane(), limit: 1}
 		w.lanes[l.number] = l
 	}
-	c := &call{frame: m, tmpl: t, lane: l}
+	var refused error
+	if name := t.frame.GetOptions().GetConcurrencyGroup(); name != "" {
+		if group := l.groups[name]; group != nil {
+			l = group
+		} else {
+			refused = fmt.Errorf("the actor has no concurrency group %q", name)
+			l = &lane{number: l.number, limit: 1} // The error does not wait for the actor's other calls.
+		}
+	}
+	c := &call{frame: m, tmpl: t, lane: l, refused: refused}
 	w.calls[m.GetHandle()] = c
 	l.queue = append(l.queue, c)
 	if l.running < l.limit {
@@ -203,7 +216,7 @@ func (w *Worker) execute(m *mobulav1.Execute) error {
 	return nil
 }
 
-// runLane runs calls of a lane until none is left. When a call ends its goroutine, the lane goes on in another.
+// runLane runs the calls of a lane until none is left. If a call exits the goroutine, the lane continues on a new one.
 func (w *Worker) runLane(l *lane) {
 	empty := false
 	defer func() {
@@ -213,9 +226,9 @@ func (w *Worker) runLane(l *lane) {
 	}()
 	for {
 		w.mu.Lock()
-		if len(l.queue) == 0 {
+		if len(l.queue) == 0 || w.leaving {
 			l.running--
-			if l.running == 0 && l.limit == 1 && w.lanes[l.number] == l {
+			if l.running == 0 && l.limit == 1 && l.groups == nil && w.lanes[l.number] == l {
 				delete(w.lanes, l.number) // a lane of an actor keeps its limit
 			}
 			w.mu.Unlock()
@@ -235,10 +248,10 @@ func (w *Worker) runLane(l *lane) {
 	}
 }
 
-// flush sends outcomes that were appended; a failed connection ends the process by its own way.
+// flush sends the appended outcomes. It ignores errors, because a failed connection stops the process anyway.
 func (w *Worker) flush() { _ = w.rt.Session.Flush() }
 
-// dropActor forgets an actor and ends it in order when it can be closed.
+// dropActor forgets an actor, and closes it if it has a Close method.
 func (w *Worker) dropActor(aid id.Actor) {
 	gone := &cancelled{reason: fmt.Sprintf("actor %v has ended", aid)}
 	w.mu.Lock()
@@ -278,7 +291,7 @@ func (w *Worker) dropActor(aid id.Actor) {
 	}
 }
 
-// cancel ends the context of a call that runs; one that has not begun runs with an ended context.
+// cancel cancels the context of a running call. A call that has not started runs with a cancelled context.
 func (w *Worker) cancel(handle uint64, reason string) {
 	w.mu.Lock()
 	c := w.calls[handle]
@@ -292,7 +305,7 @@ func (w *Worker) cancel(handle uint64, reason string) {
 	}
 }
 
-// cancelled is the cause of a context that the node ended.
+// cancelled is the cause of a context that the node cancelled.
 type cancelled struct{ reason string }
 
 // Error implements error.
@@ -301,12 +314,15 @@ func (c *cancelled) Error() string { return c.reason }
 // Is makes errors.Is(cause, context.Canceled) true.
 func (c *cancelled) Is(target error) bool { return target == context.Canceled }
 
-// revoke gives back what has not begun in a lane.
+// revoke returns the calls of a lane that have not started to the node.
 func (w *Worker) revoke(number uint32) error {
 	w.mu.Lock()
 	m := mobulav1.Revoked{Lane: number}
 	if l := w.lanes[number]; l != nil {
 		m.Returned = w.takeQueue(l)
+		for _, group := range l.groups {
+			m.Returned = append(m.Returned, w.takeQueue(group)...)
+		}
 	}
 	w.mu.Unlock()
 	if err := w.rt.Session.Send(mobulav1.FrameKind_FRAME_KIND_REVOKED, &m); err != nil {

@@ -232,8 +232,8 @@ func (g *gate) wait(t *testing.T) {
 	}
 }
 
-// deaf is a gate that does not heed its context.
-func (h *host) deaf(name string) *gate {
+// uncancellableGate is a gate that ignores its context.
+func (h *host) uncancellableGate(name string) *gate {
 	g := &gate{entered: make(chan struct{}, 100), open: make(chan struct{})}
 	g.name = h.body(name, func(context.Context) error { g.entered <- struct{}{}; <-g.open; return nil })
 	return g
@@ -426,7 +426,7 @@ func TestAnEndedActorsLaneIsFreeForOthers(t *testing.T) {
 			a := id.Actor{byte(template)}
 			h.ok(h.call(1, template, "", of(a)))
 			h.ok(h.call(1, uint32(aMethod), "before", of(a))) // the lane was empty in between
-			g := h.deaf("does not end")
+			g := h.uncancellableGate("does not end")
 			stuck := h.call(1, uint32(aMethod), g.name, of(a))
 			g.wait(t)
 			h.Send(mobulav1.FrameKind_FRAME_KIND_ACTOR_GONE, &mobulav1.ActorGone{ActorId: a[:]})
@@ -514,7 +514,7 @@ func TestRevokeGivesBackWhatHasNotBegun(t *testing.T) {
 	h.ok(first)
 }
 
-func TestACallThatWaitsLendsItsCPUAndGivesBackItsQueue(t *testing.T) {
+func TestABlockedCallReleasesItsCPUAndReturnsItsQueue(t *testing.T) {
 	t.Parallel()
 	h := start(t)
 	outcome := make(chan error, 1)
@@ -570,7 +570,7 @@ func result(t testing.TB, text string) []byte {
 	return b
 }
 
-func TestExitIsHeardOnceAndTwice(t *testing.T) {
+func TestExitMayArriveTwice(t *testing.T) {
 	t.Parallel()
 	h := start(t)
 	for range 2 {

@@ -8,10 +8,10 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// Language is one in which a foreign function is written.
+// Language is the language of a cross-language function.
 type Language = mobulav1.Language
 
-// The languages of foreign functions.
+// The languages that Go can call.
 const (
 	Python     = mobulav1.Language_LANGUAGE_PYTHON
 	TypeScript = mobulav1.Language_LANGUAGE_TYPESCRIPT
@@ -20,18 +20,18 @@ const (
 // Module is a module of another language.
 type Module = core.Module
 
-// ForeignModule registers a module with what its stubs believe of it. mobula.Init has that compared with what the module is.
+// ForeignModule registers a cross-language module with the contract that its stubs expect. mobula.Init compares the contract with the module.
 func ForeignModule(language Language, name, contract string) *Module {
 	return core.RegisterModule(language, name, contract)
 }
 
 // ForeignInfo describes a function, a constructor or a method that another language serves.
 type ForeignInfo struct {
-	// Language is that of the function.
+	// Language is the language of the function.
 	Language Language
-	// Module has it; without one its calls are not checked.
+	// Module is the function's module. If it is nil, calls are not checked.
 	Module *Module
-	// Name is the whole name: that of its module, and its own within it.
+	// Name is the full name: the module's name and the name within the module.
 	Name string
 	// Params are the names of its parameters, for errors.
 	Params []string
@@ -39,7 +39,7 @@ type ForeignInfo struct {
 	Returns int
 	// Stream says that the only result is a stream.
 	Stream bool
-	// Options are those that hold where a call gives none.
+	// Options are the defaults for options that a call does not set.
 	Options []mobula.Option
 }
 
@@ -48,12 +48,12 @@ func ForeignFunction(i ForeignInfo) *Func {
 	return i.of(mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION, nil)
 }
 
-// ForeignConstructor returns what makes actors of a class of another language.
+// ForeignConstructor returns the constructor of an actor class of another language.
 func ForeignConstructor(c *Class, i ForeignInfo) *Func {
 	return i.of(mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR, c)
 }
 
-// ForeignMethod returns a method of actors of another language.
+// ForeignMethod returns a method of an actor class of another language.
 func ForeignMethod(c *Class, i ForeignInfo) *Func {
 	return i.of(mobulav1.TemplateKind_TEMPLATE_KIND_METHOD, c)
 }
@@ -63,7 +63,7 @@ func (i ForeignInfo) of(kind mobulav1.TemplateKind, c *Class) *Func {
 	if c != nil && kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR {
 		options = c.Options
 	}
-	return core.Foreign(&Func{
+	return core.CrossLanguage(&Func{
 		Kind: kind, Name: i.Name, Language: i.Language, Params: i.Params, Returns: max(i.Returns, 1), Stream: i.Stream, Class: c,
 		Believed: i.Module.Concerning(i.Name),
 	}, options)
@@ -80,7 +80,7 @@ func Given(given ...bool) int {
 	return n
 }
 
-// Reach returns how many optional arguments have to be sent by their position, so that the last that is given is among them.
+// Reach returns how many optional arguments must be sent by position to include the last one that is given.
 func Reach(given ...bool) int {
 	for i, g := range slices.Backward(given) {
 		if g {
@@ -90,7 +90,7 @@ func Reach(given ...bool) int {
 	return 0
 }
 
-// Optional appends an optional argument by its position, if it or one behind it is given.
+// Optional appends an optional argument by position, if it or a later one is given.
 func Optional[T any](c *Call, v T) {
 	if !c.Full() {
 		core.Arg(c, v)
@@ -100,7 +100,7 @@ func Optional[T any](c *Call, v T) {
 // Named appends an argument by its parameter's name.
 func Named[T any](c *Call, name string, v T) { core.Keyword(c, name, v) }
 
-// NamedRef does the same with a ref.
+// NamedRef is like Named, for a ref.
 func NamedRef[T any](c *Call, name string, r mobula.Ref[T]) {
 	mobula.ArgOf(c, r)
 	c.Name(name)
@@ -113,7 +113,7 @@ func Each[T any](c *Call, values []T) {
 	}
 }
 
-// EachRef does the same with refs.
+// EachRef is like Each, for refs.
 func EachRef[T any](c *Call, refs []mobula.Ref[T]) {
 	for _, r := range refs {
 		mobula.ArgOf(c, r)

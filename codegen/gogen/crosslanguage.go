@@ -9,9 +9,9 @@ import (
 	"github.com/mobula-dev/mobula/codegen/model"
 )
 
-// Foreign returns a package of stubs for functions and actors that another language serves, with the types that they mention. The language is that of package
-// stub, "Python", and source is the module there.
-func Foreign(m *model.Package, language, source string, cfg Config) ([]byte, error) {
+// CrossLanguage returns a package of stubs for the functions and actors of a module in another language, with the types that they use. The language is a
+// constant of package stub, such as "Python". The source is the module's name in that language.
+func CrossLanguage(m *model.Package, language, source string, cfg Config) ([]byte, error) {
 	f := newFile(m, cfg)
 	f.language = language
 	if m.Doc != "" {
@@ -23,7 +23,7 @@ func Foreign(m *model.Package, language, source string, cfg Config) ([]byte, err
 	for _, d := range m.Types.Sorted() {
 		f.declare(d)
 	}
-	f.foreignFuncs(source)
+	f.crossLanguageFuncs(source)
 	return f.bytes()
 }
 
@@ -73,8 +73,8 @@ func (f *file) declare(d *model.Definition) {
 	f.p(")\n")
 }
 
-// foreignFuncs writes the variable with all that can be called.
-func (f *file) foreignFuncs(source string) {
+// crossLanguageFuncs writes the variable that holds every function, constructor and method.
+func (f *file) crossLanguageFuncs(source string) {
 	f.say("%s holds what the stubs call.", f.funcs)
 	f.p("var %s = func() (m struct {", f.funcs)
 	for _, a := range f.model.Actors {

@@ -10,12 +10,12 @@ import (
 	"golang.org/x/tools/txtar"
 )
 
-// TestGoStubsOfOtherLanguagesAreGoldenAndPassVet writes a Go package for each schema of testdata/foreign, compares it with the one beside the schema, and has
-// the go command compile and vet all of them.
+// TestGoStubsOfOtherLanguagesAreGoldenAndPassVet writes a Go package for each schema in testdata/crosslanguage and compares it with the golden package. It
+// then compiles and vets all of them.
 func TestGoStubsOfOtherLanguagesAreGoldenAndPassVet(t *testing.T) {
 	t.Parallel()
-	dir := newModule(t, "example.com/foreign")
-	for name, a := range archives(t, "foreign/*.txtar") {
+	dir := newModule(t, "example.com/crosslanguage")
+	for name, a := range archives(t, "crosslanguage/*.txtar") {
 		i := slices.IndexFunc(a.Files, func(f txtar.File) bool { return f.Name == "schema.json" })
 		writeFile(t, filepath.Join(dir, name+".json"), string(a.Files[i].Data))
 		if code, out, errs := gen(t, dir, "-go", name, name+".json"); code != exitFresh || out+errs != "" {
@@ -28,7 +28,7 @@ func TestGoStubsOfOtherLanguagesAreGoldenAndPassVet(t *testing.T) {
 		got := txtar.File{Name: filepath.Base(written[0]), Data: []byte(readFile(t, written[0]))}
 		if *update {
 			a.Files = append(a.Files[:i+1], got)
-			writeFile(t, filepath.Join(goldenDir, "foreign", name+".txtar"), string(txtar.Format(a)))
+			writeFile(t, filepath.Join(goldenDir, "crosslanguage", name+".txtar"), string(txtar.Format(a)))
 		} else if d := cmp.Diff(asMap(a.Files[i+1:]), asMap([]txtar.File{got})); d != "" {
 			t.Errorf("%s: the package differs (-golden +now); run with -update if that is right:\n%s", name, d)
 		}

@@ -8,19 +8,18 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/session"
 )
 
-// What a call waits for is told to the node only when that lasts: then the node looks whether calls wait for each other in a circle. Most gets never
-// cost a frame for it.
+// The worker reports what a call waits for only if the wait is long. The node then checks for a deadlock. Most gets therefore cost no frame.
 
-// stallTick is how often the worker looks at its gets: one is told of when it has lasted for one to two ticks, and then ever more rarely.
-const stallTick = 2 * time.Second
+// longWaitTick is how often the worker checks its gets. A get is first reported after one to two ticks, and then at growing intervals.
+const longWaitTick = 2 * time.Second
 
-// awaits are the waits of a call at the moment.
+// awaits are the current waits of a call.
 type awaits struct {
 	first *session.Awaited
 	other int // waits that are not for objects
 }
 
-// remove takes out a wait that is over. A call has few at a time.
+// remove removes a wait that is over. A call has few waits at a time.
 func (a *awaits) remove(on *session.Awaited) {
 	if on == nil {
 		a.other--
@@ -34,7 +33,7 @@ func (a *awaits) remove(on *session.Awaited) {
 	}
 }
 
-// await notes a wait. It needs mu.
+// await records a wait. It needs mu.
 func (w *Worker) await(a *awaits, on *session.Awaited) {
 	if on == nil {
 		a.other++
@@ -44,17 +43,17 @@ func (w *Worker) await(a *awaits, on *session.Awaited) {
 	a.first = on
 	if !w.ticking {
 		w.ticking = true
-		time.AfterFunc(stallTick, w.lookAtStalls)
+		time.AfterFunc(longWaitTick, w.checkLongWaits)
 	}
 }
 
-// lookAtStalls tells the node what calls wait for whose gets last.
-func (w *Worker) lookAtStalls() {
+// checkLongWaits tells the node what each call with a long wait is waiting for.
+func (w *Worker) checkLongWaits() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.tick++
 	w.ticking = false
-	var alone *call // the only one that runs: gets that name no call are its
+	var alone *call // if only one call is running, the anonymous gets belong to it
 	running := 0
 	for _, c := range w.calls {
 		if c.runs {
@@ -63,23 +62,23 @@ func (w *Worker) lookAtStalls() {
 		}
 		if c.awaits.first != nil {
 			w.ticking = true
-			w.tell(c, &c.awaits)
+			w.reportWaits(c, &c.awaits)
 		}
 	}
-	if w.strays.first != nil {
+	if w.anonymousWaits.first != nil {
 		w.ticking = true
 		if running == 1 && alone.blocks == 0 {
-			w.tell(alone, &w.strays)
+			w.reportWaits(alone, &w.anonymousWaits)
 		}
 	}
 	if w.ticking {
-		time.AfterFunc(stallTick, w.lookAtStalls) // the end of the session ends every wait
+		time.AfterFunc(longWaitTick, w.checkLongWaits) // closing the session stops every wait, and so the timer
 	}
 	w.rt.Session.Kick()
 }
 
-// tell tells what a call waits for, if all of its waits have lasted, and the newest for a power of two of ticks. It needs mu.
-func (w *Worker) tell(c *call, a *awaits) {
+// reportWaits reports what a call waits for, if its newest wait has lasted for 2, 4, 8, ... ticks. It needs mu.
+func (w *Worker) reportWaits(c *call, a *awaits) {
 	if a.other > 0 || !c.runs {
 		return
 	}
@@ -95,5 +94,5 @@ func (w *Worker) tell(c *call, a *awaits) {
 		}
 		awaited = append(awaited, m)
 	}
-	w.lend(c, nil, awaited...)
+	w.releaseCPU(c, nil, awaited...)
 }

@@ -1,0 +1,27 @@
+//go:build !mobula_thin
+
+package cluster_test
+
+import (
+	"log"
+	"os"
+	"testing"
+
+	"github.com/mobula-dev/mobula/clients/go/mobula"
+)
+
+func TestMain(m *testing.M) {
+	mobula.Takeover()
+	os.Exit(m.Run())
+}
+
+func check(err error) {
+	if err != nil {
+		log.Panicf("%+v", err)
+	}
+}
+
+func must[T any](v T, err error) T {
+	check(err)
+	return v
+}

@@ -1,0 +1,43 @@
+package core
+
+import (
+	"reflect"
+	"strings"
+	"sync"
+	"testing"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+)
+
+// build returns the method Enter as a build has it in which the method takes a T.
+func build[T any](fingerprint uint64) *Func {
+	f := &Func{
+		Kind: mobulav1.TemplateKind_TEMPLATE_KIND_METHOD, Name: "example.com/shop.Book.Enter", Fingerprint: fingerprint, Params: []string{"p"},
+		signature: reflect.TypeFor[func(T)](),
+	}
+	f.plain, f.ownContract = template{f: f}, sync.OnceValue(f.describe)
+	return f
+}
+
+func TestAnActorRefusesACallerOfAnotherBuildWithBothSignatures(t *testing.T) {
+	t.Parallel()
+	type payment struct{ Cents int }
+	type paymentV2 struct {
+		Cents    int
+		Currency string
+	}
+	older, newer := build[payment](1), build[paymentV2](2)
+	if err := newer.CheckStubs(newer.plain.Template()); err != nil {
+		t.Errorf("a call from the same build was refused: %v", err)
+	}
+	for _, err := range []error{older.CheckStubs(newer.plain.Template()), newer.CheckStubs(older.plain.Template())} {
+		if err == nil || !strings.Contains(err.Error(), "payment{Cents int}") || !strings.Contains(err.Error(), "paymentV2{Cents int, Currency text}") {
+			t.Errorf("got %v, want both signatures", err)
+		}
+	}
+	contractOnly := newer.plain.Template() // workers of earlier versions compare only the contract
+	contractOnly.Fingerprint = 0
+	if err := older.CheckStubs(contractOnly); err == nil || !strings.Contains(err.Error(), "p.Currency is gone") {
+		t.Errorf("got %v, want the field that would be lost", err)
+	}
+}

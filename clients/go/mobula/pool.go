@@ -1,0 +1,141 @@
+package mobula
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"slices"
+)
+
+// Pool distributes inputs over a fixed set of actors. An actor gets its next input when it has finished the previous one. A Pool may be used by several
+// goroutines. Iterations that run at the same time share the actors.
+type Pool[In, Out any] struct {
+	size int
+	call func(ctx context.Context, actor int, input In) Ref[Out]
+}
+
+// NewPool returns a pool that calls one method of the actors. method is usually a method expression of a generated handle, such as
+// CounterHandle.AddRemote. For a method that does not have exactly one parameter, pass a function that calls it.
+func NewPool[A Actor, In, Out any](actors []A, method func(A, context.Context, In, ...Option) Ref[Out]) *Pool[In, Out] {
+	actors = slices.Clone(actors)
+	return &Pool[In, Out]{size: len(actors), call: func(ctx context.Context, actor int, input In) Ref[Out] { return method(actors[actor], ctx, input) }}
+}
+
+// Map calls the method for each input, and yields the results in the order of the inputs. It reads the inputs as they are needed.
+//
+// A call that fails yields its error, and the iteration continues. An actor that has died gets no more inputs, unless it is the last one. If ctx is
+// done, the iteration yields that error and stops. When the iteration stops early, the unfinished calls are cancelled.
+func (p *Pool[In, Out]) Map(ctx context.Context, inputs iter.Seq[In]) iter.Seq2[Out, error] {
+	return p.iterate(ctx, inputs, true)
+}
+
+// MapUnordered is like Map, but yields each result as soon as it is ready.
+func (p *Pool[In, Out]) MapUnordered(ctx context.Context, inputs iter.Seq[In]) iter.Seq2[Out, error] {
+	return p.iterate(ctx, inputs, false)
+}
+
+// poolLookahead limits the results that Map buffers behind a slow call, per actor.
+const poolLookahead = 16
+
+func (p *Pool[In, Out]) iterate(ctx context.Context, inputs iter.Seq[In], ordered bool) iter.Seq2[Out, error] {
+	return func(yield func(Out, error) bool) {
+		var zero Out
+		if p.size == 0 {
+			yield(zero, public(errors.New("the pool has no actors")))
+			return
+		}
+		r := poolRun[Out]{ordered: ordered, yield: yield}
+		defer r.cancel()
+		for actor := range p.size {
+			r.idle = append(r.idle, actor)
+		}
+		for input := range inputs {
+			c := &poolCall[Out]{actor: r.idle[0], ref: p.call(ctx, r.idle[0], input)}
+			r.idle, r.running = r.idle[1:], append(r.running, c)
+			if ordered {
+				r.results = append(r.results, c)
+			}
+			for len(r.idle) == 0 || len(r.results) >= p.size*poolLookahead {
+				if !r.advance(ctx) {
+					return
+				}
+			}
+		}
+		for len(r.running) > 0 {
+			if !r.advance(ctx) {
+				return
+			}
+		}
+	}
+}
+
+// poolCall is the call for one input.
+type poolCall[Out any] struct {
+	actor int
+	ref   Ref[Out]
+	done  bool // value and err are set
+	value Out
+	err   error
+}
+
+// poolRun is the state of one iteration over a pool's results.
+type poolRun[Out any] struct {
+	ordered bool
+	yield   func(Out, error) bool
+	idle    []int // the actors that have no call
+	running []*poolCall[Out]
+	results []*poolCall[Out] // the calls whose results have not been yielded, in the order in which they will be
+}
+
+// advance waits until a call finishes, and yields the results that are due. It reports whether the iteration continues.
+func (r *poolRun[Out]) advance(ctx context.Context) bool {
+	c, err := r.finishOne(ctx)
+	if err != nil {
+		var zero Out
+		r.yield(zero, err)
+		return false
+	}
+	e, _ := errors.AsType[*Error](c.err)
+	if died := e != nil && e.Kind == ActorDied && e.Reason != ReasonArgumentFailed; !died || len(r.idle)+len(r.running) == 0 {
+		r.idle = append(r.idle, c.actor)
+	}
+	if !r.ordered {
+		r.results = append(r.results, c)
+	}
+	for len(r.results) > 0 && r.results[0].done {
+		first := r.results[0]
+		r.results[0], r.results = nil, r.results[1:]
+		if !r.yield(first.value, first.err) {
+			return false
+		}
+	}
+	return true
+}
+
+// cancel cancels the unfinished calls.
+func (r *poolRun[Out]) cancel() {
+	for _, c := range r.running {
+		_ = Cancel(c.ref) // It fails only if the call was never sent, or if the session has closed.
+	}
+}
+
+// finishOne waits for one of the running calls, and reads its result.
+func (r *poolRun[Out]) finishOne(ctx context.Context) (*poolCall[Out], error) {
+	refs := make([]Ref[Out], len(r.running))
+	for i, c := range r.running {
+		refs[i] = c.ref
+	}
+	ready, _, err := Wait(ctx, refs, 1, 0)
+	if err != nil {
+		return nil, err
+	}
+	i := 0 // If the session has closed, no ref may be ready. Get then reports why.
+	if len(ready) > 0 {
+		i = slices.Index(refs, ready[0])
+	}
+	c := r.running[i]
+	r.running = slices.Delete(r.running, i, i+1)
+	c.value, c.err = c.ref.Get(ctx)
+	c.done = true
+	return c, public(ctx.Err())
+}
