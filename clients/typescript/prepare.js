@@ -5,4 +5,4 @@ import { fileURLToPath } from "node:url";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
 const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith("npm_"))); // those are of the other package
-execFileSync("make", ["-C", root, "build", "typescript"], { env, stdio: ["ignore", "ignore", "inherit"] });
+execFileSync("make", ["-C", root, "build", "typescript"], { env, stdio: ["ignore", 2, 2] }); // the compiler prints its errors to standard output

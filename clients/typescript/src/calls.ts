@@ -1,44 +1,46 @@
 import { resolve } from "node:path";
-import type { Entry, Others } from "./entry.js";
+import { descriptionOf } from "./declared.js";
+import type { Entry, ResultSink } from "./entry.js";
 import { MobulaError } from "./errors.js";
 import { Language, TemplateKind } from "./gen/mobula/v1/task_pb.js";
 import { fullName, register } from "./modules.js";
 import { type ActorOptions, encode as encodeOptions, type MethodOptions, nanoseconds, type TaskOptions } from "./options.js";
+import { placeholderSession } from "./placeholder-session.js";
 import { type ActorKind, type Held, heldBy, hold, packFor, Ref, use } from "./refs.js";
-import { ARGS_BYTES, type Called, type Session } from "./session.js";
+import { ARGS_BYTES, type Session, type TemplateInit } from "./session.js";
 import { Items, Stream } from "./stream.js";
-import { running } from "./task.js";
+import { loading, running } from "./task.js";
 import { NO_TRACE, submitted } from "./tracing.js";
-import type { Named } from "./values/write.js";
+import { type Named, pack, packPortable } from "./values/write.js";
 import { encodeValue, sizeOf } from "./wire.js";
 
-const LARGE_BYTES = 64 << 10; // arguments of so many bytes become objects of their own where all together are too long
+const LARGE_BYTES = 64 << 10; // if all arguments together are too long, each argument above this size becomes an object
 
 /** Any function or method. */
 export type AnyFunction = (...args: never[]) => unknown;
 
-/** What a list of parameters may be called with: the values, or refs to them. */
+/** The arguments for a list of parameters: each is a value or a ref to one. */
 export type Arguments<A extends readonly unknown[]> = { [I in keyof A]: A[I] | Ref<A[I]> };
 
-/** A function or a method that runs elsewhere. */
+/** A function or a method that runs in another process. */
 export interface Remote<F extends AnyFunction, O> {
   /**
-   * Submits a call and returns a ref to its result at once. An argument that is a ref is handed on as its value, and the call starts when that is there.
-   * It throws a MobulaError for arguments that cannot be sent; whatever else goes wrong shows when the result is got.
+   * Submits a call and immediately returns a ref to its result. A ref argument is replaced by its value, and the call starts when that value is ready. It
+   * throws a MobulaError for arguments that cannot be sent. Every other error is reported by `get`.
    */
   remote(...args: Arguments<Parameters<F>>): Ref<Awaited<ReturnType<F>>>;
   /**
-   * Does that for a function that yields: a generator, whose items are read while it runs. The producer waits where the node has no more room for items that
-   * nobody has read, or where the option `backpressure` says.
+   * Submits a call of a generator, whose items can be read while it runs. The generator waits when the node has no more room for unread items, or when it
+   * reaches the limit of the option `backpressure`.
    */
   stream(...args: Arguments<Parameters<F>>): Stream<Yielded<ReturnType<F>>>;
-  /** Returns the same for a function that returns a list of so many results, each of which gets a ref of its own. */
+  /** Returns a copy for a function that returns a list of `numReturns` results. Each result gets its own ref. */
   options(options: O & { readonly numReturns: number }): RemoteSeveral<F, O>;
   /** Returns the same with more options. */
   options(options: O): Remote<F, O>;
 }
 
-/** What a function yields. */
+/** The type of the items that a function yields. */
 export type Yielded<R> = R extends AsyncIterable<infer T> | Iterable<infer T> ? T : unknown;
 
 /** A function with several results. */
@@ -53,7 +55,7 @@ type Refs<R> = R extends readonly unknown[] ? { -readonly [I in keyof R]: Ref<R[
 
 /** A class whose instances are actors. */
 export interface ActorClass<C, A extends readonly unknown[]> {
-  /** Has an actor made and returns its handle at once. It lives for as long as there is a handle. */
+  /** Creates an actor and immediately returns its handle. The actor lives for as long as a handle exists. */
   remote(...args: Arguments<A>): Actor<C>;
   /** Returns the same with more options. */
   options(options: ActorOptions): ActorClass<C, A>;
@@ -61,29 +63,30 @@ export interface ActorClass<C, A extends readonly unknown[]> {
 
 /** The handle of an actor: it has the methods of the class, each with `remote` and `options`. */
 export type Actor<C> = {
-  readonly [K in keyof C as C[K] extends AnyFunction ? K : never]: C[K] extends AnyFunction ? Remote<C[K], MethodOptions> : never;
+  readonly [K in keyof C as C[K] extends AnyFunction ? Exclude<K, symbol> : never]: C[K] extends AnyFunction ? Remote<C[K], MethodOptions> : never;
 };
 
 /**
- * Makes a function of this module remote: its calls run in worker processes, which import the module and look for the name. So this is called when the module is
- * loaded, and not within another function. What the module does beside that it does in the workers too, up to its `await init()`.
+ * Makes a function of this module remote. Its calls run in worker processes, which import the module and look up the name. So call `remote` at the top
+ * level of the module, and not inside another function. The rest of the module runs in the workers too: up to its `await init()`, or up to its first wait
+ * for a result if `remote` comes after `init`. It throws if the module already has another function of that name.
  */
 export function remote<F extends AnyFunction>(name: string, code: F, options: TaskOptions = {}): Remote<F, TaskOptions> {
   if (/^class[\s{]/.test(String(code))) throw new MobulaError("INVALID_ARGUMENT", `${name} is a class: make it remote with mobula.actor`);
-  const module = register(name, code);
+  const module = register(name, code, remote);
   return remoteFunction({ name: (directory) => fullName(module, name, directory), language: Language.TYPESCRIPT }, options);
 }
 
-/** Makes a class of this module remote: its instances are actors, each in a process of its own. See `remote` for where it is called. */
+/** Makes a class of this module remote: its instances are actors, each in its own process. Call it at the top level of the module, like `remote`. */
 export function actor<A extends readonly unknown[], C>(name: string, code: new (...args: A) => C, options: ActorOptions = {}): ActorClass<C, A> {
-  const module = register(name, code as unknown as AnyFunction);
+  const module = register(name, code as unknown as AnyFunction, actor);
   return actorClass((directory) => fullName(module, name, directory), Language.TYPESCRIPT, options);
 }
 
 /**
- * Returns the function that a module of TypeScript or JavaScript exports, or registers with `remote`, under that name, without loading the module here. The
- * module is what one imports in the working directory, "./tools.js" or "package/tools", or the URL of a file: `import.meta.resolve("./tools.js")`.
- * `contract`, here and in the functions below, is for generated modules: what they believe of the function.
+ * Returns the function that a TypeScript or JavaScript module exports, or registers with `remote`, under that name. This process does not load the module.
+ * `module` is an import specifier relative to the working directory ("./tools.js" or "package/tools"), or a file URL such as
+ * `import.meta.resolve("./tools.js")`. Here and in the functions below, `contract` is for generated modules: it is the signature that they expect.
  */
 export function typescriptFunction<F extends AnyFunction = (...args: unknown[]) => unknown>(
   module: string,
@@ -98,7 +101,7 @@ export function typescriptClass<C, A extends readonly unknown[] = unknown[]>(mod
   return actorClass((directory) => fullName(module, name, directory), Language.TYPESCRIPT, {}, { contract });
 }
 
-/** Returns the function of that name in a module of Python. `F` is its type, as far as you care: `(xs: number[]) => number`. */
+/** Returns the function of that name in a Python module. `F` optionally gives its type: `(xs: number[]) => number`. */
 export function pythonFunction<F extends AnyFunction = (...args: unknown[]) => unknown>(
   module: string,
   name: string,
@@ -121,7 +124,7 @@ export function goFunction<F extends AnyFunction = (...args: unknown[]) => unkno
   return remoteFunction({ name: () => name, language: Language.GO, executable: resolve(executable), contract }, {});
 }
 
-/** Returns the actor type "import/path.Type" of Go, which the function `maker` of its package makes: by default that of its name after "New". */
+/** Returns the Go actor type "import/path.Type". `maker` names its constructor in the same package; the default is "NewType". */
 export function goActor<C, A extends readonly unknown[] = unknown[]>(
   name: string,
   executable: string,
@@ -135,15 +138,16 @@ export function goActor<C, A extends readonly unknown[] = unknown[]>(
 
 let current: Session | undefined;
 
-/** Makes a session that of all later calls; undefined when the program has none. */
+/** Sets the session for all later calls, or undefined if the program has none. */
 export function setSession(session: Session | undefined): void {
   current = session;
 }
 
-/** Returns the session in which the program calls. */
+/** Returns the program's session. */
 export function session(): Session {
-  if (current) return current;
-  throw new MobulaError("SESSION_CLOSED", "there is no node to call: await init() comes first", { execution: "not executed" });
+  const load = loading();
+  if (current) return load?.hasCalledInit ? placeholderSession(load, current) : current;
+  throw new MobulaError("SESSION_CLOSED", "there is no node to call: await init() first", { execution: "not executed" });
 }
 
 function kindOf(className: string, language: Language): ActorKind {
@@ -155,48 +159,48 @@ interface Place {
   readonly name: (directory: string) => string;
   readonly language: Language;
   readonly executable?: string;
-  /** What callers believe of it; see internal/contract. */
+  /** The signature that callers expect; see internal/contract. */
   readonly contract?: string;
 }
 
-/** Returns what a session is told of all calls of a kind, which is made when it is first asked for. */
-function forSession(make: (directory: string) => Called): (session: Session) => Called {
-  let made: { readonly session: Session; readonly called: Called } | undefined;
+/** Returns a function that gives the template for a session. The template is built on first use. */
+function forSession(make: (directory: string) => TemplateInit): (session: Session) => TemplateInit {
+  let made: { readonly session: Session; readonly template: TemplateInit } | undefined;
   return (session) => {
-    if (made?.session !== session) made = { session, called: make(session.directory) };
-    return made.called;
+    if (made?.session !== session) made = { session, template: make(session.directory) };
+    return made.template;
   };
 }
 
 function remoteFunction<F extends AnyFunction>(place: Place, options: TaskOptions): Remote<F, TaskOptions> {
   const { name, ...rest } = place;
   const shared = { ...rest, kind: TemplateKind.FUNCTION, portable: true };
-  const [called, yielding] = [false, true].map((streaming) => {
+  const [plainTemplate, streamTemplate] = [false, true].map((streaming) => {
     const rest = returns(options, streaming);
-    return forSession((directory) => ({ ...shared, name: name(directoryOf(options, directory)), ...rest }) as Called);
-  }) as [Template, Template];
+    return forSession((directory) => ({ ...shared, name: name(directoryOf(options, directory)), ...rest }) as TemplateInit);
+  }) as [TemplateFactory, TemplateFactory];
   return remoteOf(
     (args, streams) => {
       const s = session();
-      return call(s, (streams ? yielding : called)(s), args, options, streams);
+      return call(s, (streams ? streamTemplate : plainTemplate)(s), args, options, streams);
     },
     (more) => remoteFunction(place, { ...options, ...more }),
   );
 }
 
-/** Returns where a process of a call starts: its module is found from there. */
+/** Returns the directory in which the call's worker starts. The module is resolved from there. */
 function directoryOf({ workingDir }: TaskOptions | ActorOptions, directory: string): string {
   return workingDir === undefined ? directory : resolve(workingDir);
 }
 
-type Template = (session: Session) => Called;
+type TemplateFactory = (session: Session) => TemplateInit;
 
-/** Returns what a template says of the results, with its options. */
-function returns(options: TaskOptions & MethodOptions, streaming: boolean): Pick<Called, "numReturns" | "options"> {
+/** Returns the fields of a template that describe its results and its options. */
+function returns(options: TaskOptions & MethodOptions, streaming: boolean): Pick<TemplateInit, "numReturns" | "options"> {
   return {
     numReturns: streaming ? 1 : (options.numReturns ?? 1),
     options: { ...encodeOptions(options), ...(streaming ? { streaming } : {}) },
-  } as Called;
+  } as TemplateInit;
 }
 
 /** Submits a call, and returns its ref, its refs or its stream. */
@@ -204,12 +208,12 @@ export type Submit = (args: readonly unknown[], streams: boolean) => unknown;
 
 const SUBMIT = Symbol("submit");
 
-/** Returns how a function or a method is called by who has its arguments as a list already. */
+/** Returns the submit function of a remote function or method, for callers that already have the arguments as a list. */
 export function submitOf(remote: object): Submit {
   return (remote as { [SUBMIT]: Submit })[SUBMIT];
 }
 
-/** Stands behind the arguments of a call of Python, and says that the last ones go by these names. */
+/** Follows the arguments of a Python call, and passes the last arguments by these names. */
 export class Keywords {
   readonly names: readonly string[];
 
@@ -218,7 +222,7 @@ export class Keywords {
   }
 }
 
-/** Returns a function or a method by how it is called. */
+/** Builds a remote function or method from its submit function. */
 function remoteOf<F extends AnyFunction, O>(make: Submit, options: (more: O) => unknown): Remote<F, O> {
   return {
     remote: (...args: unknown[]) => make(args, false),
@@ -235,16 +239,16 @@ function actorClass<C, A extends readonly unknown[]>(
   maker?: Partial<Omit<Place, "language">>,
 ): ActorClass<C, A> {
   const { name = className, ...rest } = maker ?? {};
-  const shared = { ...rest, language, kind: TemplateKind.ACTOR, numReturns: 1, portable: true, options: encodeOptions(options) } as Called;
-  const called = forSession((session) => {
+  const shared = { ...rest, language, kind: TemplateKind.ACTOR, numReturns: 1, portable: true, options: encodeOptions(options) } as TemplateInit;
+  const templateFor = forSession((session) => {
     const directory = directoryOf(options, session);
     return { ...shared, name: name(directory), class: className(directory) };
   });
-  const kinds = new WeakMap<Called, ActorKind>();
+  const kinds = new WeakMap<TemplateInit, ActorKind>();
   return {
     remote: (...args) => {
       const s = session();
-      const template = called(s);
+      const template = templateFor(s);
       let kind = kinds.get(template);
       if (!kind) {
         kind = kindOf(template.class ?? "", language);
@@ -256,12 +260,12 @@ function actorClass<C, A extends readonly unknown[]>(
   };
 }
 
-/** Returns the handle of an actor, which has whatever method it is asked for. */
+/** Returns the handle of an actor. The handle is a proxy that has a method of any name. */
 export function actorHandle<C>(held: Held & { readonly actor: ActorKind }): Actor<C> {
   const methods = new Map<string, Remote<AnyFunction, MethodOptions>>();
   const handle: object = new Proxy(Object.freeze({}), {
     get: (_, name) => {
-      if (typeof name !== "string" || name === "then" || name === "toJSON") return undefined; // an await, or a print, asks for these
+      if (typeof name !== "string" || name === "then" || name === "toJSON") return undefined; // await and JSON.stringify look for these
       const method = methods.get(name) ?? remoteMethod(handle, name, {});
       methods.set(name, method);
       return method;
@@ -271,65 +275,73 @@ export function actorHandle<C>(held: Held & { readonly actor: ActorKind }): Acto
   return handle as Actor<C>;
 }
 
-/** Returns a method, which keeps the handle of its actor. */
+/** Returns a method of an actor. The method keeps the actor's handle alive. */
 function remoteMethod(handle: object, name: string, options: MethodOptions): Remote<AnyFunction, MethodOptions> {
   const { session, entry, actor } = heldBy(handle) as Held & { actor: ActorKind };
   const { signal: _signal, timeoutMs: _timeoutMs, ...shared } = options;
-  const template = (streaming: boolean) => {
+  const templateFor = (streaming: boolean) => {
     const key = `${name} ${streaming} ${JSON.stringify(shared)}`;
-    let called = actor.methods.get(key);
-    if (!called) {
+    let template = actor.methods.get(key);
+    if (!template) {
       const { className, language } = actor;
       const kind = TemplateKind.METHOD;
       const contract = actor.contract?.(name) ?? "";
-      called = { name: `${className}.${name}`, language, class: className, kind, contract, portable: true, ...returns(options, streaming) } as Called;
-      actor.methods.set(key, called);
+      template = {
+        name: `${className}.${name}`,
+        language,
+        class: className,
+        kind,
+        contract,
+        portable: true,
+        ...returns(options, streaming),
+      } as TemplateInit;
+      actor.methods.set(key, template);
     }
-    return called;
+    return template;
   };
-  const called = template(false);
+  const template = templateFor(false);
   return remoteOf(
     (args, streams) => {
-      heldBy(handle); // keeps it
-      return call(session, streams ? template(true) : called, args, options, streams, entry);
+      heldBy(handle); // keeps the handle alive
+      return call(session, streams ? templateFor(true) : template, args, options, streams, entry);
     },
     (more) => remoteMethod(handle, name, { ...options, ...more }),
   );
 }
 
-/** Submits a call and returns what stands for its results. */
-function call(session: Session, called: Called, args: readonly unknown[], options: MethodOptions, streams: boolean, actor?: Entry): unknown {
+/** Submits a call and returns its ref, its refs or its stream. */
+function call(session: Session, template: TemplateInit, args: readonly unknown[], options: MethodOptions, streams: boolean, actor?: Entry): unknown {
   if (streams) {
     let items: Items | undefined;
-    const others = (stream: Entry) => {
+    const makeSink = (stream: Entry) => {
       items = new Items(session, stream);
       return items;
     };
-    const held = submit(session, called, args, options, actor, others);
+    const held = submit(session, template, args, options, actor, makeSink);
     return new Stream(held, items as Items, found);
   }
-  const count = called.numReturns ?? 1;
-  if (count === 1) return new Ref(submit(session, called, args, options, actor));
+  const count = template.numReturns ?? 1;
+  if (count === 1) return new Ref(submit(session, template, args, options, actor));
   const entries: Entry[] = [];
-  const others = (first: Entry) => {
+  const makeSink = (first: Entry) => {
     entries.push(first);
     for (let i = 1; i < count; i++) entries.push(session.result(first, i));
     for (const entry of entries) entry.submitted = true;
     let left = count;
     return { entry: (index: number) => entries[index], isLast: () => --left === 0 };
   };
-  submit(session, called, args, options, actor, others);
+  submit(session, template, args, options, actor, makeSink);
   return entries.map((entry) => new Ref({ session, entry }));
 }
 
-/** Submits a call, of a method of the actor if there is one. */
+/** Submits a call. If `actor` is set, it is a method call on that actor. */
 function submit(
   session: Session,
-  called: Called,
+  template: TemplateInit,
   args: readonly unknown[],
   { signal, timeoutMs }: MethodOptions,
   actor?: Entry,
-  others?: (first: Entry) => Others,
+  makeSink?: (first: Entry) => ResultSink,
 ): Held {
   signal?.throwIfAborted();
   session.admit();
@@ -337,25 +349,27 @@ function submit(
   const refArgs: { position: number; objectId: Uint8Array }[] = [];
   const last = args.at(-1);
   const keywords = last instanceof Keywords ? last.names : undefined;
+  // The language of an actor that was found in a value is unknown, but only the names of TypeScript classes have a "#".
+  const write = template.language === Language.TYPESCRIPT || template.class?.includes("#") ? pack : packPortable;
   const values = (keywords ? args.slice(0, -1) : args).map((arg, position) => {
     if (!(arg instanceof Ref)) return arg;
     const entry = use(session, heldBy(arg));
     uses.push(entry);
     refArgs.push({ position, objectId: entry.id });
-    return null;
+    return write === pack ? descriptionOf(heldBy(arg).read) : null;
   });
-  let { packed, uses: inside } = packFor(session, values, "args");
+  let { packed, uses: inside } = packFor(session, values, "args", write);
   const put: Entry[] = [];
   if (sizeOf(packed) > ARGS_BYTES) {
     for (const [position, value] of values.entries()) {
-      const one = packFor(session, value, `args[${position}]`);
+      const one = packFor(session, value, `args[${position}]`, write);
       if (sizeOf(one.packed) <= LARGE_BYTES) continue;
       const entry = session.putLarge(one.packed, one.uses);
       refArgs.push({ position, objectId: entry.id });
       put.push(entry);
       values[position] = null;
     }
-    ({ packed, uses: inside } = packFor(session, values, "args"));
+    ({ packed, uses: inside } = packFor(session, values, "args", write));
   }
   const call = {
     args: encodeValue(packed),
@@ -363,9 +377,9 @@ function submit(
     keywords,
     timeoutNs: nanoseconds(timeoutMs),
     actor: actor?.id,
-    trace: submitted(called.name ?? "", running()?.trace ?? NO_TRACE),
+    trace: submitted(template.name ?? "", running()?.trace ?? NO_TRACE),
   };
-  const entry = session.submit(called, call, inside.length + put.length > 0 ? [...uses, ...inside, ...put] : uses, others);
+  const entry = session.submit(template, call, inside.length + put.length > 0 ? [...uses, ...inside, ...put] : uses, makeSink);
   for (const one of put) session.release(one); // the call holds them
   if (signal) {
     const cancel = () => session.cancel(entry, false, false);

@@ -1,29 +1,29 @@
-const [ROOT_BYTES, TASK_BYTES] = [8, 16]; // of an id: what the session's own begin with, and those of the task that makes the object
+const [ROOT_BYTES, TASK_BYTES] = [8, 16]; // lengths of the session's prefix and of the task's id within an object id
 export const ID_BYTES = 20;
 
 /** An id as the key of a Map: the number of a session's own object, or the id as text. */
 export type Key = string | number;
 
-/** An object that this process holds: the result of a call, what was put, or an actor. */
+/** An object that this process holds: the result of a call, a value that was put, or an actor. */
 export class Entry {
-  /** By which the session finds it. */
+  /** The key under which the session stores the entry. */
   readonly key: Key;
   #id: Uint8Array | undefined;
   readonly #root: Uint8Array | undefined;
-  /** How many refs, and frames that were not sent yet, need it here. */
+  /** The reference count in this process: refs, and frames that have not been sent yet. */
   holds = 1;
-  /** The encoded Value, once it is here. */
+  /** The encoded Value, once it has arrived. */
   value: Uint8Array | undefined;
   ready = false;
-  /** Whether its outcome comes unasked: it is the result of a call of this session. */
+  /** Whether the node sends the outcome unasked, because the object is the result of a call of this session. */
   submitted = false;
-  /** What the node was asked for and has not answered. */
+  /** The request to the node that is still unanswered. */
   asked: "" | "ready" | "value" = "";
-  /** Who takes the further results of the call, of which this is the first. */
-  others: Others | undefined;
+  /** Receives the further results of the call whose first result this is. */
+  sink: ResultSink | undefined;
   #watchers: Set<() => void> | undefined;
 
-  /** Takes an id, or what the ids of a session's own objects begin with and the number of the object, which is its key then. */
+  /** `id` is the object's id. With `isRoot`, it is the prefix of the session's own ids instead, and `key` is the object's number. */
   constructor(id: Uint8Array, key: Key, isRoot = false) {
     this.key = key;
     if (isRoot) this.#root = id;
@@ -40,7 +40,7 @@ export class Entry {
     return this.#id;
   }
 
-  /** Writes the id to a place. */
+  /** Writes the id into a buffer. */
   writeId(to: Uint8Array, at: number): void {
     if (this.#id) return to.set(this.#id, at);
     const root = this.#root as Uint8Array;
@@ -53,7 +53,7 @@ export class Entry {
     to.fill(0, at + TASK_BYTES, at + ID_BYTES);
   }
 
-  /** Has a function called whenever something new is known of the object. */
+  /** Calls a function whenever the state of the object changes. */
   watch(watcher: () => void): void {
     this.#watchers ??= new Set();
     this.#watchers.add(watcher);
@@ -63,18 +63,18 @@ export class Entry {
     this.#watchers?.delete(watcher);
   }
 
-  tell(): void {
+  notify(): void {
     if (this.#watchers) for (const watcher of [...this.#watchers]) watcher();
   }
 }
 
-/** Takes the results of a call that has several, or a stream. */
-export interface Others {
+/** Receives the results of a call that has several, or the items of a stream. */
+export interface ResultSink {
   /** Returns the entry of a result; undefined if nobody wants it. */
   readonly entry: (index: number) => Entry | undefined;
-  /** Is told of each result that comes, and says whether it was the last. */
+  /** Is called for each result that arrives, and returns whether it was the last. */
   readonly isLast: (index: number) => boolean;
-  /** Is called when the first is released. */
+  /** Is called when the first result is released. */
   readonly released?: () => void;
 }
 

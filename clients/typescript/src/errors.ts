@@ -1,6 +1,6 @@
 /**
- * What went wrong, as a program branches on it. The names are those of ErrorKind in proto/mobula/v1/value.proto, beside GET_TIMEOUT: what was
- * waited for did not come in time, and may still come.
+ * The kind of an error. The names are those of ErrorKind in proto/mobula/v1/value.proto. The one addition is GET_TIMEOUT: a wait timed out, and the
+ * result may still arrive.
  */
 export type ErrorCode =
   | "TASK_FAILED"
@@ -31,39 +31,68 @@ export type ErrorCode =
   | "PLACEMENT_GROUP_REMOVED"
   | "GET_TIMEOUT";
 
+/**
+ * Why an error happened, where its code leaves that open. The names are those of ErrorReason in proto/mobula/v1/value.proto. It is "" if there is no more to
+ * say than the code, or if the node is too old to send reasons.
+ */
+export type ErrorReason =
+  | ""
+  | "ARGUMENT_FAILED"
+  | "RETRIES_EXHAUSTED"
+  | "LINEAGE_EVICTED"
+  | "ACTOR_CREATION_FAILED"
+  | "ACTOR_PROCESS_DIED"
+  | "ACTOR_KILLED"
+  | "ACTOR_EXITED"
+  | "ACTOR_OUT_OF_SCOPE"
+  | "ACTOR_STOPPED"
+  | "ACTOR_OWNER_DIED";
+
 /** Whether the work may have happened; "" where that does not apply. */
 export type Execution = "" | "not executed" | "may have executed" | "executed and failed";
 
-/** What is known of an error beside its code and its text. */
+/** The details of an error, in addition to its code and its message. */
 export interface ErrorDetails {
   readonly cause?: unknown;
+  readonly reason?: ErrorReason;
+  readonly actorId?: string;
+  readonly objectId?: string;
   readonly execution?: Execution;
   readonly hint?: string;
   readonly function?: string;
   readonly remoteStack?: string;
 }
 
-/** Every error that this package throws or rejects with, but for TypeError and RangeError where an argument is plainly wrong. */
+/** The class of every error of this package, except for TypeError and RangeError, which report an argument that is plainly wrong. */
 export class MobulaError extends Error {
   override readonly name: string = "MobulaError";
   readonly code: ErrorCode;
+  /** Why it happened; may be empty. Branch on the code and the reason, never on the message. */
+  readonly reason: ErrorReason;
+  /** The dead or unavailable actor in hexadecimal; empty for other errors. */
+  readonly actorId: string;
+  /** The lost object in hexadecimal, as in `Ref.id`; empty for other errors. */
+  readonly objectId: string;
   /** Whether the work may have happened. */
   readonly execution: Execution;
   /** What to do about it; may be empty. */
   readonly hint: string;
-  /** The function or method that is concerned; may be empty. */
+  /** The function or method that the error is about; may be empty. */
   readonly function: string;
 
   constructor(code: ErrorCode, message: string, details: ErrorDetails = {}) {
     super(message, "cause" in details ? { cause: details.cause } : undefined);
     this.code = code;
+    this.reason = details.reason ?? "";
+    this.actorId = details.actorId ?? "";
+    this.objectId = details.objectId ?? "";
     this.execution = details.execution ?? "";
     this.hint = details.hint ?? "";
     this.function = details.function ?? "";
   }
 }
 
-/** The function that was called has failed by itself. Its `cause` is what it raised or returned, with the causes of that. */
+/** The called function itself failed. `cause` is the error that it raised or returned, with that error's causes. */
 export class TaskError extends MobulaError {
   override readonly name = "TaskError";
   /** The stack where it failed, as the function's language prints it; may be empty. */
@@ -75,13 +104,13 @@ export class TaskError extends MobulaError {
   }
 }
 
-/** An error of another process, as far as it can cross: `name` is the name of its type there. */
+/** An error that was raised in another process. `name` is the name of its type in that process. */
 export class RemoteError extends Error {
   override readonly name: string;
 
   constructor(name: string, message: string, cause?: unknown) {
     super(message, cause === undefined ? undefined : { cause });
     this.name = name;
-    this.stack = `${name}: ${message}`; // this process has nothing to say of where it happened
+    this.stack = `${name}: ${message}`; // the local stack says nothing about where it was raised
   }
 }

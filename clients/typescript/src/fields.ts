@@ -74,6 +74,13 @@ export class Reader {
     return true;
   }
 
+  /** Reads all that is left as a packed list of numbers. */
+  packed(): number[] {
+    const numbers: number[] = [];
+    while (this.#at < this.#data.length) numbers.push(this.#varint());
+    return numbers;
+  }
+
   /** The number that was read last, as it is encoded. */
   get encoded(): Uint8Array {
     return this.#data.subarray(this.#from, this.#at);

@@ -66,6 +66,12 @@ export class Frames {
     this.#finished = true;
   }
 
+  /** Calls a function when all frames so far have left this process, or never will. */
+  whenWritten(then: () => void): void {
+    this.#flush();
+    this.#socket.write("", then);
+  }
+
   #flush(): void {
     const frames = this.#out.subarray(0, this.#written);
     this.#written = 0;

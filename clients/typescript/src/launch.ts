@@ -1,5 +1,15 @@
 // How the workers of a program on Node.js are started.
 
+import { createRequire } from "node:module";
+import { join, relative } from "node:path";
+import { pathToFileURL } from "node:url";
+
+import { IS_BUNDLED, PACKAGE_DIRECTORY, PACKAGE_FILE } from "./package-files.js";
+
+/** The name of the global symbol under which the worker of a bundle finds what it needs. See worker/bundle.ts. */
+export const BUNDLE_KEY = "mobula.bundle";
+
+const ARGUMENT_BYTES = 256 << 10; // the command of the workers must fit a frame
 const VARIABLE_CHARACTERS = 32 << 10;
 const OPTIONS =
   /^--(import|require|loader|experimental-(?!default-type)|conditions|enable-source-maps|preserve-symlinks|no-|disable-warning|max-|stack-size|expose-gc|use-)/;
@@ -7,8 +17,18 @@ const OPTIONS =
 const OWN = /^(NODE_(CHANNEL_|UNIQUE_ID|TEST_)|MOBULA_(ROLE|PROCESS|RUNTIME))/;
 const SHORT: ReadonlySet<string> = new Set(["-r", "-C"]);
 
-/** Returns Node.js with the arguments that make a process a worker: among them those of this process that say how modules are loaded. */
-export function workerArgs(): string[] {
+/** Under `node -e`, newer versions of `util.parseArgs` read argv from index 1. This expression makes it read from index 2, as in the driver. */
+const FIX_PARSE_ARGS =
+  'Promise.all([import("node:util"), import("node:module")]).then(([{ default: util }, { default: modules }]) => {' +
+  " const { parseArgs } = util;" +
+  " util.parseArgs = (config) => parseArgs({ ...config, args: config?.args ?? process.argv.slice(2) });" +
+  " modules.syncBuiltinESMExports(); })";
+
+/**
+ * Returns Node.js with the arguments that make a process a worker: among them those of this process that say how modules are loaded, and the program's own.
+ * If `project` is set, workers start in a copy of that directory, and use the files and packages of the copy.
+ */
+export function workerArgs(project?: string): string[] {
   const given: string[] = [];
   const options = process.execArgv;
   for (let i = 0; i < options.length; i++) {
@@ -18,8 +38,46 @@ export function workerArgs(): string[] {
     const value = options[i + 1];
     if (!option.includes("=") && value !== undefined && !value.startsWith("-")) given.push(value);
   }
-  const module = JSON.stringify(new URL("worker/index.js", import.meta.url).href);
-  return [process.execPath, ...given, "--input-type=module", "-e", `import { serve } from ${module}; serve((name) => import(name));`];
+  const args = process.argv.slice(2).map((arg) => arg.toWellFormed());
+  const fits = args.reduce((sum, arg) => sum + Buffer.byteLength(arg) + 4, 0) <= ARGUMENT_BYTES;
+  // The second element of argv is not the program's file, so that a test for "is this the main module" stays false in workers.
+  const placeholder = project ? "package.json" : IS_BUNDLED ? process.execPath : join(PACKAGE_DIRECTORY, "worker", "index.js");
+  return [process.execPath, ...given, "-e", workerScript(fits, project), "--", placeholder, ...(fits ? args : [])];
+}
+
+/**
+ * Returns the script with which a worker starts. Only such a script can import packages as a module in the working directory does. It is valid as CommonJS
+ * and as an ES module, because threads would inherit --input-type and refuse it. It removes itself from execArgv, which child processes inherit.
+ */
+function workerScript(hasArguments: boolean, project: string | undefined): string {
+  const url = JSON.stringify(workerModule(project));
+  const file = programFile();
+  const program = project && file ? `process.cwd() + ${JSON.stringify(`/${relative(project, file)}`)}` : JSON.stringify(file);
+  const tooLong = JSON.stringify(`the arguments of the program have more than ${ARGUMENT_BYTES >> 10} KiB, so workers do not have them`);
+  const statements = [
+    'process.execArgv.splice(process.execArgv.lastIndexOf("-e"));',
+    hasArguments ? "" : `Object.defineProperty(process.argv, 2, { get() { throw new Error(${tooLong}); } });`,
+    `const prepared = ${FIX_PARSE_ARGS};`,
+    IS_BUNDLED
+      ? `globalThis[Symbol.for("${BUNDLE_KEY}")] = { load: (name) => import(name), imported: prepared.then(() => import(${url})), program: ${program} };`
+      : `prepared.then(() => import(${url})).then(({ serve }) => serve((name) => import(name), ${program}));`,
+  ];
+  return `{ ${statements.join(" ")} }`; // a block, because the constants of a script are global
+}
+
+/** Returns the specifier of the module that makes a process a worker. */
+function workerModule(project: string | undefined): string {
+  if (project) return IS_BUNDLED ? `./${relative(project, PACKAGE_FILE)}` : "mobula/worker";
+  return pathToFileURL(IS_BUNDLED ? PACKAGE_FILE : join(PACKAGE_DIRECTORY, "worker", "index.js")).href;
+}
+
+/** Returns the file with which this program was started, as Node.js has resolved it; "" if there is none. */
+export function programFile(): string {
+  try {
+    return createRequire(PACKAGE_FILE).resolve(process.argv[1] ?? "");
+  } catch {
+    return "";
+  }
 }
 
 /** Returns the variables of this process that its workers get: all of them if the node is its own, and else what concerns Node.js. */
@@ -27,7 +85,7 @@ export function environment(whole: boolean): Record<string, string> {
   const found: Record<string, string> = {};
   for (const [name, value = ""] of Object.entries(process.env)) {
     if (OWN.test(name) || value.length > VARIABLE_CHARACTERS || !`${name}${value}`.isWellFormed()) continue;
-    if (whole || /^(NODE_|OTEL_)/.test(name)) found[name] = value;
+    if (whole || /^(NODE_|OTEL_|VITEST$)/.test(name)) found[name] = value;
   }
   return found;
 }

@@ -3,24 +3,39 @@ import { fileURLToPath } from "node:url";
 
 import type { AnyFunction } from "./calls.js";
 import { MobulaError } from "./errors.js";
+import { programFile } from "./launch.js";
+import { callSites, fileOf, IS_BUNDLED, PACKAGE_DIRECTORY } from "./package-files.js";
+import { isWorker, loading } from "./task.js";
 
 // A function or class of TypeScript is found by its module and its name there. Between processes they are one text, "./tools.js#square": the module's path is
 // that from the working directory if it lies there.
 
 /** What the modules of this process have registered, by "file#name". */
 const registered = new Map<string, AnyFunction>();
-const PACKAGE = new URL(".", import.meta.url).href;
+let hasReadResult = false;
 
-/** Has a function found by the name under which its module registers it. It returns the module's file. */
-export function register(name: string, code: AnyFunction): string {
-  const file = callingFile();
+/** Records that this process has read a result. A worker never evaluates the driver's file beyond that point. */
+export function noteResult(): void {
+  hasReadResult = true;
+}
+
+/** Registers a function under a name in its module, and returns the module's file. `caller` is the function of this package that the program has called. */
+export function register(name: string, code: AnyFunction, caller: AnyFunction): string {
+  const file = definingFile(caller);
   if (file === undefined) {
     throw new MobulaError("INVALID_ARGUMENT", `${name} is in no module that a worker could import: it was typed in, or made from text`, {
       execution: "not executed",
       hint: "put it into a file of its own, and import that",
     });
   }
+  if ((lookUp(file, name) ?? code) !== code) {
+    throw new MobulaError("ALREADY_EXISTS", `${file} already has another remote function or class named ${name}`, {
+      execution: "not executed",
+      hint: "workers find a function by its module and its name: give each its own name, or define it once and pass what differs as an argument",
+    });
+  }
   registered.set(`${file}#${name}`, code);
+  loading()?.notify();
   return file;
 }
 
@@ -50,25 +65,25 @@ export function schemaFile(file: string): string {
   return `${file}.schema.json`;
 }
 
-/** Returns the file of the module that called this package; undefined if it has none. */
-function callingFile(): string | undefined {
-  const { prepareStackTrace, stackTraceLimit } = Error;
-  let sites: NodeJS.CallSite[] = [];
-  try {
-    Error.stackTraceLimit = 20;
-    Error.prepareStackTrace = (_, found) => found;
-    sites = new Error().stack as unknown as NodeJS.CallSite[];
-  } finally {
-    Object.assign(Error, { prepareStackTrace, stackTraceLimit });
-  }
-  for (const site of sites) {
-    const name = site.getFileName() ?? site.getEvalOrigin() ?? "";
-    if (name.startsWith(PACKAGE) || name.startsWith("node:")) continue;
-    if (name.startsWith("file:")) {
-      const url = new URL(name);
-      return url.pathname.endsWith("]") ? undefined : fileURLToPath(url); // …/[eval1]
-    }
-    return isAbsolute(name) && !name.endsWith("]") ? name : undefined;
-  }
-  return undefined;
+/**
+ * Returns the module that a worker must import for a registration to happen again: the one whose top-level code has led to the call, possibly through
+ * helpers in other modules. If there is none on the stack, or if a worker cannot reach the call in it, it is the file of the direct caller, which may export
+ * the function.
+ */
+function definingFile(caller: AnyFunction): string | undefined {
+  const sites = callSites(caller).filter((site) => {
+    const isOwn = !IS_BUNDLED && fileOf(site)?.startsWith(PACKAGE_DIRECTORY + sep);
+    return !isOwn && !site.getFileName()?.startsWith("node:");
+  });
+  const direct = fileOf(sites[0]);
+  const topLevel = fileOf(sites.find(isTopLevel)) ?? direct;
+  return direct && (hasReadResult && !isWorker() && topLevel === programFile() ? direct : topLevel);
+}
+
+/** Reports whether a frame is the top-level code of a module: an anonymous function that begins where its file does. */
+function isTopLevel(site: NodeJS.CallSite): boolean {
+  const start = site as Partial<Record<"getEnclosingLineNumber" | "getEnclosingColumnNumber", () => number | null>>;
+  const [line, column] = [start.getEnclosingLineNumber?.(), start.getEnclosingColumnNumber?.()];
+  // Vite creates a function from the text of a module, and only that function begins in line 1.
+  return line === 1 && (site.isEval() || (!site.getFunctionName() && (column ?? 1) <= 1)) && fileOf(site) !== undefined;
 }

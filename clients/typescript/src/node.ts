@@ -1,13 +1,13 @@
-import { type ChildProcess, spawn } from "node:child_process";
+import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { createHash, randomBytes } from "node:crypto";
-import { accessSync, closeSync, constants, mkdtempSync, openSync, readFileSync, readSync, rmSync } from "node:fs";
+import { accessSync, closeSync, constants, existsSync, mkdtempSync, openSync, readFileSync, readSync, renameSync, rmSync } from "node:fs";
 import { createRequire } from "node:module";
 import { connect, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { basename, delimiter, dirname, join, resolve } from "node:path";
-import { fileURLToPath } from "node:url";
 
 import { MobulaError } from "./errors.js";
+import { PACKAGE_DIRECTORY, PACKAGE_FILE } from "./package-files.js";
 import { ROLE_VARIABLES, ROLE_VERSION } from "./role.js";
 
 export const PROTOCOL_VERSION = 1;
@@ -16,15 +16,24 @@ export const BUILD = "mobula 0.1.0 (TypeScript)";
 /** The connection to a node on which a session can be opened. */
 export interface Connection {
   readonly socket: Socket;
-  /** Proves to a node that runs that this process may use it. */
+  /** Proves to a running node that this process may use it. */
   readonly secret: Uint8Array;
-  /** Whether the node belongs to this process and ends with the session. */
+  /** Whether this process started the node, which then stops with the session. */
   readonly owned: boolean;
-  /** Waits for the end of a node of this process's own, and kills it after some seconds. */
+  /** Waits until a node that this process started has exited, and kills it after some seconds. */
   readonly ended: () => Promise<void>;
 }
 
-/** What a node of its own may use; by default what the machine, or the container, has. */
+/** Writes files into a node's directory. It runs before the connection is opened, because the node waits only a few seconds for the first frame. */
+export type Prepare = (directory: string) => void;
+
+/** A node that this process has started. */
+export interface StartedNode extends Connection {
+  readonly directory: string;
+  readonly process: ChildProcess;
+}
+
+/** The resources of a node that the program starts. By default they are those of the machine or the container. */
 export interface NodeSettings {
   readonly numCpus?: number;
   readonly numGpus?: number;
@@ -33,16 +42,53 @@ export interface NodeSettings {
   readonly resources?: Readonly<Record<string, number>>;
   /** Capacity of the object store in bytes. */
   readonly storeBytes?: number;
+  /** The local port on which the node serves metrics for Prometheus; 0 picks a free port. By default it serves none. */
+  readonly metricsPort?: number;
 }
 
 const START_MS = 10_000;
+const LOOKUP_MS = 60_000;
 const END_MS = 5_000;
 const ROLE_FD = 3;
 
-/** Connects to a node that runs, by its directory or by its socket, node.sock, there. */
-export async function joinNode(address: string): Promise<Connection> {
-  const path = address.replace(/^unix:/, "");
+/**
+ * Returns the address of the node to join, given the option of `init`; "" when the program is to start its own node.
+ *
+ * A user who also runs Ray may have set RAY_ADDRESS for a cluster of Ray. So if only that variable names a cluster, and this machine has no node
+ * of it, the program starts its own node and prints a warning.
+ */
+export async function chooseAddress(option: string | undefined): Promise<string> {
+  const { MOBULA_ADDRESS: ours, RAY_ADDRESS: rays = "" } = process.env;
+  if (option === undefined && !ours && needsLookup(rays)) {
+    return lookUp(rays).catch((error: Error) => {
+      process.emitWarning(`this program starts its own node, because RAY_ADDRESS names no Mobula node on this machine: ${error.message}`);
+      return "";
+    });
+  }
+  const address = option === undefined || option === "auto" ? ours || rays || option : option;
+  return address === "local" ? "" : (address ?? "");
+}
+
+/** Reports whether an address is host:port or "auto", and not a path. */
+function needsLookup(address: string): boolean {
+  return /^(?!unix:)(auto|[^/]*:\d+|\w+:\/\/.*)$/.test(address) && !existsSync(address);
+}
+
+/** Returns the directory of this machine's node for host:port or "auto". The mobula program does the lookup, so that all clients agree. */
+function lookUp(address: string): Promise<string> {
+  return new Promise((resolve, reject) => {
+    execFile(findProgram(), ["address", "--", address], { timeout: LOOKUP_MS }, (cause, stdout, stderr) => {
+      if (cause) reject(new MobulaError("UNAVAILABLE", stderr.trim().replace(/^mobula: /, "") || cause.message, { cause }));
+      else resolve(stdout.replace(/\n$/, ""));
+    });
+  });
+}
+
+/** Connects to a running node by its directory, its socket, the host:port of its cluster, or "auto". */
+export async function joinNode(address: string, prepare?: Prepare): Promise<Connection> {
+  const path = needsLookup(address) ? await lookUp(address) : address.replace(/^unix:/, "");
   const directory = basename(path) === "node.sock" ? dirname(path) : path;
+  if (existsSync(join(directory, "token"))) prepare?.(directory);
   try {
     const secret = Buffer.from(readFileSync(join(directory, "token"), "ascii").trim(), "hex");
     const socket = connect(join(directory, "node.sock"));
@@ -56,10 +102,26 @@ export async function joinNode(address: string): Promise<Connection> {
   }
 }
 
-/** Starts a node that ends with the session on its connection, or with this process. */
-export async function startNode(settings: NodeSettings): Promise<Connection> {
+/**
+ * Starts a node that stops when the session on its connection closes, or when this process exits.
+ *
+ * `membership` makes it a node of a cluster, and has more fields of Go's agent.Config. The connection then carries no session, and the node stops when the
+ * connection closes.
+ */
+export async function startNode(
+  settings: NodeSettings,
+  { membership, prepare }: { membership?: object; prepare?: Prepare } = {},
+): Promise<StartedNode> {
   const program = findProgram();
   const directory = mkdtempSync(join(tmpdir(), "mobula-node-"));
+  const [snapshots, keptAside] = [join(directory, "runtime"), join(directory, "runtime.new")];
+  try {
+    prepare?.(directory);
+    if (existsSync(snapshots)) renameSync(snapshots, keptAside); // A node that starts deletes the snapshots that it finds.
+  } catch (error) {
+    rmSync(directory, { recursive: true, force: true });
+    throw error;
+  }
   const secret = randomBytes(32);
   const config = {
     Dir: directory,
@@ -70,26 +132,30 @@ export async function startNode(settings: NodeSettings): Promise<Connection> {
     Memory: settings.memory,
     Resources: settings.resources,
     StoreBytes: settings.storeBytes,
+    MetricsPort: settings.metricsPort,
+    ...membership,
   };
   const env: NodeJS.ProcessEnv = { ...process.env };
   const values = ["node", String(ROLE_FD), createHash("sha256").update(secret).digest("hex")];
   for (const [i, name] of ROLE_VARIABLES.entries()) env[name] = values[i];
 
-  // A session of its own: what Ctrl-C means is for this program to say.
+  // The node gets its own process session, so that only this program handles Ctrl-C.
   const child = spawn(program, [], { env, detached: true, stdio: ["ignore", 2, 2, "pipe"] });
   const exit = new Promise<void>((resolve) => child.once("exit", () => resolve()).once("error", () => resolve()));
   const socket = child.stdio[ROLE_FD] as Socket;
-  const role = { version: ROLE_VERSION, kind: "node", secret: secret.toString("hex"), settings: { head: JSON.stringify(config) } };
+  const kept = membership ? { kept: "1" } : {};
+  const role = { version: ROLE_VERSION, kind: "node", secret: secret.toString("hex"), settings: { head: JSON.stringify(config), ...kept } };
   const message = Buffer.from(JSON.stringify(role));
   const length = Buffer.alloc(4);
   length.writeUInt32BE(message.length);
   try {
     await takenOver(child, socket, Buffer.concat([length, message]));
+    if (existsSync(keptAside)) renameSync(keptAside, snapshots);
   } catch (cause) {
     socket.destroy();
     child.kill("SIGKILL");
     rmSync(directory, { recursive: true, force: true });
-    const hint = "its last words are on standard error; MOBULA_BINARY names another program";
+    const hint = "its final output is on standard error; MOBULA_BINARY names another program";
     throw new MobulaError("UNAVAILABLE", `start a node with ${program}: ${(cause as Error).message}`, { cause, hint });
   }
   child.unref();
@@ -100,10 +166,10 @@ export async function startNode(settings: NodeSettings): Promise<Connection> {
     clearTimeout(timer);
     rmSync(directory, { recursive: true, force: true });
   };
-  return { socket, secret: new Uint8Array(), owned: true, ended };
+  return { socket, secret: new Uint8Array(), owned: true, ended, directory, process: child };
 }
 
-/** Gives a process its role and waits until it says that it has taken it over. */
+/** Sends a process its role, and waits until the process confirms it. */
 function takenOver(child: ChildProcess, socket: Socket, message: Uint8Array): Promise<void> {
   return new Promise((resolve, reject) => {
     let got = Buffer.alloc(0);
@@ -117,7 +183,7 @@ function takenOver(child: ChildProcess, socket: Socket, message: Uint8Array): Pr
     };
     const ended = () => done(new Error("it ended at once"));
     const read = () => {
-      // The first byte alone when it is an agreement: what follows belongs to the session.
+      // If the first byte is a confirmation, read only that byte: the rest belongs to the session.
       for (;;) {
         const part = socket.read(got.length === 0 ? 1 : undefined) as Buffer | null;
         if (!part) return;
@@ -133,10 +199,10 @@ function takenOver(child: ChildProcess, socket: Socket, message: Uint8Array): Pr
 }
 
 /**
- * Returns the path of the mobula program: what MOBULA_BINARY says, that of the checkout in which this package lies, that of the package for this platform,
- * which npm installs beside this one, or that on PATH.
+ * Returns the path of the mobula program. It tries MOBULA_BINARY, the checkout that contains this package, the platform package that npm installs next to
+ * this package, and PATH.
  */
-function findProgram(): string {
+export function findProgram(): string {
   const given = process.env.MOBULA_BINARY;
   if (given) {
     if (isProgram(given)) return resolve(given);
@@ -145,12 +211,11 @@ function findProgram(): string {
   const found = (process.env.PATH ?? "").split(delimiter).map((directory) => join(directory, "mobula"));
   const beside = `mobula-${process.platform}-${process.arch}`;
   try {
-    found.unshift(join(dirname(createRequire(import.meta.url).resolve(`${beside}/package.json`)), "mobula"));
+    found.unshift(join(dirname(createRequire(PACKAGE_FILE).resolve(`${beside}/package.json`)), "mobula"));
   } catch {
     // it is not installed
   }
-  const here = fileURLToPath(new URL(".", import.meta.url));
-  const checkout = /^(.*)\/clients\/typescript\//.exec(here)?.[1];
+  const checkout = /^(.*)\/clients\/typescript\//.exec(`${PACKAGE_DIRECTORY}/`)?.[1];
   if (checkout) found.unshift(join(checkout, "bin", "mobula"));
   const program = found.find(isProgram);
   if (program) return program;
@@ -167,7 +232,7 @@ export function checkVersion(version: string): void {
   });
 }
 
-/** Reports whether a file is a program, and no script: the Python package has one of the same name, which starts a Python first. */
+/** Reports whether a file is a binary and not a script. The Python package has a script of the same name, which starts Python first. */
 function isProgram(path: string): boolean {
   try {
     accessSync(path, constants.X_OK);

@@ -4,8 +4,9 @@ import type { MessageInitShape } from "@bufbuild/protobuf";
 
 import { MobulaError } from "./errors.js";
 import { Isolation, Lifetime, type OptionsSchema } from "./gen/mobula/v1/task_pb.js";
+import type { PlacementGroup } from "./placement.js";
 
-/** What a task, an actor or a call of a method may use. */
+/** The resources and placement of a task, an actor or a method call. */
 interface ResourceOptions {
   /** CPUs; a task has one by default, and an actor none while it runs. */
   readonly numCpus?: number;
@@ -15,29 +16,35 @@ interface ResourceOptions {
   readonly memory?: number;
   /** Custom resources. */
   readonly resources?: Readonly<Record<string, number>>;
-  /** Whether it wants a process of its own. */
+  /** Whether it runs in its own process. */
   readonly isolated?: boolean;
-  /** What is known of it to people and queries. */
+  /** Labels for people and queries. */
   readonly labels?: Readonly<Record<string, string>>;
   /** Labels that the node must have: { zone: "a" }, or with an expression, { zone: "in(a,b)" }. */
   readonly labelSelector?: Readonly<Record<string, string>>;
-  /** On all nodes in turn, or on one node by its id; with `soft` another one will do if that cannot. */
-  readonly scheduling?: "spread" | { readonly nodeId: string; readonly soft?: boolean };
+  /**
+   * Spreads calls over all nodes, runs them on the node with that id, or runs them in a placement group. With `soft`, another node is used if that node
+   * cannot run them. `bundle` is an index into the group's bundles; by default any bundle with room is used.
+   */
+  readonly scheduling?:
+    | "spread"
+    | { readonly nodeId: string; readonly soft?: boolean }
+    | { readonly placementGroup: PlacementGroup; readonly bundle?: number };
   /** Variables of the environment of its process. */
   readonly env?: Readonly<Record<string, string>>;
   /** The directory in which its process starts and from which it imports; by default that of the program. */
   readonly workingDir?: string;
 }
 
-/** How one call is dealt with. */
+/** Options of a single call. */
 interface CallOptions {
-  /** Ends the task with an error of code DEADLINE_EXCEEDED when it is not done after so many milliseconds. */
+  /** Fails the task with the code DEADLINE_EXCEEDED if it is not done after this many milliseconds. */
   readonly timeoutMs?: number;
   /** Cancels the task when it aborts. */
   readonly signal?: AbortSignal;
   /** How many results a call has: the elements of the list that the function returns. */
   readonly numReturns?: number;
-  /** How many items of a stream may wait for their reader; the producer waits then. */
+  /** How many unread items a stream may have before its producer waits. */
   readonly backpressure?: number;
 }
 
@@ -45,41 +52,45 @@ interface CallOptions {
 export interface TaskOptions extends ResourceOptions, CallOptions {
   /** A label for people. */
   readonly name?: string;
-  /** How often the task runs again when its process has died; 3 by default, −1 is without limit. */
+  /** How often the task is retried after its process dies; 3 by default, and −1 means no limit. */
   readonly maxRetries?: number;
-  /** Whether it runs again when the function has failed, too; or the names of the errors after which it does. */
+  /** Whether the task is also retried when the function fails, or the names of the errors for which it is retried. */
   readonly retryExceptions?: boolean | readonly string[];
 }
 
 /** Options of the calls of a method. */
 export interface MethodOptions extends CallOptions {
-  /** How often the call is repeated when the actor's process has died; 0 by default, −1 is without limit. */
+  /** How often the call is retried after the actor's process dies; 0 by default, and −1 means no limit. */
   readonly maxTaskRetries?: number;
-  /** Whether it is repeated when the method has failed, too; or the names of the errors after which it is. */
+  /** One of the actor's `concurrencyGroups`, whose limit applies to the call instead of `maxConcurrency`. */
+  readonly concurrencyGroup?: string;
+  /** Whether the call is also retried when the method fails, or the names of the errors for which it is retried. */
   readonly retryExceptions?: boolean | readonly string[];
 }
 
 /** Options of an actor. */
 export interface ActorOptions extends ResourceOptions {
-  /** The name by which others find it. */
+  /** The name under which `getActor` finds the actor. */
   readonly name?: string;
   /** The namespace of the name; by default that of the program. */
   readonly namespace?: string;
-  /** Whether the actor of that name is used if there is one. */
+  /** Whether an existing actor of that name is used. */
   readonly getIfExists?: boolean;
-  /** "detached" has the actor outlive this program, until somebody kills it. */
+  /** "detached" lets the actor outlive this program, until it is killed. */
   readonly lifetime?: "detached";
-  /** How often it is made again when its process has died; 0 by default, −1 is without limit. */
+  /** How often the actor is restarted after its process dies; 0 by default, and −1 means no limit. */
   readonly maxRestarts?: number;
   /** `maxTaskRetries` of its methods. */
   readonly maxTaskRetries?: number;
   /** Calls that run at the same time; 1 by default. */
   readonly maxConcurrency?: number;
-  /** Calls that may wait for it. */
+  /** Further limits by name: { health: 1 }. The calls of a group do not wait for those of other groups. */
+  readonly concurrencyGroups?: Readonly<Record<string, number>>;
+  /** How many calls may be pending for the actor. */
   readonly maxPendingCalls?: number;
 }
 
-const NAMES: ReadonlySet<string> = new Set<keyof (TaskOptions & ActorOptions & MethodOptions)>([
+const NAMES: readonly (keyof (TaskOptions & ActorOptions & MethodOptions))[] = [
   "numCpus",
   "numGpus",
   "memory",
@@ -97,6 +108,8 @@ const NAMES: ReadonlySet<string> = new Set<keyof (TaskOptions & ActorOptions & M
   "lifetime",
   "maxRestarts",
   "maxConcurrency",
+  "concurrencyGroups",
+  "concurrencyGroup",
   "maxPendingCalls",
   "numReturns",
   "backpressure",
@@ -104,13 +117,13 @@ const NAMES: ReadonlySet<string> = new Set<keyof (TaskOptions & ActorOptions & M
   "scheduling",
   "env",
   "workingDir",
-]);
-const UNITS = 10_000; // of a resource are one
+];
+/** The fixed-point units in one unit of a resource. */
+export const UNITS = 10_000;
 
 /** Translates options into those of the protocol. */
 export function encode(given: TaskOptions & ActorOptions & MethodOptions): MessageInitShape<typeof OptionsSchema> {
-  const unknown = Object.keys(given).find((name) => !NAMES.has(name));
-  if (unknown) throw new MobulaError("INVALID_ARGUMENT", `there is no option ${unknown}`, { execution: "not executed" });
+  refuseUnknown(given, NAMES);
   const {
     numCpus,
     numGpus,
@@ -144,22 +157,46 @@ export function encode(given: TaskOptions & ActorOptions & MethodOptions): Messa
 
 function strategy(scheduling: NonNullable<ResourceOptions["scheduling"]>) {
   if (scheduling === "spread") return { case: "spread", value: true } as const;
+  if (typeof scheduling === "object" && "placementGroup" in scheduling) {
+    refuseUnknown(scheduling, ["placementGroup", "bundle"]);
+    const { placementGroup, bundle } = scheduling;
+    const bundleIndex = bundle === undefined ? -1 : Number(whole("bundle", bundle));
+    return { case: "placementGroup", value: { placementGroupId: idBytes(placementGroup?.id, "a placement group"), bundleIndex } } as const;
+  }
   const { nodeId, soft = false } = scheduling;
-  if (/^[0-9a-f]{32}$/.test(nodeId)) return { case: "nodeAffinity", value: { nodeId: Buffer.from(nodeId, "hex"), soft } } as const;
-  throw new MobulaError("INVALID_ARGUMENT", `${nodeId} is not the id of a node, which has 32 hexadecimal digits`, { execution: "not executed" });
+  return { case: "nodeAffinity", value: { nodeId: idBytes(nodeId, "a node"), soft } } as const;
 }
 
-/** Returns a time limit as the protocol has it. */
+/** Decodes the hexadecimal id of `what`, such as "a node". */
+export function idBytes(id: string, what: string): Uint8Array {
+  if (/^[0-9a-f]{32}$/.test(id)) return Buffer.from(id, "hex");
+  throw invalid(`${id} is not the id of ${what}, which has 32 hexadecimal digits`);
+}
+
+/** Throws if an object has an option that is not among the names. */
+export function refuseUnknown<O extends object>(given: O, names: readonly (keyof O)[]): void {
+  const unknown = Object.keys(given).find((name) => !names.includes(name as keyof O));
+  if (unknown) throw invalid(`there is no option ${unknown}`);
+}
+
+/** Returns the error for a request that is refused before it is sent. */
+export function invalid(message: string): MobulaError {
+  return new MobulaError("INVALID_ARGUMENT", message, { execution: "not executed" });
+}
+
+/** Converts a time limit to the protocol's nanoseconds. */
 export function nanoseconds(timeoutMs: number | undefined): number {
   if (timeoutMs === undefined) return 0;
   return Number(whole("timeoutMs", Math.max(1, Math.ceil(timeoutMs * 1e6))));
 }
 
-function units(name: string, n: number): bigint {
+/** Converts the amount of a resource to fixed-point units. */
+export function units(name: string, n: number): bigint {
   return whole(name, Math.round(n * UNITS));
 }
 
-function whole(name: string, n: number): bigint {
+/** Converts an option that must be an integer of at least 0. */
+export function whole(name: string, n: number): bigint {
   if (Number.isInteger(n) && n >= 0) return BigInt(n);
-  throw new MobulaError("INVALID_ARGUMENT", `the option ${name} is no number from 0`, { execution: "not executed" });
+  throw invalid(`the option ${name} is no number from 0`);
 }

@@ -4,27 +4,37 @@ import { MobulaError } from "./errors.js";
 import { type Notice, Notice_Kind, Role } from "./gen/mobula/v1/session_pb.js";
 import { Language } from "./gen/mobula/v1/task_pb.js";
 import { environment, workerArgs } from "./launch.js";
+import { reportMetrics } from "./metrics-report.js";
 import { names } from "./modules.js";
-import { BUILD, checkVersion, joinNode, type NodeSettings, PROTOCOL_VERSION, startNode } from "./node.js";
+import { BUILD, checkVersion, chooseAddress, joinNode, type NodeSettings, PROTOCOL_VERSION, startNode } from "./node.js";
+import { invalid } from "./options.js";
+import { type Project, readProject, sendProject } from "./project.js";
 import { getValue, heldBy, packFor, Ref } from "./refs.js";
-import { type Patience, RESULT_WINDOW, Session } from "./session.js";
-import { running } from "./task.js";
-import { openTracing } from "./tracing.js";
-import { halted } from "./worker/find.js";
+import { RESULT_WINDOW, Session, type WaitOptions } from "./session.js";
+import { enterLoad, isWorker, loading, running } from "./task.js";
+import { closeTracing, openTracing } from "./tracing.js";
 
-/** Begins a line by which a Python worker says who writes what follows. */
+/** The prefix of a line in which a Python worker names the function or actor that writes the following lines. */
 const SOURCE = "\x1e\x1emobula-source ";
 
-/** How `init` finds a node, and what the program is there. */
+/** How `init` finds a node, and the settings of the program's job. */
 export interface InitOptions extends NodeSettings {
-  /** The directory of a node that runs, as `mobula up` prints it, or its socket. By default that of MOBULA_ADDRESS, and a node of its own without that. */
+  /**
+   * A node that runs on this machine: its directory or socket, the host:port of its cluster's head, or "auto" for the only cluster here. "local" starts a node.
+   * The default is MOBULA_ADDRESS, or else RAY_ADDRESS, or else "local".
+   */
   readonly address?: string;
-  /** The namespace of named actors; by default one of its own. */
+  /** The namespace of named actors. By default the job gets a namespace of its own. */
   readonly namespace?: string;
   /** Variables of the workers' environment. */
   readonly workerEnv?: Readonly<Record<string, string>>;
-  /** Whether what workers print is printed here; true by default. */
+  /** Whether this program prints worker output; true by default. */
   readonly logs?: boolean;
+  /**
+   * A project that is copied to each node that runs tasks of this program. The node installs its packages with `npm ci`, and workers start in the copy. By
+   * default workers start in this program's working directory, and a node that lacks it gets a copy, with its node_modules.
+   */
+  readonly project?: Project;
 }
 
 /** The node that the program uses, until it is disposed of: `await using cluster = await init()`. */
@@ -39,15 +49,19 @@ export interface Cluster extends AsyncDisposable {
 let opening: Promise<Session> | undefined;
 
 /**
- * Starts a node of its own, which ends with the program, or connects to one that runs. Generated modules that were imported are compared with their sources, for
- * ten seconds at most: a misfit rejects with STALE_STUBS.
+ * Starts a node that stops when the program exits, or connects to a running node. It compares imported generated modules with their sources, for at most
+ * ten seconds, and rejects with STALE_STUBS if they do not match.
  */
 export async function init(options: InitOptions = {}): Promise<Cluster> {
   checkVersion(process.version);
-  const halt = halted();
-  if (halt) return halt;
-  if (running()) throw new MobulaError("ALREADY_EXISTS", "a task has the node that runs it: leave init() out");
-  if (opening) throw new MobulaError("ALREADY_EXISTS", "the program has a node already: await shutdown() comes before another init()");
+  const load = loading();
+  if (load) {
+    enterLoad(load); // for the code after `await init()`, in case the context was lost
+    return load.init().then(() => clusterOf(session()));
+  }
+  if (running()) throw new MobulaError("ALREADY_EXISTS", "a task is already connected to its node: do not call init()");
+  if (isWorker()) return new Promise<never>(() => {}); // a worker that started a node would run the program again, and so would its workers
+  if (opening) throw new MobulaError("ALREADY_EXISTS", "the program already has a node: await shutdown() before another init()");
   opening = connect(options);
   try {
     const opened = await opening;
@@ -56,16 +70,27 @@ export async function init(options: InitOptions = {}): Promise<Cluster> {
       await shutdown();
       throw error;
     });
-    const { namespace, nodeId, nodePid } = opened.welcome;
-    return { namespace, nodeId: Buffer.from(nodeId).toString("hex"), nodePid, [Symbol.asyncDispose]: shutdown };
+    return clusterOf(opened);
   } catch (error) {
     opening = undefined;
     throw error;
   }
 }
 
-async function connect({ address = process.env.MOBULA_ADDRESS, namespace = "", workerEnv = {}, logs = true, ...settings }: InitOptions) {
-  const connection = address ? await joinNode(address) : await startNode(settings);
+function clusterOf({ welcome: { namespace, nodeId, nodePid } }: Session): Cluster {
+  return { namespace, nodeId: Buffer.from(nodeId).toString("hex"), nodePid, [Symbol.asyncDispose]: shutdown };
+}
+
+async function connect({ address: option, namespace = "", workerEnv = {}, logs = true, project, ...settings }: InitOptions) {
+  const files = project === undefined ? undefined : readProject(project);
+  const directory = files?.directory ?? process.cwd();
+  const address = await chooseAddress(option);
+  if (address && settings.metricsPort !== undefined) throw invalid("metricsPort needs a node that init starts; use `mobula up --metrics-port`");
+  const projectEnv: Record<string, string> = {};
+  const prepare = (nodeDirectory: string) => {
+    if (files) projectEnv.MOBULA_RUNTIME_ENV = sendProject(files, nodeDirectory);
+  };
+  const connection = address ? await joinNode(address, prepare) : await startNode(settings, { prepare });
   const hello = {
     protocolVersion: PROTOCOL_VERSION,
     build: BUILD,
@@ -76,10 +101,10 @@ async function connect({ address = process.env.MOBULA_ADDRESS, namespace = "", w
     languageVersion: process.version,
     program: process.argv[1] ?? "node",
     namespace,
-    workingDir: process.cwd(),
-    workerArgs: workerArgs(),
-    workerEnv: { ...environment(connection.owned), ...workerEnv },
-    functions: names(process.cwd()).map((name) => ({ name })),
+    workingDir: directory,
+    workerArgs: workerArgs(files?.directory),
+    workerEnv: { ...environment(connection.owned), ...workerEnv, ...projectEnv },
+    functions: names(directory).map((name) => ({ name })),
     ownsNode: connection.owned,
     wantsLogs: logs,
     readsFiles: true,
@@ -87,47 +112,59 @@ async function connect({ address = process.env.MOBULA_ADDRESS, namespace = "", w
   };
   const opened = await Session.open(connection, hello, { notice: printer() });
   await openTracing({ node: opened.welcome.nodeId, job: opened.welcome.jobId, worker: undefined });
-  process.once("beforeExit", shutdown); // the program has nothing more to do: the last lines of its workers are still to come
+  reportMetrics(opened.welcome.address);
+  process.once("beforeExit", shutdown); // the program is about to exit, and the final output of its workers may not have arrived yet
   return opened;
 }
 
-/** Ends the session, and with it a node of its own. Without it that happens when the program ends. */
+/** Closes the session, and stops the node if `init` started it. Otherwise that happens when the program exits. */
 export async function shutdown(): Promise<void> {
+  const load = loading();
+  if (load?.hasCalledInit) return load.block();
   process.off("beforeExit", shutdown);
   const opened = await opening;
   if (!opened) return;
-  await opened.close();
+  await Promise.all([opened.close(), closeTracing()]);
   setSession(undefined);
   opening = undefined;
 }
 
-/** Makes an object of a value, for calls that share it. It waits while the node has no room for more. */
-export async function put<T>(value: T, patience: Patience = {}): Promise<Ref<T>> {
+/** Calls `shutdown` if the program is connected to one of these nodes. */
+export async function shutdownIfConnectedTo(nodeIds: readonly string[]): Promise<void> {
+  const opened = await opening?.catch(() => undefined);
+  if (opened && nodeIds.includes(clusterOf(opened).nodeId)) await shutdown();
+}
+
+/** Stores a value as an object that several calls can share. It waits while the node has no room. */
+export async function put<T>(value: T, options: WaitOptions = {}): Promise<Ref<T>> {
   const s = session();
   const { packed, uses } = packFor(s, value);
-  return new Ref({ session: s, entry: await s.put(packed, uses, patience) });
+  return new Ref({ session: s, entry: await s.put(packed, uses, options) });
 }
 
 /** Waits for the value of a ref, or for those of several, in their order, and returns it. It rejects with the error of the first that failed. */
-export function get<T>(ref: Ref<T>, patience?: Patience): Promise<T>;
+export function get<T>(ref: Ref<T>, options?: WaitOptions): Promise<T>;
 export function get<T extends readonly Ref<unknown>[]>(
   refs: readonly [...T],
-  patience?: Patience,
+  options?: WaitOptions,
 ): Promise<{ -readonly [I in keyof T]: T[I] extends Ref<infer V> ? V : never }>;
-export async function get(refs: Ref<unknown> | readonly Ref<unknown>[], patience: Patience = {}): Promise<unknown> {
-  if (!Array.isArray(refs)) return getValue(heldBy(refs), patience, found);
+export async function get(refs: Ref<unknown> | readonly Ref<unknown>[], options: WaitOptions = {}): Promise<unknown> {
+  if (!Array.isArray(refs)) return getValue(heldBy(refs), options, found);
   const held = refs.map(heldBy);
   for (const { session, entry } of held) session.ask(entry, "value");
-  const left = countdown(patience);
+  const left = countdown(options);
   const values: unknown[] = [];
   for (const one of held) values.push(await getValue(one, left(), found));
   return values;
 }
 
-/** Waits until `count` of the refs are ready, one by default, and returns them and the others. After `timeoutMs` it returns those that are ready then. */
+/**
+ * Waits until `count` of the refs are ready (one by default), and returns those refs and the rest. After `timeoutMs` it returns the refs that are ready by
+ * then.
+ */
 export async function wait<R extends Ref<unknown>>(
   refs: readonly R[],
-  { count = 1, signal, timeoutMs }: Patience & { readonly count?: number } = {},
+  { count = 1, signal, timeoutMs }: WaitOptions & { readonly count?: number } = {},
 ): Promise<{ ready: R[]; rest: R[] }> {
   if (!(Number.isInteger(count) && count >= 1 && count <= refs.length)) throw new RangeError(`count is ${count}, and there are ${refs.length} refs`);
   const held = refs.map(heldBy);
@@ -151,22 +188,25 @@ export async function wait<R extends Ref<unknown>>(
   return { ready: [...ready], rest: refs.filter((ref) => !ready.has(ref)) };
 }
 
-/** Cancels the task that makes a result, unless it is done. With `force` its process is killed; with `recursive` the tasks that it has submitted are cancelled too. */
+/** Cancels the task that produces a result, unless it is done. `force` kills its process. `recursive` also cancels the tasks that it has submitted. */
 export function cancel(ref: Ref<unknown>, { force = false, recursive = false } = {}): void {
   const { session, entry } = heldBy(ref);
   session.cancel(entry, force, recursive);
 }
 
-/** Ends an actor at once; with `restart` it is made again if it has restarts left. */
+/** Kills an actor immediately. With `restart`, the actor is restarted if it has restarts left. */
 export function kill(actor: Actor<unknown>, { restart = false } = {}): void {
   const { session, entry } = heldBy(actor);
   session.kill(entry.id.subarray(0, 16), !restart);
 }
 
 /** Finds an actor by its name, in the program's namespace or another. */
-export async function getActor<C>(name: string, { namespace = "", ...patience }: Patience & { readonly namespace?: string } = {}): Promise<Actor<C>> {
+export async function getActor<C>(
+  name: string,
+  { namespace = "", ...options }: WaitOptions & { readonly namespace?: string } = {},
+): Promise<Actor<C>> {
   const s = session();
-  const { actor } = await s.query({ case: "getActor", value: { name, namespace } }, patience);
+  const { actor } = await s.query({ case: "getActor", value: { name, namespace } }, options);
   if (!actor) throw new MobulaError("NOT_FOUND", `there is no actor ${name}`);
   const id = new Uint8Array(20);
   id.set(actor.actorId);
@@ -175,22 +215,22 @@ export async function getActor<C>(name: string, { namespace = "", ...patience }:
 }
 
 /**
- * Waits until the node has taken all calls that were submitted. Beyond what it has room for, calls wait in this program; 131,072 of them, or 64 MiB, are the
- * most, and the next throws a MobulaError of code QUEUE_FULL. A program that submits without end awaits this now and then.
+ * Waits until the node has accepted all submitted calls. Calls for which the node has no room are queued in this program, up to 131,072 calls or 64 MiB.
+ * The next call throws a MobulaError of code QUEUE_FULL. A program that submits continuously must await `drain` from time to time.
  */
-export function drain(patience: Patience = {}): Promise<void> {
-  return session().drain(patience);
+export function drain(options: WaitOptions = {}): Promise<void> {
+  return session().drain(options);
 }
 
-/** Returns what is left of somebody's patience each time it is asked. */
-function countdown({ signal, timeoutMs }: Patience): () => Patience {
+/** Returns a function that gives the options with the remaining time. */
+export function countdown({ signal, timeoutMs }: WaitOptions): () => WaitOptions {
   const end = timeoutMs === undefined ? undefined : performance.now() + timeoutMs;
   return () => ({ signal, timeoutMs: end === undefined ? undefined : Math.max(0, end - performance.now()) });
 }
 
-/** Returns what prints the lines of workers, each with who has written it. */
+/** Returns a function that prints worker output, with the source before each line. */
 function printer(): (notice: Notice) => void {
-  const sources = new Map<string, string>(); // of a process's output, as it has said itself
+  const sources = new Map<string, string>(); // the source that each process has announced for each of its outputs
   return ({ kind, pid, source, lines }) => {
     const stream = kind === Notice_Kind.STDOUT ? process.stdout : process.stderr;
     for (const line of lines) {

@@ -1,17 +1,29 @@
 import { create, toBinary } from "@bufbuild/protobuf";
 
-import { type ErrorCode, type Execution, MobulaError, RemoteError, TaskError } from "./errors.js";
-import { ErrorKind, type ErrorLink, type ErrorValue, ErrorValueSchema, ValueFormat, ValueSchema } from "./gen/mobula/v1/value_pb.js";
+import { type ErrorCode, type ErrorReason, type Execution, MobulaError, RemoteError, TaskError } from "./errors.js";
+import {
+  ErrorKind,
+  type ErrorLink,
+  type ErrorValue,
+  ErrorValueSchema,
+  ValueFormat,
+  ValueSchema,
+  ErrorReason as WireReason,
+} from "./gen/mobula/v1/value_pb.js";
 import { knownErrors } from "./known-errors.js";
+import { restoreErrorFields } from "./values/error-fields.js";
 
 const EXECUTIONS: readonly Execution[] = ["", "not executed", "may have executed", "executed and failed"];
 
-/** Makes the error that a program sees of one that came as data. */
+/** Converts an ErrorValue to the error that the program sees. */
 export function fromErrorValue(value: ErrorValue): MobulaError {
   const isList = value.chain.every((link) => link.causes === 0);
   const cause = value.cause ? fromErrorValue(value.cause) : fromChain([...value.chain], isList);
   const details = {
     ...(cause === undefined ? {} : { cause }),
+    reason: (value.reason === WireReason.UNSPECIFIED ? "" : (WireReason[value.reason] ?? "")) as ErrorReason,
+    actorId: Buffer.from(value.actorId).toString("hex"),
+    objectId: Buffer.from(value.objectId).toString("hex"),
     execution: EXECUTIONS[value.execution] ?? "",
     hint: value.hint,
     function: value.function,
@@ -22,8 +34,8 @@ export function fromErrorValue(value: ErrorValue): MobulaError {
 }
 
 /**
- * Makes the first error of a chain with its causes, and takes them off the chain. In a mere list each is the cause of the one before. One with several
- * causes has an AggregateError for a cause.
+ * Builds the first error of a chain with its causes, and removes their links from the chain. In a plain list, each link is the cause of the link before it.
+ * An error with several causes gets an AggregateError as its cause.
  */
 function fromChain(links: ErrorLink[], isList: boolean): Error | undefined {
   const link = links.shift();
@@ -38,7 +50,9 @@ function fromChain(links: ErrorLink[], isList: boolean): Error | undefined {
   const message = link.message.startsWith(title) ? link.message.slice(title.length) : link.message;
   const known = knownErrors.get(link.registered);
   if (known) return known(link, message, causes.length > 1 ? new AggregateError(causes) : causes[0]);
-  return new RemoteError(name, message, causes.length > 1 ? new AggregateError(causes) : causes[0]);
+  const error = new RemoteError(name, message, causes.length > 1 ? new AggregateError(causes) : causes[0]);
+  if (link.payload) restoreErrorFields(error, link.payload);
+  return error;
 }
 
 /** Encodes an error of this package as the value of an object. */

@@ -1,11 +1,10 @@
 import { Session as Inspector } from "node:inspector";
 
 import { create, fromBinary, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
-
-import { Entry, ID_BYTES, type Key, keyOf, type Others } from "./entry.js";
+import { CreditQueue, type QueuedFrame } from "./credit-queue.js";
+import { Entry, ID_BYTES, type Key, keyOf, type ResultSink } from "./entry.js";
 import { type ErrorCode, MobulaError } from "./errors.js";
 import { Frames, PAYLOAD_BYTES } from "./frames.js";
-import { Gate, type Gated } from "./gate.js";
 import {
   CancelSchema,
   CreditSchema,
@@ -40,56 +39,60 @@ import { ids, lay, open } from "./values/stored.js";
 import type { Packed } from "./values/write.js";
 import { type Call, decodeResult, decodeValue, encodePlaced, encodeRelease, encodeSubmit, encodeValue, sizeOf } from "./wire.js";
 
-export const RESULT_WINDOW = 64 << 20; // bytes of results that the node may be ahead of this process
-/** Arguments that are longer together go through shared memory. */
+export const RESULT_WINDOW = 64 << 20; // bytes of results that the node may push before this process has read them
+/** Arguments whose total size exceeds this limit go through shared memory. */
 export const ARGS_BYTES = PAYLOAD_BYTES - (64 << 10); // arguments have to fit a frame together with everything else
 const HANDSHAKE_MS = 10_000;
 const END_MS = 5_000;
-const TEMPLATES = 10_000; // known to the node at a time; those that were not used for longest are given back
-/** How long somebody waits. */
-export interface Patience {
-  /** Ends the wait; the promise rejects with the signal's reason. */
+const TEMPLATES = 10_000; // the most that the node knows at a time; the least recently used are unregistered
+
+/** Options that limit a wait. */
+export interface WaitOptions {
+  /** Aborts the wait; the promise rejects with the signal's reason. */
   readonly signal?: AbortSignal | undefined;
-  /** Ends the wait after so many milliseconds; the promise rejects with a MobulaError of code GET_TIMEOUT. */
+  /** Aborts the wait after this many milliseconds; the promise rejects with a MobulaError of code GET_TIMEOUT. */
   readonly timeoutMs?: number | undefined;
 }
 
-/** What many calls share; a session knows it by the object that it is. */
-export type Called = Readonly<MessageInitShape<typeof TemplateSchema>>;
+/** Another name for {@link WaitOptions}. */
+export type Patience = WaitOptions;
 
-/** Who hears what the node says beside its answers. */
-export interface Told {
-  /** Lines for the person at the driver. */
+/** The function and options that many calls share. A session identifies a template by object identity. */
+export type TemplateInit = Readonly<MessageInitShape<typeof TemplateSchema>>;
+
+/** Receives the frames that the node sends unasked. */
+export interface SessionListener {
+  /** Receives worker output and warnings for the driver to print. */
   readonly notice?: (notice: Notice) => void;
-  /** What only workers are told. */
+  /** Receives the frames that only workers get. */
   readonly work?: (kind: FrameKind, payload: Uint8Array) => void;
-  /** How many bytes tasks may have yielded in all. */
+  /** Receives the total number of bytes that tasks may yield. */
   readonly itemCredit?: (bytes: number) => void;
-  /** The end of the session. */
+  /** Is called when the session has closed. */
   readonly ended?: () => void;
 }
 
-/** An open session: what docs/protocol.md asks of a client. */
+/** An open session. It implements the client's side of docs/protocol.md. */
 export class Session {
   readonly welcome: Welcome;
-  /** That in which the job's workers start. */
+  /** The directory in which the job's workers start. */
   readonly directory: string;
   readonly shared: SharedMemory;
   readonly #connection: Connection;
   readonly #frames: Frames;
-  readonly #told: Told;
+  readonly #listener: SessionListener;
   readonly #objects = new Map<Key, Entry>();
   readonly #pending = new Map<number, Entry>(); // by the sequence of their calls
-  readonly #templates = new Map<Called, number>(); // those used last come last
-  readonly #free: number[] = []; // numbers of templates that were given back
+  readonly #templates = new Map<TemplateInit, number>(); // ordered from least to most recently used
+  readonly #free: number[] = []; // numbers of unregistered templates
   readonly #queries = new Map<bigint, (reply: Reply | MobulaError) => void>();
   readonly #grants = new Map<bigint, (grant: Grant | MobulaError) => void>(); // requests for room
   readonly #registry = new FinalizationRegistry<Entry>((entry) => this.release(entry));
-  readonly #gate: Gate;
+  readonly #queue: CreditQueue;
   readonly #closed: Promise<void>;
   #releases = Buffer.allocUnsafe(64 * ID_BYTES);
-  #released = 0; // bytes of those
-  readonly #id = Buffer.alloc(ID_BYTES); // of the call that is being submitted
+  #released = 0; // bytes used in #releases
+  readonly #id = Buffer.alloc(ID_BYTES); // the id of the call that is being submitted
   #ended: MobulaError | undefined;
   #closing: Promise<void> | undefined;
   #resolveClosed = () => {};
@@ -104,7 +107,7 @@ export class Session {
   static async open(
     connection: Connection,
     hello: MessageInitShape<typeof HelloSchema> & { readonly workingDir: string },
-    told: Told,
+    listener: SessionListener,
   ): Promise<Session> {
     let handle: (kind: FrameKind, payload: Uint8Array) => void = () => {};
     let end: (reason: string) => void = () => {};
@@ -117,8 +120,8 @@ export class Session {
       end = (reason) => reject(new MobulaError("UNAVAILABLE", `the node opened no session: ${reason}`));
       handle = (kind, payload) => {
         try {
-          const session = new Session(connection, frames, welcomed(kind, payload), hello.workingDir, told);
-          handle = (kind, payload) => session.#handle(kind, payload); // maybe at once: frames may come together with Welcome
+          const session = new Session(connection, frames, welcomed(kind, payload), hello.workingDir, listener);
+          handle = (kind, payload) => session.#handle(kind, payload); // may be called immediately, because frames may arrive together with Welcome
           end = (reason) => session.#end(reason);
           resolve(session);
         } catch (error) {
@@ -139,56 +142,62 @@ export class Session {
     }
   }
 
-  private constructor(connection: Connection, frames: Frames, welcome: Welcome, directory: string, told: Told) {
+  private constructor(connection: Connection, frames: Frames, welcome: Welcome, directory: string, listener: SessionListener) {
     this.#connection = connection;
     this.#frames = frames;
-    this.#told = told;
+    this.#listener = listener;
     this.welcome = welcome;
     this.directory = directory;
     this.shared = new SharedMemory(welcome.nodePid);
-    this.#gate = new Gate(frames, Number(welcome.creditBytes), Number(welcome.creditCount));
+    this.#queue = new CreditQueue(frames, Number(welcome.creditBytes), Number(welcome.creditCount));
     this.#closed = new Promise((resolve) => {
       this.#resolveClosed = resolve;
     });
-    if (!told.work) connection.socket.unref(); // only who waits for something keeps the program alive
+    if (!listener.work) connection.socket.unref(); // only a pending wait keeps the program alive
   }
 
   // Calls and puts
 
-  /** Throws if there can be no further call: because the session has ended, or too many wait. */
+  /** Throws if no call can be submitted, because the session has closed or too many calls are queued. */
   admit(): void {
     this.check();
-    this.#gate.check();
+    this.#queue.check();
   }
 
-  /** Submits a call, of which admit has said that it can be, and returns its first result, which the caller holds. It does not wait. `others` makes what takes the further ones. */
-  submit(called: Called, call: Call, uses: readonly Entry[], others?: (first: Entry) => Others): Entry {
+  /**
+   * Submits a call without waiting, and returns its first result, which the caller holds. Call `admit` first. `makeSink` creates the receiver of any
+   * further results.
+   */
+  submit(templateInit: TemplateInit, call: Call, uses: readonly Entry[], makeSink?: (first: Entry) => ResultSink): Entry {
     if (call.args.length > ARGS_BYTES) {
-      const what = `the arguments have ${call.args.length} bytes beside those that are large by themselves, and ${ARGS_BYTES} fit a call`;
+      const what = `the arguments have ${call.args.length} bytes, not counting large ones, and a call can carry ${ARGS_BYTES}`;
       throw new MobulaError("BAD_VALUE", what, { execution: "not executed", hint: "put them, and pass their refs" });
     }
-    const template = this.#number(called);
+    const template = this.#number(templateInit);
     const entry = this.#hold(this.#newEntry());
     entry.submitted = true;
-    if (others) entry.others = others(entry);
+    if (makeSink) entry.sink = makeSink(entry);
     const sequence = ++this.#sequence;
     this.#pending.set(sequence, entry);
     entry.writeId(this.#id, 0);
     const payload = encodeSubmit(sequence, this.#id, template, call, running()?.number);
-    this.pass(FrameKind.SUBMIT, payload, [...uses, entry]);
+    this.enqueue(FrameKind.SUBMIT, payload, [...uses, entry]);
     return entry;
   }
 
-  /** Encodes a value for the node. One that is too long for a frame is written to shared memory, which is waited for. */
-  async encode(packed: Packed, patience: Patience = {}): Promise<Uint8Array> {
+  /**
+   * Encodes a value for the node. If the value is too long for a frame, it waits for room and writes the value to shared memory. It copies the buffers
+   * before it waits, because the program may change its arrays meanwhile.
+   */
+  async encode(packed: Packed, options: WaitOptions = {}): Promise<Uint8Array> {
     if (sizeOf(packed) <= (this.welcome.limits?.inlineBytes ?? 0)) return encodeValue(packed);
     this.check();
-    const layout = lay(packed);
+    const layout = lay({ ...packed, buffers: packed.buffers.map((buffer) => Buffer.from(buffer)) });
     const id = ++this.#query;
     let grant: Grant | MobulaError | undefined;
     const bytes = BigInt(layout.size);
     this.#frames.send(FrameKind.GRANT_REQUEST, toBinary(GrantRequestSchema, create(GrantRequestSchema, { id, bytes, byNode: true })));
-    await this.wait(patience, (wake) => {
+    await this.wait(options, (wake) => {
       this.#grants.set(id, (answer) => {
         grant = answer;
         wake();
@@ -198,7 +207,7 @@ export class Session {
         if (!grant) this.#frames.send(FrameKind.GRANT_REQUEST, toBinary(GrantRequestSchema, create(GrantRequestSchema, { id, withdraw: true })));
       };
     });
-    if (!grant || grant instanceof Error) throw grant ?? new MobulaError("INTERNAL", "a request for room was answered by nothing");
+    if (!grant || grant instanceof Error) throw grant ?? new MobulaError("INTERNAL", "a request for room got no answer");
     if (grant.error) throw fromErrorValue(grant.error);
     try {
       await this.shared.write(grant.nodeFd, layout);
@@ -213,40 +222,40 @@ export class Session {
     this.#frames.send(FrameKind.SEGMENT_GONE, toBinary(SegmentGoneSchema, create(SegmentGoneSchema, { segment })));
   }
 
-  /** Makes an object of a value at once, though it may have to be written first: then later frames wait. What goes wrong is the object's value. */
+  /** Creates an object and returns immediately. Later frames wait until the value is written. If that fails, the error becomes the object's value. */
   putLarge(packed: Packed, uses: readonly Entry[]): Entry {
     const entry = this.#hold(this.#newEntry());
-    const frame = this.pass(FrameKind.PUT, undefined, [...uses, entry], undefined, sizeOf(packed));
+    const frame = this.enqueue(FrameKind.PUT, undefined, [...uses, entry], undefined, sizeOf(packed));
     const put = (value: Uint8Array) => {
       frame.payload = toBinary(PutSchema, create(PutSchema, { objectId: entry.id, value }));
-      this.#gate.look();
+      this.#queue.flush();
     };
     this.encode(packed).then(put, (error: unknown) => put(encodeError(error)));
     return entry;
   }
 
-  /** Makes an object of a value, which the caller holds. It waits until the node takes it. */
-  async put(packed: Packed, uses: readonly Entry[], patience: Patience): Promise<Entry> {
+  /** Creates an object, which the caller holds. It waits until the node has credit for it. */
+  async put(packed: Packed, uses: readonly Entry[], options: WaitOptions): Promise<Entry> {
     this.check();
-    const value = await this.encode(packed, patience);
+    const value = await this.encode(packed, options);
     const made = this.#newEntry();
     const payload = toBinary(PutSchema, create(PutSchema, { objectId: made.id, value }));
-    await this.wait(patience, (wake) => {
-      const frame = this.pass(FrameKind.PUT, payload, uses, wake);
-      return () => this.#gate.withdraw(frame);
+    await this.wait(options, (wake) => {
+      const frame = this.enqueue(FrameKind.PUT, payload, uses, wake);
+      return () => this.#queue.withdraw(frame);
     });
     this.check();
     const entry = this.#hold(made);
-    if (sizeOf(packed) <= (this.welcome.limits?.inlineBytes ?? 0)) entry.value = value; // what is stored may move, and the node knows where it is
+    if (sizeOf(packed) <= (this.welcome.limits?.inlineBytes ?? 0)) entry.value = value; // a stored value may move, so only the node knows its location
     entry.ready = true;
     return entry;
   }
 
-  /** Waits until no call waits in this process for the node to take it. */
-  async drain(patience: Patience): Promise<void> {
-    while (!this.#gate.isOpen) {
-      await this.wait(patience, (wake) => {
-        this.#gate.whenOpen(wake);
+  /** Waits until no call is queued in this process. */
+  async drain(options: WaitOptions): Promise<void> {
+    while (!this.#queue.isEmpty) {
+      await this.wait(options, (wake) => {
+        this.#queue.whenEmpty(wake);
         return () => {};
       });
     }
@@ -254,7 +263,7 @@ export class Session {
   }
 
   /** Returns the number under which the node knows a template. */
-  #number(template: Called): number {
+  #number(template: TemplateInit): number {
     let number = this.#templates.get(template);
     if (number === this.#latest) return number;
     if (number === undefined) {
@@ -262,10 +271,10 @@ export class Session {
       if (this.#templates.size >= TEMPLATES && oldest) {
         this.#templates.delete(oldest[0]);
         this.#free.push(oldest[1]);
-        this.pass(FrameKind.TEMPLATE, toBinary(TemplateSchema, create(TemplateSchema, { id: oldest[1] })));
+        this.enqueue(FrameKind.TEMPLATE, toBinary(TemplateSchema, create(TemplateSchema, { id: oldest[1] })));
       }
       number = this.#free.pop() ?? this.#templates.size + 1;
-      this.pass(FrameKind.TEMPLATE, toBinary(TemplateSchema, create(TemplateSchema, { ...template, id: number })));
+      this.enqueue(FrameKind.TEMPLATE, toBinary(TemplateSchema, create(TemplateSchema, { ...template, id: number })));
     }
     this.#templates.delete(template);
     this.#templates.set(template, number);
@@ -273,31 +282,39 @@ export class Session {
     return number;
   }
 
-  /** Makes the entry of a new object: the first of a task, or one that is put. */
+  /** Creates the entry of a new object: the first result of a task, or a value that is put. */
   #newEntry(): Entry {
     return new Entry(this.welcome.idRoot, ++this.#ids, true);
   }
 
-  /** Sends a frame after all others that wait for credit. Until then it holds what it uses, so that no Release overtakes it. */
-  pass(kind: FrameKind, payload: Uint8Array | undefined, uses: readonly Entry[] = [], sent?: () => void, size?: number): Gated {
+  /** Sends a frame after all frames that wait for credit. The frame holds the objects that it uses until then, so that no Release overtakes it. */
+  enqueue(kind: FrameKind, payload: Uint8Array | undefined, uses: readonly Entry[] = [], sent?: () => void, size?: number): QueuedFrame {
     for (const entry of uses) entry.holds++;
     const done = () => {
       for (const entry of uses) this.release(entry);
       sent?.();
     };
-    const frame: Gated = { kind, payload, done, size };
-    this.#gate.pass(frame);
+    const frame: QueuedFrame = { kind, payload, done, size };
+    this.#queue.enqueue(frame);
     return frame;
   }
 
-  /** Sends a frame that nothing needs to wait for. */
+  /** Calls a function when every frame that is queued so far has left this process or has been dropped. */
+  whenWritten(then: () => void): void {
+    this.#queue.whenEmpty(() => this.#frames.whenWritten(then));
+  }
+
+  /** Sends a frame immediately, ahead of any frames that wait for credit. */
   send(kind: FrameKind, payload: Uint8Array): void {
     this.#frames.send(kind, payload);
   }
 
   // Objects
 
-  /** Returns the entry of an object to which a value or an answer refers, and holds it. Another hold must cover it, unless the node has `given` one. */
+  /**
+   * Returns and holds the entry of an object that a value or a reply refers to. Another hold must cover the object, unless the node has `given` this
+   * session one.
+   */
   refer(id: Uint8Array, given = false): Entry {
     const key = keyOf(id, this.welcome.idRoot);
     const known = this.#objects.get(key);
@@ -311,8 +328,8 @@ export class Session {
     return entry;
   }
 
-  /** Has a hold dropped when an object of the program is collected. */
-  follow(owner: object, entry: Entry): void {
+  /** Drops a hold on the entry when `owner` is garbage collected. */
+  releaseWhenCollected(owner: object, entry: Entry): void {
     this.#registry.register(owner, entry);
   }
 
@@ -320,11 +337,11 @@ export class Session {
   release(entry: Entry): void {
     if (--entry.holds > 0) return;
     this.#objects.delete(entry.key);
-    entry.others?.released?.();
+    entry.sink?.released?.();
     this.#sendRelease(entry);
   }
 
-  /** Appends the id of what was let go to those that the node is told of in a moment. */
+  /** Adds an id to the next batch of releases, which is sent in a microtask. */
   #sendRelease(gone: Entry | Uint8Array): void {
     if (this.#released === 0) queueMicrotask(() => this.#sendReleases());
     if (this.#released + ID_BYTES > this.#releases.length) this.#releases = Buffer.concat([this.#releases], 2 * this.#releases.length);
@@ -342,14 +359,14 @@ export class Session {
     this.#released = 0;
   }
 
-  /** Returns the entry of a further result of a call, of which the session has a hold. */
+  /** Returns the entry of a further result of a call. The session already has a hold on it. */
   result(first: Entry, index: number): Entry {
     const id = Buffer.from(first.id);
     id.writeUInt32BE(index, 16);
     return this.#hold(new Entry(id, keyOf(id, this.welcome.idRoot)));
   }
 
-  /** Lets go of a further result of a call that nobody wants. */
+  /** Releases a further result of a call that nobody wants. */
   drop(first: Entry, index: number): void {
     const id = Buffer.from(first.id);
     id.writeUInt32BE(index, 16);
@@ -361,8 +378,8 @@ export class Session {
     return entry;
   }
 
-  /** Waits until an object is ready, or its value is here. The caller keeps the object held. */
-  async until(what: "ready" | "value", entry: Entry, patience: Patience): Promise<void> {
+  /** Waits until an object is ready, or until its value has arrived. The caller keeps the object held. */
+  async until(what: "ready" | "value", entry: Entry, options: WaitOptions): Promise<void> {
     while (!(what === "value" ? entry.value : entry.ready)) {
       this.check();
       this.ask(entry, what);
@@ -370,7 +387,7 @@ export class Session {
         entry.watch(wake);
         return () => entry.unwatch(wake);
       };
-      await this.wait(patience, begin, entry.submitted ? undefined : entry.id);
+      await this.wait(options, begin, entry.submitted ? undefined : entry.id);
     }
   }
 
@@ -382,7 +399,7 @@ export class Session {
     this.#frames.send(FrameKind.GET, toBinary(GetSchema, create(GetSchema, { objectIds: entry.id, readyOnly: what === "ready" })));
   }
 
-  /** Returns the parts of an encoded value, at once unless they lie in shared memory. It throws the error that the value is. */
+  /** Returns the parts of an encoded value, synchronously unless they are in shared memory. If the value is an error, it throws that error. */
   read(encoded: Uint8Array): Packed | Promise<Packed> {
     const { format, meta, buffers, refs, block } = decodeValue(encoded);
     if (block) return this.shared.read(block.segment, block.offset, block.size).then((bytes) => readable(format, open(bytes)));
@@ -392,27 +409,27 @@ export class Session {
   // Other requests
 
   cancel(entry: Entry, force: boolean, recursive: boolean): void {
-    this.pass(FrameKind.CANCEL, toBinary(CancelSchema, create(CancelSchema, { objectId: entry.id, force, recursive })));
+    this.enqueue(FrameKind.CANCEL, toBinary(CancelSchema, create(CancelSchema, { objectId: entry.id, force, recursive })));
   }
 
   kill(actorId: Uint8Array, noRestart: boolean): void {
-    this.pass(FrameKind.KILL_ACTOR, toBinary(KillActorSchema, create(KillActorSchema, { actorId, noRestart })));
+    this.enqueue(FrameKind.KILL_ACTOR, toBinary(KillActorSchema, create(KillActorSchema, { actorId, noRestart })));
   }
 
-  /** Asks the node, and rejects with the error that it answers. */
-  async query(kind: NonNullable<MessageInitShape<typeof QuerySchema>["kind"]>, patience: Patience = {}): Promise<Reply> {
+  /** Sends a query to the node. It rejects if the reply is an error. */
+  async query(kind: NonNullable<MessageInitShape<typeof QuerySchema>["kind"]>, options: WaitOptions = {}): Promise<Reply> {
     this.check();
     const id = ++this.#query;
     let reply: Reply | MobulaError | undefined;
     this.#frames.send(FrameKind.QUERY, toBinary(QuerySchema, create(QuerySchema, { id, kind })));
-    await this.wait(patience, (wake) => {
+    await this.wait(options, (wake) => {
       this.#queries.set(id, (answer) => {
         reply = answer;
         wake();
       });
       return () => this.#queries.delete(id);
     });
-    if (!reply || reply instanceof Error) throw reply ?? new MobulaError("INTERNAL", "a query was answered by nothing");
+    if (!reply || reply instanceof Error) throw reply ?? new MobulaError("INTERNAL", "a query got no reply");
     if (reply.error) throw fromErrorValue(reply.error);
     return reply;
   }
@@ -420,10 +437,11 @@ export class Session {
   // Waiting
 
   /**
-   * Waits until somebody calls what `begin` is given, and keeps the program alive meanwhile. `begin` returns how to give up. A task lends its CPU as long, and
-   * waits no longer once it is cancelled. `asked` is the object for which it waits if it has asked the node for that.
+   * Waits until the callback that `begin` receives is called, and keeps the program alive meanwhile. `begin` returns a function that abandons the wait. A
+   * task releases its CPU while it waits, and stops waiting when it is cancelled. `asked` is the awaited object, if the task has requested it from the
+   * node.
    */
-  async wait({ signal, timeoutMs }: Patience, begin: (wake: () => void) => () => void, asked?: Uint8Array): Promise<void> {
+  async wait({ signal, timeoutMs }: WaitOptions, begin: (wake: () => void) => () => void, asked?: Uint8Array): Promise<void> {
     const task = running();
     const signals = [signal, task?.context.signal].filter((one) => one !== undefined);
     for (const one of signals) one.throwIfAborted();
@@ -437,7 +455,7 @@ export class Session {
         aborted = () => reject(signals.find((one) => one.aborted)?.reason);
         for (const one of signals) one.addEventListener("abort", aborted);
         if (timeoutMs !== undefined) {
-          const error = () => new MobulaError("GET_TIMEOUT", `what was waited for did not come within ${timeoutMs} ms; it may still come`);
+          const error = () => new MobulaError("GET_TIMEOUT", `the wait timed out after ${timeoutMs} ms; the result may still arrive`);
           timer = setTimeout(() => reject(error()), timeoutMs);
         }
         stop = begin(resolve);
@@ -447,11 +465,11 @@ export class Session {
       clearTimeout(timer);
       for (const one of signals) one.removeEventListener("abort", aborted);
       goOn?.();
-      if (--this.#waiting === 0 && !this.#told.work) this.#connection.socket.unref();
+      if (--this.#waiting === 0 && !this.#listener.work) this.#connection.socket.unref();
     }
   }
 
-  // What the node says
+  // Frames from the node
 
   #handle(kind: FrameKind, payload: Uint8Array): void {
     switch (kind) {
@@ -459,21 +477,21 @@ export class Session {
         return this.#onResult(payload);
       case FrameKind.CREDIT: {
         const { bytes, count, itemBytes } = fromBinary(CreditSchema, payload);
-        if (itemBytes) this.#told.itemCredit?.(Number(itemBytes));
-        return this.#gate.grant(Number(bytes), Number(count));
+        if (itemBytes) this.#listener.itemCredit?.(Number(itemBytes));
+        return this.#queue.grant(Number(bytes), Number(count));
       }
       case FrameKind.REPLY: {
         const reply = fromBinary(ReplySchema, payload);
         return this.#queries.get(reply.id)?.(reply);
       }
       case FrameKind.NOTICE:
-        return this.#told.notice?.(fromBinary(NoticeSchema, payload));
+        return this.#listener.notice?.(fromBinary(NoticeSchema, payload));
       case FrameKind.SEGMENT_GONE:
         return this.shared.forget(fromBinary(SegmentGoneSchema, payload).segment);
       case FrameKind.COLLECT:
         return collectGarbage();
       case FrameKind.SEGMENT: {
-        const { segment, nodeFd } = fromBinary(SegmentSchema, payload); // the descriptor beside it cannot be taken here
+        const { segment, nodeFd } = fromBinary(SegmentSchema, payload); // Node.js cannot receive the descriptor that comes with it
         return this.shared.tell(segment, nodeFd);
       }
       case FrameKind.GRANT: {
@@ -483,12 +501,12 @@ export class Session {
         else if (!grant.error) this.#giveBack(grant.segment); // it was withdrawn
         return;
       }
-      case FrameKind.FREED: // only of what was written otherwise
+      case FrameKind.FREED: // only concerns segments that a client allocates itself
       case FrameKind.GOODBYE: // the end of the connection follows
         return;
       default:
-        if (!this.#told.work) throw new MobulaError("INTERNAL", `a frame of the unknown kind ${kind}`);
-        return this.#told.work(kind, payload);
+        if (!this.#listener.work) throw new MobulaError("INTERNAL", `a frame of the unknown kind ${kind}`);
+        return this.#listener.work(kind, payload);
     }
   }
 
@@ -502,24 +520,24 @@ export class Session {
     let entry = sequence ? this.#pending.get(sequence) : this.#objects.get(keyOf(objectId, this.welcome.idRoot));
     if (!entry) return; // it was released meanwhile
     if (sequence) {
-      const { others } = entry;
-      if (index > 0) entry = others?.entry(index);
-      if (!others || others.isLast(index)) this.#pending.delete(sequence);
+      const { sink } = entry;
+      if (index > 0) entry = sink?.entry(index);
+      if (!sink || sink.isLast(index)) this.#pending.delete(sequence);
       if (!entry) return;
     } else if (entry.asked === "ready" || value.length > 0) entry.asked = "";
     entry.submitted = false;
     entry.ready = true;
     if (value.length > 0) entry.value = value;
-    entry.tell();
+    entry.notify();
   }
 
-  // The end
+  // Closing
 
   get ended(): boolean {
     return this.#ended !== undefined;
   }
 
-  /** Throws if the session has ended. */
+  /** Throws if the session has closed. */
   check(): void {
     if (this.#ended) throw this.#ended;
   }
@@ -529,15 +547,15 @@ export class Session {
       ? ["SESSION_CLOSED", "the session was closed by this program", "get the results that you need before you shut down"]
       : ["NODE_LOST", `the connection to the node (pid ${this.welcome.nodePid}) ended: ${reason}`, "its log says why; run the program again"];
     this.#ended = new MobulaError(code, message, { execution: "may have executed", hint });
-    for (const entry of [...this.#objects.values()]) entry.tell();
+    for (const entry of [...this.#objects.values()]) entry.notify();
     for (const answer of [...this.#queries.values(), ...this.#grants.values()]) answer(this.#ended);
-    this.#gate.close();
+    this.#queue.close();
     this.shared.close();
     this.#resolveClosed();
-    this.#told.ended?.();
+    this.#listener.ended?.();
   }
 
-  /** Ends the session in order, and with it a node of its own. What the workers have printed until then arrives first. */
+  /** Closes the session gracefully, and stops the node if the session started it. Pending worker output arrives first. */
   close(): Promise<void> {
     this.#closing ??= this.#close();
     return this.#closing;
@@ -555,7 +573,7 @@ export class Session {
   }
 }
 
-/** Returns the parts of a value unless it is an error, or a pickle. */
+/** Returns the parts of a value. It throws if the value is an error or a pickle. */
 function readable(format: number, parts: Packed): Packed {
   if (format === ValueFormat.MSGPACK) return parts;
   if (format === ValueFormat.ERROR) throw fromErrorValue(fromBinary(ErrorValueSchema, parts.meta));
@@ -564,16 +582,16 @@ function readable(format: number, parts: Packed): Packed {
   });
 }
 
-/** Reads the node's answer to Hello, and throws what it refuses with. */
+/** Reads the node's answer to Hello, and throws the error if the node refuses. */
 function welcomed(kind: FrameKind, payload: Uint8Array): Welcome {
   if (kind === FrameKind.WELCOME) return fromBinary(WelcomeSchema, payload);
   const refusal = kind === FrameKind.REFUSED ? fromBinary(RefusedSchema, payload).error : undefined;
-  throw refusal ? fromErrorValue(refusal) : new MobulaError("UNAVAILABLE", "the other side is no node");
+  throw refusal ? fromErrorValue(refusal) : new MobulaError("UNAVAILABLE", "the peer is not a Mobula node");
 }
 
-/** Has refs found that the program has dropped. Node.js has no function for that; its inspector, which needs no port, has one. */
+/** Runs the garbage collector, to find refs that the program has dropped. Node.js has no function for that, but its inspector does, and needs no port. */
 function collectGarbage(): void {
   const inspector = new Inspector();
   inspector.connect();
-  inspector.post("HeapProfiler.collectGarbage", () => setImmediate(() => inspector.disconnect())); // within its callback that never returns
+  inspector.post("HeapProfiler.collectGarbage", () => setImmediate(() => inspector.disconnect())); // disconnect() never returns if it is called inside the callback
 }

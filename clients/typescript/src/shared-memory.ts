@@ -5,29 +5,27 @@ import { promisify } from "node:util";
 import { MobulaError } from "./errors.js";
 import type { Layout } from "./values/stored.js";
 
-const CALL_BYTES = 1 << 30; // what one system call reads or writes at most
+const CALL_BYTES = 1 << 30; // the most that one system call reads or writes
 
 /**
- * The segments of shared memory, or files, in which large values lie: docs/protocol.md, section 7.
- *
- * Node.js can neither take the descriptors that the node sends beside its frames nor map memory. But a process of the same user may open each again among those
- * of the node's process, through /proc, and read and write it as a file.
+ * The shared memory segments, or files, that store large values; see docs/protocol.md, section 7. Node.js can neither receive the descriptors that the node
+ * sends with its frames nor map memory. But a process of the same user can reopen the node's descriptors through /proc, and read and write them as files.
  */
 export class SharedMemory {
   readonly #pid: number;
-  readonly #told = new Map<number, number>(); // the node's descriptor of each segment of which it has told
-  readonly #files = new Map<number, Promise<number>>(); // ours of each that was read from
+  readonly #nodeFds = new Map<number, number>(); // the node's descriptor of each segment that it has announced
+  readonly #files = new Map<number, Promise<number>>(); // this process's descriptor of each segment that it has read
 
   constructor(nodePid: number) {
     this.#pid = nodePid;
   }
 
-  /** Notes under which number the node has a segment. */
+  /** Records the node's descriptor of a segment. */
   tell(segment: number, nodeFd: number): void {
-    if (nodeFd > 0) this.#told.set(segment, nodeFd);
+    if (nodeFd > 0) this.#nodeFds.set(segment, nodeFd);
   }
 
-  /** Returns a copy of a place in a segment. It throws a MobulaError with code BAD_VALUE where this process cannot read it. */
+  /** Returns a copy of a range of a segment. It throws a MobulaError with code BAD_VALUE if this process cannot read the segment. */
   async read(segment: number, offset: number, size: number): Promise<Uint8Array> {
     try {
       let file = this.#files.get(segment);
@@ -49,7 +47,7 @@ export class SharedMemory {
     }
   }
 
-  /** Writes a value to the beginning of a segment that the node has made for it: each part once, from where it is. */
+  /** Writes a value to the start of a segment that the node has allocated for it. Each part is written directly, without a copy. */
   async write(nodeFd: number, { size, parts }: Layout): Promise<void> {
     try {
       const fd = await promisify(open)(`/proc/${this.#pid}/fd/${nodeFd}`, "r+");
@@ -72,7 +70,7 @@ export class SharedMemory {
   forget(segment: number): void {
     const file = this.#files.get(segment);
     this.#files.delete(segment);
-    this.#told.delete(segment);
+    this.#nodeFds.delete(segment);
     file?.then(
       (fd) => close(fd),
       () => {},
@@ -85,8 +83,8 @@ export class SharedMemory {
 
   async #open(segment: number): Promise<number> {
     const directory = `/proc/${this.#pid}/fd`;
-    const told = this.#told.get(segment);
-    if (told !== undefined) return promisify(open)(`${directory}/${told}`, "r");
+    const nodeFd = this.#nodeFds.get(segment);
+    if (nodeFd !== undefined) return promisify(open)(`${directory}/${nodeFd}`, "r");
     const name = new RegExp(`^/memfd:mobula(-node)?-${segment}( |$)`);
     for (const entry of await readdir(directory)) {
       const target = await readlink(`${directory}/${entry}`).catch(() => ""); // it was closed meanwhile

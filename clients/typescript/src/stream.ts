@@ -1,6 +1,6 @@
 import { create, toBinary } from "@bufbuild/protobuf";
 
-import type { Entry, Others } from "./entry.js";
+import type { Entry, ResultSink } from "./entry.js";
 import { ConsumedSchema, FrameKind } from "./gen/mobula/v1/session_pb.js";
 import { getValue, type Held, hold, Ref } from "./refs.js";
 import type { Session } from "./session.js";
@@ -8,8 +8,8 @@ import type { Named } from "./values/write.js";
 
 const NOBODY_READS = 2n ** 63n;
 
-/** The items of a stream as they come; what is known of it while its task runs. */
-export class Items implements Others {
+/** Buffers the items of a stream as they arrive. */
+export class Items implements ResultSink {
   readonly #session: Session;
   readonly #stream: Entry;
   #arrived: Entry[] = [];
@@ -28,19 +28,19 @@ export class Items implements Others {
     }
     const item = this.#session.result(this.#stream, index);
     this.#arrived.push(item);
-    queueMicrotask(() => this.#stream.tell()); // once the item has its value
+    queueMicrotask(() => this.#stream.notify()); // once the item has its value
     return item;
   }
 
   isLast(index: number): boolean {
-    return index === 0; // which tells how the stream has ended
+    return index === 0; // result 0 is the outcome of the stream
   }
 
   released(): void {
     this.close(false);
   }
 
-  /** Waits for the next item, which the caller holds then; undefined after the last. It throws the error that has ended the stream. */
+  /** Waits for the next item, which the caller then holds. After the last item it returns undefined, or throws the stream's error. */
   async next(): Promise<Entry | undefined> {
     const session = this.#session;
     const stream = this.#stream;
@@ -61,7 +61,7 @@ export class Items implements Others {
     return this.#arrived.shift();
   }
 
-  /** Says that nobody reads any more: items that still come are dropped. With `cancel` the task ends, too. */
+  /** Stops reading: items that still arrive are dropped. With `cancel`, the task is cancelled too. */
   close(cancel: boolean): void {
     if (this.#closed) return;
     this.#closed = true;
@@ -72,17 +72,17 @@ export class Items implements Others {
   }
 
   #consumed(items: bigint): void {
-    this.#session.pass(FrameKind.CONSUMED, toBinary(ConsumedSchema, create(ConsumedSchema, { objectId: this.#stream.id, items })));
+    this.#session.enqueue(FrameKind.CONSUMED, toBinary(ConsumedSchema, create(ConsumedSchema, { objectId: this.#stream.id, items })));
   }
 }
 
-/** What a function yields, while it runs. It is read once: `for await (const item of stream)`. Whoever leaves the loop early cancels the task. */
+/** The items that a function yields while it runs. A stream is read once: `for await (const item of stream)`. Leaving the loop early cancels the task. */
 export class Stream<T> implements AsyncIterable<T> {
   readonly #held: Held;
   readonly #items: Items;
   readonly #make: (session: Session, named: Named) => unknown;
 
-  /** Only calls make streams. */
+  /** Only calls create streams. */
   constructor(held: Held, items: Items, make: (session: Session, named: Named) => unknown) {
     this.#held = held;
     this.#items = items;
@@ -107,7 +107,7 @@ export class Stream<T> implements AsyncIterable<T> {
     for await (const entry of this.#entries()) yield new Ref<T>({ session, entry, ...(read ? { read } : {}) });
   }
 
-  /** Yields the items, of which whoever takes them has a hold. */
+  /** Yields the items. The caller gets a hold on each. */
   async *#entries(): AsyncGenerator<Entry, void, void> {
     try {
       for (let entry = await this.#items.next(); entry; entry = await this.#items.next()) yield entry;

@@ -21,13 +21,25 @@ import {
 } from "./calls.js";
 import { CONNECT, connectors } from "./connect.js";
 import { type CheckArguments, Contract } from "./contract.js";
+import {
+  type Describe,
+  describers,
+  elementsOf,
+  type Fields,
+  hasOnlyFields,
+  kindsOf,
+  otherSpelling,
+  type TypedArrayClass,
+  toTypedArray,
+} from "./declared.js";
 import { MobulaError, type RemoteError } from "./errors.js";
+import type { Definition, Field, Type } from "./gen-schema/schema.js";
 import { knownErrors } from "./known-errors.js";
 import type { ActorOptions, MethodOptions, TaskOptions } from "./options.js";
 import { getActor } from "./program.js";
 import { heldBy, hold, Ref } from "./refs.js";
 import { unpack } from "./values/read.js";
-import { Tensor } from "./values/types.js";
+import { TYPED_ARRAYS } from "./values/types.js";
 
 /** How values of a type look here, and how they are sent. */
 export interface Shape {
@@ -45,7 +57,7 @@ export interface Declared {
   readonly name: string;
   /** The shapes of its arguments; null for those that are sent as they are. */
   readonly takes?: readonly (Shape | null)[];
-  /** The shape of its result, or of each item if it yields; by default plain data, without integers that a number cannot hold. */
+  /** The shape of its result, or of each item if it yields; by default plain data. */
   readonly gives?: Shape;
   /** The shapes of its results if there are several; null for plain data. */
   readonly results?: readonly (Shape | null)[];
@@ -280,32 +292,42 @@ function handle(raw: Actor<unknown>, methods: DeclaredActor["methods"]): object 
 
 // Shapes
 
-/** Plain data. An integer that a number cannot hold exactly is an error here, since numbers are declared. */
-export const plain: Shape = {
-  read: (value) => {
-    if (typeof value !== "bigint") return value;
-    throw new MobulaError("BAD_VALUE", `${value} has come, which a number cannot hold exactly`, {
-      hint: "have the function return text, or an integer of any size",
-    });
-  },
-};
+/** Records the type of a shape, for the tasks that get a ref of it. */
+function typed(describe: Describe, shape: Shape): Shape {
+  describers.set(shape.read, describe);
+  return shape;
+}
+
+function typeOf(shape: Shape, definitions: Map<unknown, Definition>): Type {
+  return describers.get(shape.read)?.(definitions) ?? { kind: "KIND_ANY" };
+}
+
+/** Returns the fields of a structure's shape. */
+function fieldsOf(shape: Shape): readonly Field[] {
+  const definitions = new Map<unknown, Definition>();
+  typeOf(shape, definitions);
+  return definitions.get(shape.read)?.fields ?? [];
+}
+
+/** Plain data. An integer that a number cannot hold exactly is a bigint, which calls take too. */
+export const plain: Shape = { read: (value) => value };
 
 /** Data of any kind. */
 export const anything: Shape = { read: (value) => value };
 
 /** Integers of any size. */
-export const bigint: Shape = { read: (value) => (typeof value === "number" ? BigInt(value) : value) };
+export const bigint: Shape = typed(() => ({ kind: "KIND_INT" }), { read: (value) => (typeof value === "number" ? BigInt(value) : value) });
 
 /** Bytes. Nil ones are none. */
-export const bytes: Shape = { read: (value) => value ?? new Uint8Array() };
+export const bytes: Shape = typed(() => ({ kind: "KIND_BYTES" }), { read: (value) => value ?? new Uint8Array() });
 
 /** A list. A nil one is empty. */
 export function list(element: Shape = plain): Shape {
   const { write } = element;
-  return {
-    read: (value) => ((value ?? []) as unknown[]).map(element.read),
+  return typed((definitions) => ({ kind: "KIND_LIST", element: typeOf(element, definitions) }), {
+    read: (value) => elementsOf(value)?.map(element.read) ?? value,
     ...(write ? { write: (value: unknown) => (Array.isArray(value) ? value.map((one) => sent(one, element)) : value) } : {}),
-  };
+  });
 }
 
 /** Any number of last arguments. */
@@ -315,10 +337,10 @@ export function rest(element: Shape): Shape {
 
 /** A list whose elements have shapes of their own. */
 export function tuple(...elements: readonly Shape[]): Shape {
-  return {
-    read: (value) => elements.map((element, i) => element.read((value as unknown[])[i])),
+  return typed((definitions) => ({ kind: "KIND_TUPLE", elements: elements.map((element) => typeOf(element, definitions)) }), {
+    read: (value) => elementsOf(value)?.map((one, i) => (elements[i] ?? plain).read(one)) ?? value,
     write: (value: readonly unknown[]) => value.map((one, i) => sent(one, elements[i])),
-  };
+  });
 }
 
 /** An object whose keys are text. A nil one is empty. */
@@ -326,52 +348,68 @@ export function record(element: Shape = plain): Shape {
   const each = (value: object, of: (value: never) => unknown) =>
     Object.fromEntries(Object.entries(value).map(([key, one]) => [key, of(one as never)]));
   const { write } = element;
-  return {
+  return typed((definitions) => ({ kind: "KIND_MAP", id: "Record", element: typeOf(element, definitions) }), {
     read: (value) => each(value ?? {}, element.read),
     ...(write ? { write: (value: object) => each(value, (one) => sent(one, element)) } : {}),
-  };
+  });
 }
 
-/** A map whose keys are not text. A nil one is empty. */
+/** A map whose keys are not all text. A nil one is empty. */
 export function map(key: Shape = plain, element: Shape = plain): Shape {
-  return {
-    read: (value) => new Map([...(value instanceof Map ? value : [])].map(([k, v]) => [key.read(k), element.read(v)])),
+  return typed((definitions) => ({ kind: "KIND_MAP", id: "Map", key: typeOf(key, definitions), element: typeOf(element, definitions) }), {
+    read: (value) => new Map([...(value instanceof Map ? value : Object.entries(value ?? {}))].map(([k, v]) => [key.read(k), element.read(v)])),
     write: (value: unknown) => (value instanceof Map ? new Map([...value].map(([k, v]) => [sent(k, key), sent(v, element)])) : value),
-  };
+  });
 }
 
 /** What may be null. */
 export function optional(element: Shape = plain): Shape {
   const { write } = element;
-  return {
+  return typed((definitions) => ({ kind: "KIND_OPTIONAL", element: typeOf(element, definitions) }), {
     read: (value) => (value === null || value === undefined ? null : element.read(value)),
     ...(write ? { write } : {}),
-  };
+  });
 }
 
-interface TypedArrayClass {
-  new (length: number): object;
-  from(elements: never): object;
+/** One of several types. The shapes are those of the alternatives that need a conversion. A value that is of the kind of none of them, or of several, stays as it is. */
+export function union(...alternatives: readonly Shape[]): Shape {
+  let kinds: readonly string[] | undefined; // found on first use, because a structure may be declared later
+  const shapeOf = (value: unknown): Shape | undefined => {
+    kinds ??= alternatives.map((alternative) => typeOf(alternative, new Map()).kind);
+    const [kind, next] = typeof value === "object" ? kindsOf(value).filter((kind) => kinds?.includes(kind)) : [];
+    const only = (wanted: string | undefined) => {
+      const matching = alternatives.filter((_, i) => kinds?.[i] === wanted);
+      return matching.length === 1 ? matching[0] : undefined;
+    };
+    const shape = only(kind);
+    // A structure drops the keys that are not its fields, so an object with other keys is the map.
+    return shape && kind === "KIND_DECLARED" && next && !hasOnlyFields(value as object, fieldsOf(shape)) ? only(next) : shape;
+  };
+  return typed((definitions) => ({ kind: "KIND_UNION", elements: alternatives.map((alternative) => typeOf(alternative, definitions)) }), {
+    read: (value) => (shapeOf(value) ?? plain).read(value),
+    write: (value: unknown) => sent(value, shapeOf(value)),
+  });
 }
 
 /** An array of numbers. A nil one is empty, and what has come as a list becomes one. */
 export function numbers(of: TypedArrayClass): Shape {
-  return { read: (value) => (value instanceof of ? value : of.from((value ?? []) as never)) };
+  const [, kind = "", bits] = /^([a-z]+)(\d+)$/.exec(Object.entries(TYPED_ARRAYS).find(([, known]) => known === of)?.[0] ?? "") ?? [];
+  return typed(() => ({ kind: "KIND_TENSOR", rank: 1, element: { kind: `KIND_${kind.toUpperCase()}`, bits: Number(bits) } }), {
+    read: (value) => toTypedArray(of, value),
+  });
 }
 
 /** A list of booleans, which comes as an array of bytes. */
-export const booleans: Shape = {
-  read: (value) => (value instanceof Tensor ? Array.from(value.data, (byte) => byte !== 0) : (value ?? [])),
-};
+export const booleans: Shape = list();
 
 /** A ref, whose value has a shape. */
 export function ref(element: Shape): Shape {
-  return {
+  return typed((definitions) => ({ kind: "KIND_REF", element: typeOf(element, definitions) }), {
     read: (value) => {
       if (value instanceof Ref) heldBy(value).read = element.read;
       return value;
     },
-  };
+  });
 }
 
 /** The handle of an actor of a generated module. */
@@ -379,28 +417,45 @@ export function actor(declared: () => DeclaredActor["methods"]): Shape {
   return { read: (value) => (value === null ? value : handle(value as Actor<unknown>, declared())) };
 }
 
-/** Objects whose fields have other names where they come from: that name alone, or with the shape of the field. A field that is missing there is missing here. */
+/**
+ * Objects whose fields have other names where they come from: that name alone, or with the shape of the field. A field that is missing there is missing here.
+ * A nil pointer to a structure is null.
+ */
 export function structure<T>(fields: { readonly [K in keyof T]-?: string | readonly [name: string, shape: () => Shape] }): Shape {
-  const all = Object.entries<string | readonly [string, () => Shape]>(fields).map(([name, field]) =>
-    typeof field === "string" ? { name, there: field, shape: () => plain } : { name, there: field[0], shape: field[1] },
-  );
-  return {
-    read: (value) => {
-      if (typeof value !== "object" || value === null) {
-        throw new MobulaError("BAD_VALUE", `${value} has come where an object with the fields ${Object.keys(fields).join(", ")} was declared`);
-      }
-      const made: Record<string, unknown> = {};
-      for (const { name, there, shape } of all) {
-        if (there in value) made[name] = shape().read((value as Record<string, unknown>)[there]);
-      }
-      return made;
-    },
-    write: (value: Record<string, unknown>) => {
-      const made: Record<string, unknown> = {};
+  const all = Object.entries<string | readonly [string, () => Shape]>(fields).map(([name, field]) => {
+    let shape: Shape | undefined;
+    return typeof field === "string" ? { name, there: field, shape: () => plain } : { name, there: field[0], shape: () => (shape ??= field[1]()) };
+  });
+  const known = new Set(all.map(({ there }) => there));
+  const read = (value: unknown) => {
+    if (value === null) return null;
+    if (typeof value !== "object") {
+      throw new MobulaError("BAD_VALUE", `${value} has come where an object with the fields ${Object.keys(fields).join(", ")} was declared`);
+    }
+    const made: Fields = {};
+    for (const { name, there, shape } of all) {
+      const key = Object.hasOwn(value, there) ? there : otherSpelling(value, there, known);
+      if (key !== undefined) made[name] = shape().read((value as Fields)[key]);
+    }
+    return made;
+  };
+  const describe: Describe = (definitions) => {
+    const id = definitions.get(read)?.id ?? String(definitions.size);
+    if (!definitions.has(read)) {
+      const definition: Definition = { id, name: id, form: "FORM_STRUCTURE" };
+      definitions.set(read, definition); // before its fields, which may have the same type
+      definitions.set(read, { ...definition, fields: all.map(({ name, shape }) => ({ name, type: typeOf(shape(), definitions) })) });
+    }
+    return { kind: "KIND_DECLARED", id };
+  };
+  return typed(describe, {
+    read,
+    write: (value: Fields) => {
+      const made: Fields = {};
       for (const { name, there, shape } of all) if (value[name] !== undefined) made[there] = sent(value[name], shape());
       return made;
     },
-  };
+  });
 }
 
 // Errors

@@ -12,6 +12,8 @@ export interface Running {
   readonly trace: Trace;
   /** Is called when the task begins to wait: for an object that was asked for, or something else. It returns what is called when it goes on. */
   readonly waits: (asked: Uint8Array | undefined) => () => void;
+  /** Makes the actor exit after this call. It returns false if the task is not a running method. */
+  readonly exitActor: () => boolean;
 }
 
 /** What a function may know of its call. */
@@ -22,20 +24,69 @@ export interface TaskContext {
   readonly attempt: number;
   /** The function or method, as other languages name it. */
   readonly function: string;
+  /** CUDA's names for the GPUs of the task or actor, numbers or UUIDs. CUDA_VISIBLE_DEVICES lists them. */
+  readonly gpuIds: readonly string[];
   /** Aborts when the task was cancelled, or its time is over: whoever waits for something passes it on. The reason is a MobulaError. */
   readonly signal: AbortSignal;
 }
 
-const storage = new AsyncLocalStorage<Running>();
+/** A module that a worker evaluates, as its code sees it. */
+export interface Loading {
+  /** Whether the module has called `init`, which shows that it is a driver's program. */
+  readonly hasCalledInit: boolean;
+  /** Takes the place of `init`. It resolves only if the worker needs the rest of the module. */
+  readonly init: () => Promise<void>;
+  /** Takes the place of a wait. It never resolves. */
+  readonly block: () => Promise<never>;
+  /** Is called when the module has registered a function. */
+  readonly notify: () => void;
+}
+
+// Tasks and modules share the storage, because each AsyncLocalStorage adds to the cost of every promise.
+const storage = new AsyncLocalStorage<Running | Loading | undefined>();
 let serves = false;
+let awaited: Loading | undefined;
 
 /** Returns the task out of which this is called; undefined elsewhere. */
 export function running(): Running | undefined {
-  return serves ? storage.getStore() : undefined;
+  const store = serves ? storage.getStore() : undefined;
+  return store && "waits" in store ? store : undefined;
 }
 
-/** Runs a function within a task. */
-export function runWithin<T>(task: Running, run: () => T): T {
+/** Returns the module whose top-level code has led to this call in a worker; undefined elsewhere. */
+export function loading(): Loading | undefined {
+  const store = serves ? (storage.getStore() ?? awaited) : undefined;
+  return store && "block" in store ? store : undefined;
+}
+
+/** Attributes code without a context to a module while `wait` is pending. Some runtimes lose the context in `import()`. */
+export async function awaitLoad(load: Loading, wait: () => Promise<void>): Promise<void> {
+  awaited = load;
+  try {
+    await wait();
+  } finally {
+    awaited = undefined;
+  }
+}
+
+/** Reports whether this process is a worker that has begun to run the user's code. */
+export function isWorker(): boolean {
+  return serves;
+}
+
+/** Attributes the rest of the current synchronous code, and all that it starts, to a module. */
+export function enterLoad(load: Loading): void {
+  serves = true;
+  storage.enterWith(load);
+}
+
+/** Runs a function outside of any task and module. */
+export function runOutside<T>(run: () => T): T {
+  return storage.run(undefined, run);
+}
+
+/** Runs a function within a task or a module. */
+export function runWithin<T>(task: Running | Loading, run: () => T): T {
   serves = true;
   return storage.run(task, run);
 }

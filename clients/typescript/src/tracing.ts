@@ -1,12 +1,16 @@
 import type { Span } from "@opentelemetry/api";
 
+import { createProvider, wantsExport } from "./exporter.js";
+
 // Spans of OpenTelemetry: "submit f" in whoever calls, "run f" in the worker, joined with the node's by W3C trace context; docs/tracing.md has the rules. The
-// package @opentelemetry/api is an optional peer: without it, or without a provider, no spans are made, and the trace of a caller is passed on.
+// spans go to the program's provider, or else to one that the OTEL_* variables describe. Without either, the trace of a caller is only passed on.
 
 const SCOPE = "github.com/mobula-dev/mobula";
 const TEXT_CHARACTERS = 1024; // of the message of an error
 const STATE_CHARACTERS = 512; // of the tracestate that travels
 const FLUSH_MS = 2000;
+/** Where every copy of @opentelemetry/api keeps what has been registered. */
+const REGISTERED = Symbol.for("opentelemetry.js.api.1");
 
 /** What joins the spans of two processes; empty where there is no trace. */
 export interface Trace {
@@ -18,6 +22,8 @@ export const NO_TRACE: Trace = { traceparent: "", tracestate: "" };
 
 let otel: typeof import("@opentelemetry/api") | undefined;
 let own: Record<string, string> = {};
+/** The provider that the variables describe, until the first span. The program may register its own provider until then. */
+let fallback: { register(): void } | undefined;
 
 /** Loads OpenTelemetry if it is there. `ids` are said by all spans of this process. */
 export async function openTracing(ids: Readonly<Record<"node" | "job" | "worker", Uint8Array | undefined>>): Promise<void> {
@@ -29,11 +35,28 @@ export async function openTracing(ids: Readonly<Record<"node" | "job" | "worker"
   } catch {
     // it is not installed
   }
+  if (!wantsExport() || registered()?.trace) return;
+  try {
+    fallback = await createProvider(ids.worker ? "worker" : "driver");
+  } catch (error) {
+    process.emitWarning(`Mobula exports no spans by the OTEL_* variables: ${(error as Error).message}`);
+  }
+}
+
+function registered(): { readonly trace?: unknown } | undefined {
+  return (globalThis as { [REGISTERED]?: object })[REGISTERED];
+}
+
+/** Reports whether anything has been registered with OpenTelemetry. First it registers the fallback, unless the program has a provider. */
+function isActive(): boolean {
+  if (fallback && !registered()?.trace) fallback.register();
+  fallback = undefined;
+  return registered() !== undefined;
 }
 
 /** Makes the span of a call, and returns what goes with it: below the active span, or that of the task that calls. */
 export function submitted(name: string, task: Trace): Trace {
-  if (!otel) return task;
+  if (!otel || !isActive()) return task;
   const { context, trace, SpanKind } = otel;
   const parent = trace.getSpan(context.active()) ? context.active() : contextOf(task);
   const options = { kind: SpanKind.CLIENT, attributes: { ...own, "mobula.function": name } };
@@ -49,7 +72,7 @@ export async function traced<T>(
   attributes: Record<string, string | number>,
   run: (trace: Trace) => Promise<T>,
 ): Promise<T> {
-  if (!otel) return run(from);
+  if (!otel || !isActive()) return run(from);
   const { context, trace, SpanKind, SpanStatusCode } = otel;
   const parent = contextOf(from);
   const options = { kind: SpanKind.SERVER, attributes: { ...own, "mobula.function": name, ...attributes } };
@@ -68,7 +91,10 @@ export async function traced<T>(
 /** Has the last spans of this process exported, which may take two seconds. */
 export async function closeTracing(): Promise<void> {
   const proxy = otel?.trace.getTracerProvider() as { getDelegate?: () => { forceFlush?: () => Promise<void> } } | undefined;
-  const flushed = proxy?.getDelegate?.().forceFlush?.();
+  const flushed = proxy
+    ?.getDelegate?.()
+    .forceFlush?.()
+    .catch(() => {}); // the exporter reports its failures
   if (flushed) await Promise.race([flushed, new Promise((resolve) => setTimeout(resolve, FLUSH_MS).unref())]);
 }
 

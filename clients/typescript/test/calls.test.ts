@@ -130,10 +130,11 @@ test("an actor runs its calls in order, is found by its name, and ends", async (
   const found = await mobula.getActor<Counter>("count");
   assert.equal(await mobula.get(found.add.remote(1)), 17);
   assert.equal(typeof (await mobula.get(same.remote([counter]))), "object", "a handle goes through a value");
-  await assert.rejects(mobula.getActor("nobody"), code("NOT_FOUND"));
+  await assert.rejects(mobula.getActor("nobody"), { code: "NOT_FOUND", reason: "" });
   const pid = await mobula.get(counter.pid.remote());
   mobula.kill(counter);
-  await assert.rejects(mobula.get(found.add.remote(1)), code("ACTOR_DIED"));
+  await assert.rejects(mobula.get(found.add.remote(1)), { code: "ACTOR_DIED", reason: "ACTOR_KILLED", actorId: /^[0-9a-f]{32}$/, objectId: "" });
+  await assert.rejects(mobula.get(same.remote(found.add.remote(1))), { code: "ACTOR_DIED", reason: "ARGUMENT_FAILED" });
   await eventually("the actor's process has ended", () => !lives(pid));
 });
 

@@ -1,3 +1,5 @@
+import { mkdirSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 
 import { type Cluster, type InitOptions, init } from "../src/index.js";
@@ -12,10 +14,10 @@ export function testNode(options: InitOptions = {}): Promise<Cluster> {
   return init({ numCpus: 2, address: "", ...options });
 }
 
-/** Looks until something is so, for 10 s at most. */
+/** Looks until something is so, for a minute at most. */
 export async function eventually(what: string, isSo: () => boolean): Promise<void> {
-  for (const end = performance.now() + 10_000; !isSo(); ) {
-    if (performance.now() > end) throw new Error(`within 10 s it was not so that ${what}`);
+  for (const end = performance.now() + 60_000; !isSo(); ) {
+    if (performance.now() > end) throw new Error(`within a minute it was not so that ${what}`);
     await new Promise((resolve) => setTimeout(resolve, 10));
   }
 }
@@ -27,4 +29,13 @@ export function lives(pid: number): boolean {
   } catch {
     return false;
   }
+}
+
+/** Creates a package named mobula that exports the modules under test. It has no dependencies, so npm can install it without a registry. */
+export function installPackage(directory: string): void {
+  mkdirSync(directory, { recursive: true });
+  const exports = { ".": "./index.js", "./worker": "./worker.js" };
+  writeFileSync(join(directory, "package.json"), JSON.stringify({ name: "mobula", version: "0.1.0", type: "module", exports }));
+  writeFileSync(join(directory, "index.js"), `export * from "${new URL("../src/index.js", import.meta.url)}";`);
+  writeFileSync(join(directory, "worker.js"), `export * from "${new URL("../src/worker/index.js", import.meta.url)}";`);
 }

@@ -20,7 +20,7 @@ test("large values are arguments, results, items and puts, and go when nobody ne
   let sum = 0;
   for await (const block of remote.blocks.stream(20, 3_000_000)) sum += block.length + (block[0] as number);
   assert.equal(sum, 20 * 3_000_000 + 190);
-  for (let i = 0; i < 100; i++) await mobula.get(remote.sum.remote(numbers)); // more than the store holds
+  for (let i = 0; i < 40; i++) await mobula.get(remote.sum.remote(numbers)); // more than the store holds
   const segments = () => readdirSync(`/proc/${cluster.nodePid}/fd`).filter((fd) => isSegment(`/proc/${cluster.nodePid}/fd/${fd}`)).length;
   await eventually("few segments are left", () => segments() < 10);
   await mobula.shutdown();

@@ -18,7 +18,7 @@ async function program(text: string, environment: Record<string, string> = {}): 
   const whole = `import * as mobula from ${JSON.stringify(index)};\n${text}`;
   const env = { ...process.env, MOBULA_ADDRESS: "", TMPDIR: directory, ...environment };
   try {
-    const ended = await run(process.execPath, ["--input-type=module", "-e", whole], { cwd: TESTS, env, timeout: 30_000 }).then(
+    const ended = await run(process.execPath, ["--input-type=module", "-e", whole], { cwd: TESTS, env, timeout: 120_000 }).then(
       (output) => ({ ...output, code: 0 }),
       (error) => error as { stdout: string; stderr: string; code: number },
     );

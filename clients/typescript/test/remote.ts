@@ -98,7 +98,11 @@ export class Teller {
   }
 }
 
-export const sum = mobula.remote("sum", (numbers: Float64Array) => numbers.reduce((a, b) => a + b, 0));
+export const sum = mobula.remote("sum", (numbers: Float64Array) => {
+  let total = 0;
+  for (let i = 0; i < numbers.length; i++) total += numbers[i] as number; // several times as fast as reduce
+  return total;
+});
 
 export const ones = mobula.remote("ones", (n: number) => new Float64Array(n).fill(1));
 
@@ -109,8 +113,8 @@ export const blocks = mobula.remote("blocks", function* (count: number, bytes: n
 export const surroundings = mobula.remote("surroundings", () => [process.cwd(), process.env.COLOUR ?? ""]);
 
 /** Keeps a ref, which it shows to others. */
-export const Keeper = mobula.actor(
-  "Keeper",
+export const RefHolder = mobula.actor(
+  "RefHolder",
   class {
     readonly #kept = square.remote(7);
 

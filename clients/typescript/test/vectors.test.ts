@@ -5,7 +5,7 @@ import { MobulaError, RemoteError } from "../src/errors.js";
 import { unpack } from "../src/values/read.js";
 import { ids, open } from "../src/values/stored.js";
 import { Complex, Duration, type ElementType, Float, ProtobufMessage, Tensor, Time, TYPED_ARRAYS } from "../src/values/types.js";
-import { type Named, pack } from "../src/values/write.js";
+import { type Named, packPortable as pack } from "../src/values/write.js";
 
 /** A value in the notation of tests/vectors/README.md. */
 type Noted = Record<string, never>;

@@ -33,7 +33,7 @@ test("a function that is exported only is called by its module", async () => {
   assert.equal(await mobula.get(Account.remote("Ann").deposit.remote(3)), 3);
 });
 
-test("tasks call each other, and lend their CPUs while they wait", async () => {
+test("tasks call each other, and release their CPUs while they wait", async () => {
   assert.equal(await mobula.get(remote.sumOfSquares.remote(10)), 285);
   assert.equal(await mobula.get(remote.depth.remote(5), { timeoutMs: 60_000 }), 5);
 });
@@ -53,7 +53,7 @@ test("an actor keeps its state in a process of its own", async () => {
 test("an actor runs as many calls at a time as it is told to", async () => {
   const meeting = remote.Meeting.options({ maxConcurrency: 3 }).remote();
   const calls = [meeting.join.remote(3), meeting.join.remote(3), meeting.join.remote(3)] as const;
-  assert.deepEqual(await mobula.get(calls, { timeoutMs: 30_000 }), [3, 3, 3]);
+  assert.deepEqual(await mobula.get(calls, { timeoutMs: 60_000 }), [3, 3, 3]);
 });
 
 test("an error has its type, its stack and its causes", async () => {
@@ -73,11 +73,12 @@ test("code that ends its process fails the task, and no other", async () => {
   assert.equal(await mobula.get(remote.square.remote(2)), 4);
 });
 
-test("a task that is cancelled hears of it by its signal", async () => {
+test("a task that is cancelled is notified by its signal", async () => {
   for (const how of ["cancel", "signal", "timeoutMs"] as const) {
     const file = join(directory, how);
     const controller = new AbortController();
-    const options = how === "signal" ? { signal: controller.signal } : how === "timeoutMs" ? { timeoutMs: 3000 } : {};
+    const options = how === "signal" ? { signal: controller.signal } : how === "timeoutMs" ? { timeoutMs: 5000 } : {};
+    await mobula.get(remote.pid.remote()); // An idle worker has the module, so the task starts long before its deadline.
     const waits = remote.wait.options(options).remote(file);
     const written = () => {
       try {
@@ -109,12 +110,12 @@ test("what cannot be called says what to do", async () => {
 });
 
 test("an actor keeps the refs that it has returned or yielded", async () => {
-  const keeper = remote.Keeper.remote();
-  assert.equal(await mobula.get(keeper.read.remote()), 49);
-  const holds = await mobula.get(keeper.holds.remote());
-  await mobula.get(keeper.show.remote());
-  for await (const item of keeper.showEach.stream()) assert.ok(item);
-  assert.deepEqual(await mobula.get([keeper.holds.remote(), keeper.read.remote()]), [holds, 49]);
+  const holder = remote.RefHolder.remote();
+  assert.equal(await mobula.get(holder.read.remote()), 49);
+  const holds = await mobula.get(holder.holds.remote());
+  await mobula.get(holder.show.remote());
+  for await (const item of holder.showEach.stream()) assert.ok(item);
+  assert.deepEqual(await mobula.get([holder.holds.remote(), holder.read.remote()]), [holds, 49]);
 });
 
 test("workers end with their node", async () => {

@@ -100,6 +100,7 @@ export class Module {
     const definitions = [...this.#types.definitions.values()].sort(byName);
     return compact<Schema>({
       language: "LANGUAGE_TYPESCRIPT",
+      marksNull: true,
       module,
       name,
       functions: functions.sort(byName),
@@ -177,7 +178,7 @@ export class Module {
       parameters.push(
         compact<Parameter>({
           name: symbol.name,
-          type: optional && converted.kind === "KIND_OPTIONAL" ? (converted.element as Type) : converted,
+          type: optional && converted.kind === "KIND_OPTIONAL" && converted.id === "undefined" ? (converted.element as Type) : converted,
           optional,
           variadic: variadic || undefined,
           default: this.#plain(node?.initializer),

@@ -3,6 +3,7 @@
 export interface Type {
   readonly kind: `KIND_${string}`;
   readonly bits?: number;
+  /** For bytes, a map or an optional, the JavaScript form that a worker makes: "Buffer", "ArrayBuffer", "Map", "Record" or "undefined". */
   readonly id?: string;
   readonly key?: Type;
   readonly element?: Type;
@@ -57,6 +58,8 @@ export interface Definition {
 
 export interface Schema {
   readonly language: "LANGUAGE_TYPESCRIPT";
+  /** Says that `x?: T | null` has an optional type, which it does not in schemas of earlier versions. Only workers of TypeScript read this key. */
+  readonly marksNull?: true;
   readonly module: string;
   readonly name: string;
   readonly functions?: readonly Callable[];

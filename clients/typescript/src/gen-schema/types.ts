@@ -12,8 +12,8 @@ const vector = (element: Type): Type => ({ kind: "KIND_TENSOR", element, rank: 1
 /** Classes whose values have a form of their own, by name. */
 const classes: Readonly<Record<string, Type>> = {
   Uint8Array: { kind: "KIND_BYTES" },
-  Buffer: { kind: "KIND_BYTES" },
-  ArrayBuffer: { kind: "KIND_BYTES" },
+  Buffer: { kind: "KIND_BYTES", id: "Buffer" },
+  ArrayBuffer: { kind: "KIND_BYTES", id: "ArrayBuffer" },
   Int8Array: vector(number("INT", 8)),
   Int16Array: vector(number("INT", 16)),
   Int32Array: vector(number("INT", 32)),
@@ -83,7 +83,8 @@ export class Types {
     const f = this.#flags.TypeFlags;
     const some = all.filter((t) => !(t.flags & (f.Null | f.Undefined | f.Void)));
     const optional = some.length < all.length;
-    const wrap = (element: Type): Type => (optional ? { kind: "KIND_OPTIONAL", element } : element);
+    const id = all.some((t) => t.flags & f.Null) ? undefined : "undefined";
+    const wrap = (element: Type): Type => (optional ? compact<Type>({ kind: "KIND_OPTIONAL", id, element }) : element);
     if (some.length === 0) return { kind: "KIND_NIL" };
     if (some.every((t) => t.flags & f.BooleanLike)) return wrap({ kind: "KIND_BOOL" });
     const values = some.map((t) => (t.isStringLiteralType() || t.isNumberLiteralType() ? t.value : undefined));
@@ -124,7 +125,7 @@ export class Types {
     }
     if (checker.isArrayType(type)) return { kind: "KIND_LIST", element: this.#inside(args()[0], name, "[]") };
     if (symbol && maps.has(symbol.name)) {
-      return { kind: "KIND_MAP", key: this.#inside(args()[0], `${name}Key`, "[key]"), element: this.#inside(args()[1], name, "[]") };
+      return { kind: "KIND_MAP", id: "Map", key: this.#inside(args()[0], `${name}Key`, "[key]"), element: this.#inside(args()[1], name, "[]") };
     }
     if (symbol?.name === "Ref") return { kind: "KIND_REF", element: this.#inside(args()[0], name, ".get()") };
     if (called === "Actor") return { kind: "KIND_HANDLE" };
@@ -145,7 +146,7 @@ export class Types {
     const properties = checker.getPropertiesOfType(type);
     const index = checker.getIndexInfosOfType(type)[0];
     if (index && properties.length === 0) {
-      return { kind: "KIND_MAP", key: this.convert(index.keyType, name), element: this.#inside(index.valueType, name, "[]") };
+      return { kind: "KIND_MAP", id: "Record", key: this.convert(index.keyType, name), element: this.#inside(index.valueType, name, "[]") };
     }
     const id = this.#fresh(/^[A-Z_a-z]\w*$/.test(called) && called !== "__type" && called !== "__object" ? called : name);
     const declared: Type = { kind: "KIND_DECLARED", id };
@@ -155,7 +156,7 @@ export class Types {
       const fields = properties.map((p): Field => {
         const optional = (p.flags & this.#flags.SymbolFlags.Optional) !== 0;
         const held = this.#inside(checker.getTypeOfSymbol(p), `${id}${pascal(p.name)}`, `.${p.name}`);
-        const given = optional && held.kind === "KIND_OPTIONAL" ? (held.element as Type) : held;
+        const given = optional && held.kind === "KIND_OPTIONAL" && held.id === "undefined" ? (held.element as Type) : held;
         return compact<Field>({ name: p.name, type: given, optional: optional || undefined, doc: this.#doc(p) });
       });
       this.definitions.set(

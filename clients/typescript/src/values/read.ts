@@ -1,8 +1,8 @@
 import { MobulaError, RemoteError } from "../errors.js";
+import { DEPTH, javascriptForm, NOT_PORTABLE } from "./javascript.js";
+import { readJavaScript } from "./javascript-read.js";
 import { Complex, Duration, ELEMENTS, ProtobufMessage, Tensor, Time, TYPED_ARRAYS } from "./types.js";
 import type { Named, Packed } from "./write.js";
-
-const DEPTH = 1000;
 
 /**
  * Reads a value. `make` gives the program's object for a ref or an actor handle.
@@ -11,8 +11,13 @@ const DEPTH = 1000;
  * malformed, and for what only Python can read.
  */
 export function unpack(value: Packed, make: (named: Named) => unknown): unknown {
-  const reader = new Reader(value, make);
-  return reader.whole();
+  const form = javascriptForm(value.buffers);
+  return form ? readJavaScript(form, value, make) : unpackPortable(value, make);
+}
+
+/** Is like `unpack`, but reads the portable form even if the value has a JavaScript form. Declared types are converted from the portable form. */
+export function unpackPortable(value: Packed, make: (named: Named) => unknown): unknown {
+  return new Reader(value, make).whole();
 }
 
 class Reader {
@@ -190,6 +195,8 @@ class Reader {
           hint: "have the Python code return plain data, or give its task or put the option portable=True",
         });
       }
+      case NOT_PORTABLE:
+        throw new MobulaError("BAD_VALUE", text(payload));
       default:
         throw malformed(`it has an extension of the unknown code ${code}`);
     }

@@ -1,4 +1,7 @@
 import { MobulaError } from "../errors.js";
+import { DEPTH, MARKER, NOT_PORTABLE } from "./javascript.js";
+import { Parts, writeJavaScript } from "./javascript-write.js";
+import { describe, Output, type Path, refusal } from "./output.js";
 import { Complex, Duration, ELEMENTS, type ElementType, Float, ProtobufMessage, Tensor, Time, TYPED_ARRAYS } from "./types.js";
 
 /** A value in its three parts; docs/values.md has the format. */
@@ -19,54 +22,90 @@ const BUFFER_BYTES = 4096; // bytes and text of so many bytes are kept out of th
 const ARRAY_BUFFER_BYTES = 1024; // arrays likewise
 const NAME_BYTES = 4096; // the longest name of a class or a type
 const ERROR_BYTES = 65536;
-const DEPTH = 1000;
+const CACHED_KEYS = 4096;
+const CACHED_KEY_CHARACTERS = 64;
+
+/** The encodings of short keys that were written recently. */
+const encodedKeys = new Map<string, Uint8Array>();
+
+/** Says whether an object of the program is a ref or an actor handle. */
+export type Names = (object: object) => Named | undefined;
 
 /**
- * Packs a value. `names` says whether an object of the program is a ref or an actor handle.
+ * Packs a value for readers in any language. If the portable form loses something, the JavaScript form is added. If the value has no portable form, only
+ * TypeScript can read it.
  *
- * It throws a MobulaError with code BAD_VALUE, and the path to the place, for what has no form that every language can read, and for cycles.
+ * It throws a MobulaError with code BAD_VALUE, and the path to the place, for what has neither form. The buffers share the memory of the value.
  */
-export function pack(value: unknown, names: (object: object) => Named | undefined = () => undefined, root = "value"): Packed {
-  const writer = new Writer(names, root);
-  writer.item(value);
-  return { meta: writer.take(), buffers: writer.buffers, refs: writer.refs };
+export function pack(value: unknown, names: Names = () => undefined, root = "value"): Packed {
+  let writer = new Writer(names, root, true);
+  try {
+    writer.item(value);
+  } catch (error) {
+    if (!(error instanceof MobulaError && error.code === "BAD_VALUE")) throw error;
+    writer = new Writer(names, root);
+    writer.notPortable(error.message);
+  }
+  if (!writer.isExact) {
+    const form = writeJavaScript(value, writer.parts, names, root);
+    writer.parts.buffers.push(form, MARKER);
+  }
+  return writer.packed();
 }
 
+/** Packs a value for Go or Python. It is like `pack`, but it writes the portable form only, and throws if the value has none. */
+export function packPortable(value: unknown, names: Names = () => undefined, root = "value"): Packed {
+  const writer = new Writer(names, root);
+  writer.item(value);
+  return writer.packed();
+}
+
+/** Writes the portable form. */
 class Writer {
-  readonly buffers: Uint8Array[] = [];
-  readonly refs: Uint8Array[] = [];
-  readonly #names: (object: object) => Named | undefined;
-  readonly #path: (string | number)[];
-  readonly #open = new Set<object>(); // the lists and maps that the place lies in
-  #data = Buffer.allocUnsafe(256);
-  #at = 0;
+  readonly parts = new Parts();
+  /** Whether TypeScript would read from this form exactly what was written so far. */
+  isExact: boolean;
+  readonly #out = new Output();
+  readonly #names: Names;
+  readonly #path: Path;
+  #open: object[] = []; // the lists and maps that the place lies in
+  #seen: Set<object> | undefined;
   #inKey = false;
 
-  constructor(names: (object: object) => Named | undefined, root: string) {
+  /** Without `checksExactness`, `isExact` is always false. */
+  constructor(names: Names, root: string, checksExactness = false) {
     this.#names = names;
     this.#path = [root];
+    this.isExact = checksExactness;
   }
 
-  take(): Uint8Array {
-    return this.#data.subarray(0, this.#at);
+  packed(): Packed {
+    return { meta: this.#out.take(), buffers: this.parts.buffers, refs: this.parts.refs };
+  }
+
+  /** Writes why a value has no portable form. */
+  notPortable(reason: string): void {
+    this.#extension(NOT_PORTABLE, Buffer.from(reason));
   }
 
   item(value: unknown): void {
     switch (typeof value) {
       case "undefined":
-        return this.#byte(0xc0);
+        this.isExact = false;
+        return this.#out.byte(0xc0);
       case "boolean":
-        return this.#byte(value ? 0xc3 : 0xc2);
+        return this.#out.byte(value ? 0xc3 : 0xc2);
       case "number":
         // A whole number is an integer as far as numbers count exactly, and −0 is none.
         if (Number.isSafeInteger(value) && !Object.is(value, -0)) return this.#integer(value);
         return this.#float(value, 64);
       case "bigint":
+        this.isExact = false;
         return this.#bigint(value);
       case "string":
         return this.#text(value);
       case "object":
-        return value === null ? this.#byte(0xc0) : this.#object(value);
+        return value === null ? this.#out.byte(0xc0) : this.#object(value);
       default:
         throw this.#refuse(`a ${typeof value}`, "send plain data");
     }
@@ -74,29 +113,43 @@ class Writer {
 
   #object(value: object): void {
     const named = this.#names(value);
-    if (named) return this.#named(named);
+    if (this.isExact) this.isExact = this.#isFirst(value) && (named !== undefined || this.#keepsType(value));
+    if (named) return this.#named(value, named);
     if (Array.isArray(value)) return this.#within(value, () => this.#list(value));
     if (value instanceof Map) return this.#within(value, () => this.#map([...value], true));
     const prototype: unknown = Object.getPrototypeOf(value);
     if (prototype === Object.prototype || prototype === null) {
-      return this.#within(value, () =>
-        this.#map(
-          Object.entries(value).filter(([, v]) => v !== undefined),
-          false,
-        ),
-      );
+      const all = Object.entries(value);
+      const defined = all.filter(([, v]) => v !== undefined);
+      if (defined.length < all.length) this.isExact = false;
+      return this.#within(value, () => this.#map(defined, false));
     }
     if (this.#scalar(value)) return;
     const name = value.constructor?.name || "object without a class";
     throw this.#refuse(`a ${name}`, "send a plain object, an array or a Map with what it holds");
   }
 
+  /** Reports whether an object occurs in the value for the first time. */
+  #isFirst(value: object): boolean {
+    this.#seen ??= new Set();
+    return this.#seen.size < this.#seen.add(value).size;
+  }
+
+  /** Reports whether an object is read from this form with its class, and with all of its properties. */
+  #keepsType(value: object): boolean {
+    if (Array.isArray(value)) return Object.values(value).length === value.length; // a hole is found as undefined
+    if (ArrayBuffer.isView(value)) return !Buffer.isBuffer(value) && this.#isFirst(value.buffer);
+    if (value instanceof Date) return value instanceof Time;
+    if (value instanceof Tensor) return value.shape.length !== 1;
+    return !(value instanceof Map || value instanceof Error || value instanceof ArrayBuffer || value instanceof SharedArrayBuffer);
+  }
+
   /** Writes what is one value though JavaScript has it as an object; false if it is none. */
   #scalar(value: object): boolean {
-    if (value instanceof Uint8Array) this.#bytes(value);
-    else if (value instanceof ArrayBuffer || value instanceof SharedArrayBuffer) this.#bytes(new Uint8Array(value));
+    if (value instanceof Uint8Array) this.#bytes(value, value);
+    else if (value instanceof ArrayBuffer || value instanceof SharedArrayBuffer) this.#bytes(value, new Uint8Array(value));
     else if (ArrayBuffer.isView(value)) return this.#typedArray(value);
-    else if (value instanceof Tensor) this.#array(value.dtype, value.shape, value.data);
+    else if (value instanceof Tensor) this.#array(value, value.dtype, value.shape, value.data);
     else if (value instanceof Date) this.#time(value);
     else if (value instanceof Float) this.#float(value.value, value.bits);
     else if (value instanceof Duration) this.#duration(value.nanoseconds);
@@ -108,16 +161,16 @@ class Writer {
   }
 
   #refuse(what: string, hint: string): MobulaError {
-    return new MobulaError("BAD_VALUE", `${describe(this.#path)} is ${what}, which cannot be sent: ${hint}`, { execution: "not executed" });
+    return refusal(this.#path, what, hint);
   }
 
   /** Writes something that holds values, unless it holds itself. */
   #within(value: object, write: () => void): void {
-    if (this.#open.has(value)) throw this.#refuse("a value that lies inside itself", "break the cycle");
-    if (this.#open.size >= DEPTH) throw this.#refuse(`nested deeper than ${DEPTH} levels`, "flatten it");
-    this.#open.add(value);
+    if (this.#open.includes(value)) throw this.#refuse("a value that lies inside itself", "break the cycle");
+    if (this.#open.length >= DEPTH) throw this.#refuse(`nested deeper than ${DEPTH} levels`, "flatten it");
+    this.#open.push(value);
     write();
-    this.#open.delete(value);
+    this.#open.pop();
   }
 
   #list(values: readonly unknown[]): void {
@@ -137,10 +190,11 @@ class Writer {
     for (let i = 0; i < sorted.length; i++) {
       const [encoded, key, value] = sorted[i] as [Uint8Array, unknown, unknown];
       const before = sorted[i - 1];
+      if (key !== entries[i]?.[0]) this.isExact = false;
       if (anyKeys && before && Buffer.compare(before[0], encoded) === 0) {
         throw this.#refuse("a Map with two keys that are the same elsewhere", `look at the key ${String(key)}`);
       }
-      this.#raw(encoded);
+      this.#out.raw(encoded);
       this.#path.push(typeof key === "string" ? key : `<${String(key)}>`);
       this.item(value);
       this.#path.pop();
@@ -149,14 +203,21 @@ class Writer {
 
   /** Encodes a key: without buffers, whatever its length, and without refs. */
   #key(key: unknown): Uint8Array {
+    const isShort = typeof key === "string" && key.length <= CACHED_KEY_CHARACTERS;
+    const cached = isShort && encodedKeys.get(key);
+    if (cached) return cached;
     const writer = new Writer(() => undefined, `a key of ${describe(this.#path)}`);
     writer.#inKey = true;
+    writer.#open = this.#open; // a key may contain its own Map
     writer.item(key);
-    return writer.take();
+    const encoded = writer.#out.take();
+    if (encodedKeys.size >= CACHED_KEYS) encodedKeys.clear();
+    if (isShort) encodedKeys.set(key, new Uint8Array(encoded));
+    return encoded;
   }
 
-  #named({ id, className }: Named): void {
-    const number = this.refs.push(id) - 1;
+  #named(source: object, { id, className }: Named): void {
+    const number = this.parts.addRef(source, id);
     if (className === undefined) return this.#extension(5, u32(number));
     const name = Buffer.from(className);
     if (name.length > NAME_BYTES) throw this.#refuse("an actor with a very long class name", "shorten it");
@@ -165,12 +226,12 @@ class Writer {
 
   #integer(n: number): void {
     if (n >= 0) {
-      if (n < 0x80) this.#byte(n);
+      if (n < 0x80) this.#out.byte(n);
       else if (n < 0x100) this.#sized(0xcc, n, 1);
       else if (n < 0x10000) this.#sized(0xcd, n, 2);
       else if (n < 0x100000000) this.#sized(0xce, n, 4);
       else this.#bigint(BigInt(n));
-    } else if (n >= -0x20) this.#byte(n & 0xff);
+    } else if (n >= -0x20) this.#out.byte(n & 0xff);
     else if (n >= -0x80) this.#sized(0xd0, n & 0xff, 1);
     else if (n >= -0x8000) this.#sized(0xd1, n & 0xffff, 2);
     else if (n >= -0x80000000) this.#sized(0xd2, n >>> 0, 4);
@@ -180,53 +241,53 @@ class Writer {
   #bigint(n: bigint): void {
     if (n >= -0x80000000n && n < 0x100000000n) return this.#integer(Number(n));
     if (BigInt.asUintN(64, n) === n || BigInt.asIntN(64, n) === n) {
-      const at = this.#grow(9);
-      this.#data[at] = n < 0n ? 0xd3 : 0xcf;
-      this.#data.writeBigUInt64BE(BigInt.asUintN(64, n), at + 1);
+      const at = this.#out.grow(9);
+      this.#out.data[at] = n < 0n ? 0xd3 : 0xcf;
+      this.#out.data.writeBigUInt64BE(BigInt.asUintN(64, n), at + 1);
       return;
     }
     this.#extension(7, twosComplement(n));
   }
 
   #float(value: number, bits: 32 | 64): void {
-    const at = this.#grow(1 + bits / 8);
-    this.#data[at] = bits === 64 ? 0xcb : 0xca;
-    if (bits === 64) this.#data.writeDoubleBE(value, at + 1);
-    else this.#data.writeFloatBE(value, at + 1);
+    const at = this.#out.grow(1 + bits / 8);
+    this.#out.data[at] = bits === 64 ? 0xcb : 0xca;
+    if (bits === 64) this.#out.data.writeDoubleBE(value, at + 1);
+    else this.#out.data.writeFloatBE(value, at + 1);
   }
 
   #text(value: string): void {
     if (!value.isWellFormed()) throw this.#refuse("text with half a character (a lone surrogate)", "send its bytes, or call toWellFormed()");
     const length = Buffer.byteLength(value);
-    if (length >= BUFFER_BYTES && !this.#inKey) return this.#extension(2, u32(this.buffers.push(Buffer.from(value)) - 1));
-    if (length < 0x20) this.#byte(0xa0 | length);
+    if (length >= BUFFER_BYTES && !this.#inKey) return this.#extension(2, u32(this.parts.addBuffer(value, Buffer.from(value))));
+    if (length < 0x20) this.#out.byte(0xa0 | length);
     else this.#head(length, 0, 0, 0xd9, 0xda);
-    const at = this.#grow(length);
-    this.#data.write(value, at, "utf8");
+    const at = this.#out.grow(length);
+    this.#out.data.write(value, at, "utf8");
   }
 
-  #bytes(value: Uint8Array): void {
-    if (value.length >= BUFFER_BYTES && !this.#inKey) return this.#extension(1, u32(this.buffers.push(value) - 1));
+  #bytes(source: object, value: Uint8Array): void {
+    if (value.length >= BUFFER_BYTES && !this.#inKey) return this.#extension(1, u32(this.parts.addBuffer(source, value)));
     this.#head(value.length, 0, 0, 0xc4, 0xc5);
-    this.#raw(value);
+    this.#out.raw(value);
   }
 
   #typedArray(value: ArrayBufferView): boolean {
     for (const [dtype, type] of Object.entries(TYPED_ARRAYS)) {
       if (value instanceof type) {
-        this.#array(dtype as ElementType, [value.length], new Uint8Array(value.buffer, value.byteOffset, value.byteLength));
+        this.#array(value, dtype as ElementType, [value.length], new Uint8Array(value.buffer, value.byteOffset, value.byteLength));
         return true;
       }
     }
     return false;
   }
 
-  #array(dtype: ElementType, shape: readonly number[], data: Uint8Array): void {
+  #array(source: object, dtype: ElementType, shape: readonly number[], data: Uint8Array): void {
     if (shape.length > 32) throw this.#refuse(`an array of ${shape.length} dimensions`, "32 are the most");
     const number = ELEMENTS.findIndex(([name]) => name === dtype) + 1;
     const head = Buffer.from([number, shape.length, ...shape.flatMap(uvarint)]);
     if (data.byteLength < ARRAY_BUFFER_BYTES || this.#inKey) this.#extension(4, Buffer.concat([head, data]));
-    else this.#extension(3, Buffer.concat([head, u32(this.buffers.push(data) - 1)]));
+    else this.#extension(3, Buffer.concat([head, u32(this.parts.addBuffer(source, data))]));
   }
 
   #time(value: Date): void {
@@ -275,68 +336,39 @@ class Writer {
     this.#extension(10, text);
   }
 
-  #protobuf({ typeName, data }: ProtobufMessage): void {
+  #protobuf(message: ProtobufMessage): void {
+    const { typeName, data } = message;
     if (Buffer.byteLength(typeName) > NAME_BYTES) throw this.#refuse("a message with a very long type name", "shorten it");
     const inner = new Writer(() => undefined, "");
     inner.#inKey = true; // its buffers are this writer's
-    inner.#byte(0x92);
+    inner.#out.byte(0x92);
     inner.#text(typeName);
-    if (data.length < BUFFER_BYTES || this.#inKey) inner.#bytes(data);
-    else inner.#extension(1, u32(this.buffers.push(data) - 1));
-    this.#extension(11, inner.take());
+    if (data.length < BUFFER_BYTES || this.#inKey) inner.#bytes(message, data);
+    else inner.#extension(1, u32(this.parts.addBuffer(message, data)));
+    this.#extension(11, inner.#out.take());
   }
 
   #extension(code: number, payload: Uint8Array): void {
     const fixed = [1, 2, 4, 8, 16].indexOf(payload.length);
-    if (fixed >= 0) this.#byte(0xd4 + fixed);
+    if (fixed >= 0) this.#out.byte(0xd4 + fixed);
     else this.#head(payload.length, 0, 0, 0xc7, 0xc8);
-    this.#byte(code & 0xff);
-    this.#raw(payload);
+    this.#out.byte(code & 0xff);
+    this.#out.raw(payload);
   }
 
   /** Writes the shortest head for a length: in one byte with `small` if under `limit`, else after `head8` if there is one, or `head16` and the next. */
   #head(length: number, small: number, limit: number, head8: number, head16: number): void {
-    if (length < limit) this.#byte(small | length);
+    if (length < limit) this.#out.byte(small | length);
     else if (head8 && length < 0x100) this.#sized(head8, length, 1);
     else if (length < 0x10000) this.#sized(head16, length, 2);
     else this.#sized(head16 + 1, length, 4);
   }
 
   #sized(head: number, n: number, size: 1 | 2 | 4): void {
-    const at = this.#grow(1 + size);
-    this.#data[at] = head;
-    this.#data.writeUIntBE(n, at + 1, size);
+    const at = this.#out.grow(1 + size);
+    this.#out.data[at] = head;
+    this.#out.data.writeUIntBE(n, at + 1, size);
   }
-
-  #byte(byte: number): void {
-    const at = this.#grow(1);
-    this.#data[at] = byte;
-  }
-
-  #raw(bytes: Uint8Array): void {
-    const at = this.#grow(bytes.length);
-    this.#data.set(bytes, at);
-  }
-
-  /** Makes room for so many bytes and returns where they begin. */
-  #grow(size: number): number {
-    const at = this.#at;
-    this.#at += size;
-    if (this.#at > this.#data.length) {
-      const larger = Buffer.allocUnsafe(Math.max(this.#at, 2 * this.#data.length));
-      this.#data.copy(larger, 0, 0, at);
-      this.#data = larger;
-    }
-    return at;
-  }
-}
-
-/** Puts a path into words: value.users[3].name. */
-function describe([root, ...rest]: readonly (string | number)[]): string {
-  const step = (s: string | number) =>
-    typeof s === "number" ? `[${s}]` : /^[\p{L}_$][\p{L}\p{N}_$]*$/u.test(s) ? `.${s}` : `[${JSON.stringify(s)}]`;
-  const steps = rest.length > 20 ? [...rest.slice(0, 10).map(step), "…", ...rest.slice(-10).map(step)] : rest.map(step);
-  return `${root}${steps.join("")}`;
 }
 
 function u32(n: number): Uint8Array {
@@ -363,6 +395,6 @@ function twosComplement(n: bigint): Uint8Array {
     .padStart(2 * length, "0");
   const bytes = Buffer.from(hex, "hex").reverse();
   const [last, before] = [bytes[length - 1], bytes[length - 2]];
-  const spare = before !== undefined && ((last === 0 && before < 0x80) || (last === 0xff && before >= 0x80));
-  return spare ? bytes.subarray(0, length - 1) : bytes;
+  const redundant = before !== undefined && ((last === 0 && before < 0x80) || (last === 0xff && before >= 0x80));
+  return redundant ? bytes.subarray(0, length - 1) : bytes;
 }

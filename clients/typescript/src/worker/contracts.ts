@@ -4,20 +4,23 @@ import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 
 import { CONNECT } from "../connect.js";
+import { Declared } from "../declared.js";
 import { MobulaError } from "../errors.js";
 import type { Template } from "../gen/mobula/v1/task_pb.js";
+import type { Schema } from "../gen-schema/schema.js";
 import { schemaFile } from "../modules.js";
 import type { Session } from "../session.js";
 import type { Finder } from "./find.js";
 
 const SCHEMA_BYTES = 1000 << 10; // with the contract: they go in one frame
 
-/** Compares the contracts of templates, each once. */
+/** Compares the contracts of templates, each once, and converts arguments to the types in the schema. */
 export class Contracts {
   readonly #session: Session;
   readonly #finder: Finder;
   readonly #resolve = createRequire(`${process.cwd()}/`).resolve;
   readonly #compared = new WeakMap<Template, Promise<void>>();
+  readonly #converters = new WeakMap<Template, (args: unknown[]) => void>();
   readonly #schemas = new Map<string, string>(); // as they were when their modules were first called: a later build is not what runs here
 
   constructor(session: Session, finder: Finder) {
@@ -33,6 +36,16 @@ export class Contracts {
       this.#compared.set(template, outcome);
     }
     return outcome;
+  }
+
+  /** Converts the arguments of a call, in place, to the types that its function declares. Without a schema it does nothing. */
+  convert(template: Template, args: unknown[]): void {
+    let converter = this.#converters.get(template);
+    if (!converter) {
+      converter = converterOf(this.schemaOf(template.name), template.name.slice(template.name.lastIndexOf("#") + 1));
+      this.#converters.set(template, converter);
+    }
+    converter(args);
   }
 
   /** Returns the schema of the module of a function or a class; empty if it has none. */
@@ -71,6 +84,23 @@ export class Contracts {
       return ""; // it has none, or is missing itself, which the call will tell
     }
   }
+}
+
+function converterOf(text: string, id: string): (args: unknown[]) => void {
+  const { functions = [], actors = [], definitions, marksNull = false } = JSON.parse(text || "{}") as Partial<Schema>;
+  const callables = [...functions, ...actors.flatMap((actor) => [...actor.constructors, ...(actor.methods ?? [])])];
+  const parameters = callables.find((callable) => callable.id === id)?.parameters ?? [];
+  const declared = new Declared(definitions, marksNull);
+  const fits = parameters.map((parameter) => (parameter.variadic ? declared.fit(parameter.type) : declared.fitOf(parameter)));
+  if (!fits.some(Boolean)) return () => {};
+  const last = parameters.at(-1)?.variadic ? fits.length - 1 : fits.length;
+  return (args) => {
+    const seen = new Set<object>();
+    for (const [i, arg] of args.entries()) {
+      const fit = fits[Math.min(i, last)];
+      if (fit) args[i] = fit(arg, seen);
+    }
+  };
 }
 
 function moduleOf(name: string): string {

@@ -1,12 +1,17 @@
+import { pathToFileURL } from "node:url";
+
 import { create, toBinary } from "@bufbuild/protobuf";
 
 import { MobulaError, RemoteError, TaskError } from "../errors.js";
 import { ErrorKind, type ErrorLink, ErrorLinkSchema, ErrorValueSchema, Execution, ValueFormat, ValueSchema } from "../gen/mobula/v1/value_pb.js";
+import { PACKAGE_DIRECTORY } from "../package-files.js";
+import { packErrorFields } from "../values/error-fields.js";
 import type { Execute } from "./messages.js";
 
 const TEXT_CHARACTERS = 16 << 10; // of a text or a stack: at most 64 KiB
 const LINKS = 32;
-const HERE = new URL(".", import.meta.url).href;
+const HERE = `${PACKAGE_DIRECTORY}/worker/`;
+const HERE_AS_URL = pathToFileURL(HERE).href;
 
 /** Encodes what a task has thrown. `ran` says whether code of the user had begun. */
 export function encodeFailure(thrown: unknown, name: string, { taskId, attempt }: Execute, ran: boolean): Uint8Array {
@@ -29,7 +34,7 @@ export function encodeFailure(thrown: unknown, name: string, { taskId, attempt }
 /** Returns the stack of an error down to where this package called the function. */
 function stackOf({ stack }: Error): string {
   const lines = typeof stack === "string" ? stack.split("\n") : [];
-  const own = lines.findIndex((line) => line.includes(HERE));
+  const own = lines.findIndex((line) => line.includes(HERE_AS_URL) || line.includes(HERE));
   return (own > 0 ? lines.slice(0, own) : lines).join("\n");
 }
 
@@ -56,6 +61,8 @@ function links(thrown: unknown): ErrorLink[] {
     seen.add(one);
     const causes = one instanceof AggregateError ? one.errors : one instanceof Error && one.cause !== undefined ? [one.cause] : [];
     const link = create(ErrorLinkSchema, { message: clip(one instanceof Error ? one.message : describe(one)), typeName: typeName(one) });
+    const fields = packErrorFields(one);
+    if (fields) link.payload = create(ValueSchema, { format: ValueFormat.MSGPACK, meta: fields.meta, buffers: [...fields.buffers] });
     chain.push(link);
     for (const cause of causes) link.causes += add(cause);
     return 1;

@@ -1,42 +1,49 @@
-import { pathToFileURL } from "node:url";
+import { resolve } from "node:path";
+import { fileURLToPath, pathToFileURL } from "node:url";
 
 import type { AnyFunction } from "../calls.js";
 import { MobulaError } from "../errors.js";
 import { lookUp, names } from "../modules.js";
+import { awaitLoad, runWithin } from "../task.js";
+import { mayWaitFor } from "./imports.js";
+import { type Exports, ModuleLoad } from "./module-load.js";
 import { nearestFirst } from "./nearest.js";
+import { importWithVite, needsVite } from "./vitest.js";
 
 /** Imports a module as one does in the directory in which the worker was started. */
 export type Import = (specifier: string) => Promise<object>;
 
-/** What a module that asks for a session while it is loaded waits for: nothing, since it is the program of a driver, of which a worker needs the functions. */
-const asked = new Set<() => void>();
-let loading = 0;
-
-/** Stops a module that is being loaded where it would open a session; undefined outside of that. */
-export function halted(): Promise<never> | undefined {
-  if (loading === 0) return undefined;
-  for (const tell of asked) tell();
-  return new Promise<never>(() => {});
-}
+/** How long an import may take before the worker checks whether it waits for another module, which is paused at `await init()`. */
+const IMPORT_MS = 2000;
 
 /** Finds functions and classes by their names. */
 export class Finder {
   readonly #import: Import;
-  readonly #modules = new Map<string, Promise<Readonly<Record<string, unknown>>>>();
+  readonly #program: string;
+  readonly #loads: Map<string, ModuleLoad>;
+  readonly #found = new Map<string, AnyFunction>();
   readonly #directory = process.cwd();
 
-  constructor(load: Import) {
+  /** `program` is the driver's file. `loads` has the modules whose evaluation has already begun, by file. */
+  constructor(load: Import, program: string, loads: Map<string, ModuleLoad>) {
     this.#import = load;
+    this.#program = program;
+    this.#loads = loads;
   }
 
   /** Returns the function or class with a full name, "./tools.js#square". */
   async find(fullName: string): Promise<AnyFunction> {
+    const known = this.#found.get(fullName);
+    if (known) return known;
     const at = fullName.lastIndexOf("#");
     if (at < 0) throw missing(`${fullName} names no function of TypeScript: that is "module#name"`);
     const [module, name] = [fullName.slice(0, at), fullName.slice(at + 1)];
     const found = await this.lookUp(module, name);
-    if (typeof found === "function") return found as AnyFunction;
-    const exported = await this.#load(module);
+    if (typeof found === "function") {
+      this.#found.set(fullName, found as AnyFunction);
+      return found as AnyFunction;
+    }
+    const exported = this.#load(module).exports;
     const own = names(this.#directory)
       .filter((one) => one.startsWith(`${module}#`))
       .map((one) => one.slice(at + 1));
@@ -45,47 +52,51 @@ export class Finder {
     const what = found === undefined ? `neither exports nor registers ${name} when it is imported` : `exports ${name}, which is no function`;
     throw missing(
       `${module} ${what}; ${has}`,
-      "export the function, or call remote() for it at the top level of the module and not within a function",
+      "export the function, or call remote() for it at the top level of the module, before the module first waits for a result",
     );
   }
 
   /** Returns what a module registers or exports under a name. */
   async lookUp(module: string, name: string): Promise<unknown> {
-    const exported = await this.#load(module);
-    const file = new URL(module, pathToFileURL(`${this.#directory}/`)).pathname;
-    return lookUp(decodeURIComponent(file), name) ?? exported[name] ?? (exported.default as typeof exported | undefined)?.[name];
-  }
-
-  #load(module: string): Promise<Readonly<Record<string, unknown>>> {
-    let loaded = this.#modules.get(module);
-    if (!loaded) {
-      loaded = this.#begin(module);
-      this.#modules.set(module, loaded);
-      loaded.catch(() => this.#modules.delete(module));
-    }
-    return loaded;
-  }
-
-  async #begin(module: string): Promise<Readonly<Record<string, unknown>>> {
-    const specifier = module.startsWith("/") ? pathToFileURL(module).href : module;
-    let tell = () => {};
-    const halts = new Promise<object>((resolve) => {
-      tell = () => resolve({});
-    });
-    asked.add(tell);
-    loading++;
+    const [file, load] = [this.#fileOf(module), this.#load(module)];
+    const found = () => lookUp(file, name) ?? load.exports[name] ?? (load.exports.default as Exports | undefined)?.[name];
+    const timer = setTimeout(() => this.#resumeOthers(file), IMPORT_MS);
     try {
-      return (await Promise.race([this.#import(specifier), halts])) as Record<string, unknown>;
+      await awaitLoad(load, () => load.runUntil(() => found() !== undefined));
+      return found();
     } catch (error) {
-      const code = (error as { code?: unknown }).code;
+      this.#loads.delete(file); // the file may exist at the next call
+      const code = (error as { code?: unknown } | undefined)?.code;
       if (code !== "ERR_MODULE_NOT_FOUND" && code !== "ERR_UNSUPPORTED_DIR_IMPORT") throw error;
       throw missing(
         `${module} cannot be imported in ${this.#directory}: ${(error as Error).message.replace(/ imported from \S*\[eval\d*\]/, "")}`,
         "name the compiled file as the driver's working directory sees it, and install what it imports",
       );
     } finally {
-      asked.delete(tell);
-      loading--;
+      clearTimeout(timer);
+    }
+  }
+
+  #fileOf(module: string): string {
+    return module.startsWith("file:") ? fileURLToPath(module) : resolve(this.#directory, module);
+  }
+
+  /** Returns the evaluation of a module, and begins it if necessary. */
+  #load(module: string): ModuleLoad {
+    const file = this.#fileOf(module);
+    const known = this.#loads.get(file);
+    if (known) return known;
+    const load = new ModuleLoad(file === this.#program);
+    this.#loads.set(file, load);
+    const specifier = /^\.{0,2}\//.test(module) ? pathToFileURL(file).href : module;
+    load.follow(runWithin(load, () => (needsVite(file) ? importWithVite(file, this.#directory, this.#import) : this.#import(specifier))));
+    return load;
+  }
+
+  /** Resumes the paused modules that the module in `file` may import. No module can wait for the driver's own file, since that is evaluated last. */
+  #resumeOthers(file: string): void {
+    for (const [other, load] of this.#loads) {
+      if (other !== file && load.hasCalledInit && !load.isProgram && mayWaitFor(file, other)) load.resume();
     }
   }
 }

@@ -1,12 +1,10 @@
 import type { Import } from "./find.js";
-import { takeOver } from "./takeover.js";
+import { start } from "./start.js";
 
 /**
- * Serves a node of Mobula as a worker, to the end of the process. Nodes start processes that call it; programs have no use for it.
- * `load` imports a module as one does in the working directory.
+ * Runs this process as a worker of a Mobula node, until the process exits. Nodes start processes that call it, and programs have no use for it.
+ * `load` imports a module relative to the working directory. `program` is the file with which a Node.js driver was started.
  */
-export async function serve(load: Import): Promise<void> {
-  const role = await takeOver(); // before the rest is loaded: the node waits for it
-  const { serveNode } = await import("./serve.js");
-  await serveNode(role, load);
+export function serve(load: Import, program = ""): Promise<void> {
+  return start(load, program, new Map());
 }

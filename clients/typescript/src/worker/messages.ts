@@ -1,4 +1,4 @@
-// The messages between a node and its workers that every task costs, like those of wire.ts.
+// Hand-written codecs for the worker's messages that every task needs, like those in wire.ts.
 
 import { FIELD_BYTES, NOTHING, Reader, Writer } from "../fields.js";
 import type { TaskNumber } from "../wire.js";
@@ -10,7 +10,7 @@ export interface Resolved {
   objectId: Uint8Array;
 }
 
-/** What an Execute says: a task for this process. */
+/** A decoded Execute frame: a task for this process. */
 export interface Execute {
   task: TaskNumber;
   lane: number;
@@ -24,6 +24,10 @@ export interface Execute {
   traceparent: string;
   tracestate: string;
   readonly keywords: string[];
+  /** Positions in the node's list of GPUs. */
+  gpus: readonly number[];
+  /** The state that a restarted actor has saved. */
+  checkpoint: Resolved | undefined;
 }
 
 export function decodeExecute(payload: Uint8Array): Execute {
@@ -40,6 +44,8 @@ export function decodeExecute(payload: Uint8Array): Execute {
     traceparent: "",
     tracestate: "",
     keywords: [],
+    gpus: [],
+    checkpoint: undefined,
   };
   for (const message = new Reader(payload); message.next(); ) {
     if (message.field === 1) execute.task = message.encoded;
@@ -53,7 +59,9 @@ export function decodeExecute(payload: Uint8Array): Execute {
     else if (message.field === 10) execute.timeoutNs = message.number;
     else if (message.field === 11) execute.traceparent = message.text;
     else if (message.field === 12) execute.tracestate = message.text;
+    else if (message.field === 14) execute.gpus = new Reader(message.bytes).packed();
     else if (message.field === 15) execute.keywords.push(message.text);
+    else if (message.field === 18) execute.checkpoint = decodeResolved(message.bytes);
   }
   return execute;
 }
@@ -68,19 +76,19 @@ function decodeResolved(payload: Uint8Array): Resolved {
   return resolved;
 }
 
-/** What became of a task. */
-export interface Ended {
+/** The outcome of a task. */
+export interface TaskOutcome {
   /** Its encoded results, or the error. */
   readonly results: readonly Uint8Array[];
   readonly failed: boolean;
   readonly runNs: number;
   readonly exitActor?: boolean;
   readonly exitWorker?: boolean;
-  /** Names of the errors, by which the caller may have the task run again. */
+  /** The names of the errors, which the caller's retry options may match. */
   readonly errorNames?: readonly string[];
 }
 
-export function encodeDone(task: TaskNumber, { results, failed, runNs, exitActor, exitWorker, errorNames = [] }: Ended): Uint8Array {
+export function encodeDone(task: TaskNumber, { results, failed, runNs, exitActor, exitWorker, errorNames = [] }: TaskOutcome): Uint8Array {
   const names = errorNames.map((name) => Buffer.from(name));
   const message = new Writer([...results, ...names].reduce((sum, part) => sum + FIELD_BYTES + part.length, 6 * FIELD_BYTES));
   message.same(1, task);
@@ -101,7 +109,7 @@ export function encodeYield(task: TaskNumber, index: number, value: Uint8Array):
   return message.take();
 }
 
-/** Encodes the Blocked of a task that waits: for objects, if it has asked for them and waits for nothing else. */
+/** Encodes the Blocked frame of a task. It names the objects if the task has requested them and waits for nothing else. */
 export function encodeBlocked(task: TaskNumber, returned: readonly TaskNumber[], asked: Uint8Array | undefined): Uint8Array {
   const message = new Writer(4 * FIELD_BYTES + returned.length * FIELD_BYTES + (asked?.length ?? 0));
   message.same(1, task);
@@ -127,7 +135,7 @@ export function encodeRevoked(lane: number, returned: readonly TaskNumber[]): Ui
   return message.take();
 }
 
-/** Reads the number of a task, which stands first, and the text after it, of a CancelTask. */
+/** Decodes a CancelTask frame: the task's number, and then the reason. */
 export function decodeCancelTask(payload: Uint8Array): { task: TaskNumber; reason: string } {
   const cancel = { task: NOTHING, reason: "" };
   for (const message = new Reader(payload); message.next(); ) {

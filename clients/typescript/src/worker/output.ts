@@ -1,10 +1,10 @@
 import { running } from "../task.js";
 
-/** Begins a line that says who writes what follows on the stream. Nodes and drivers know it. */
+/** The prefix of a line that names the source of the following output. Nodes and drivers recognize it. */
 const MARK = "\x1e\x1emobula-source ";
 const NAME_CHARACTERS = 200;
 
-/** Has the driver told which function or actor prints a line. `actor` names the one that lives in this process. */
+/** Tells the driver which function or actor prints each line. `actor` returns the name of the actor in this process. */
 export function nameOutput(actor: () => string): void {
   for (const stream of [process.stdout, process.stderr]) {
     const write = stream.write.bind(stream) as (chunk: string | Uint8Array, ...rest: unknown[]) => boolean;

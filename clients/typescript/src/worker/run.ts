@@ -1,35 +1,42 @@
 import { type AnyFunction, found } from "../calls.js";
 import { CONNECT } from "../connect.js";
+import { fitDescribed } from "../declared.js";
 import type { Entry } from "../entry.js";
 import { MobulaError } from "../errors.js";
 import { FrameKind } from "../gen/mobula/v1/session_pb.js";
 import { TemplateKind } from "../gen/mobula/v1/task_pb.js";
+import { invalid } from "../options.js";
 import { packFor } from "../refs.js";
 import { runWithin } from "../task.js";
 import { traced } from "../tracing.js";
 import { unpack } from "../values/read.js";
+import { Checkpointer } from "./checkpoint.js";
 import { encodeFailure, errorNames } from "./failure.js";
-import { type Ended, encodeDone } from "./messages.js";
+import { assignGpus } from "./gpus.js";
+import { encodeDone, type TaskOutcome } from "./messages.js";
 import type { Call, Worker } from "./worker.js";
 
-/** Runs one task and gives its outcome to the node. Whatever user code throws is the task's outcome. */
+/** Runs one task and sends its outcome to the node. If user code throws, the error is the task's outcome. */
 export async function perform(worker: Worker, call: Call): Promise<void> {
   const { session } = worker;
   const { execute, template } = call;
   const uses: Entry[] = [];
   const started = performance.now();
-  let outcome: Pick<Ended, "results" | "failed" | "errorNames">;
+  let outcome: Pick<TaskOutcome, "results" | "failed" | "errorNames">;
+  if (execute.gpus.length > 0 && worker.gpuIds.length === 0) worker.gpuIds = assignGpus(execute.gpus); // before the task's module is loaded
+  call.gpuIds = worker.gpuIds;
   try {
     call.check();
     const code = await codeOf(worker, call);
     const args = await argumentsOf(worker, call);
+    worker.contracts.convert(template, args);
     call.began = true;
     const attributes = { "mobula.task.id": Buffer.from(execute.taskId).toString("hex"), "mobula.attempt": execute.attempt };
     const results = await traced(template.name, execute, attributes, (trace) => {
       call.trace = trace;
       return runWithin(call, async () => resultsOf(worker, call, await code(...(args as never[]))));
     });
-    call.check(); // for its caller it was cancelled, even if it went on to its end
+    call.check(); // a cancelled task fails even if it ran to completion
     const encoded: Uint8Array[] = [];
     for (const [i, result] of results.entries()) {
       const { packed, uses: inside } = packFor(session, result, results.length === 1 ? "the result" : `result ${i}`);
@@ -42,18 +49,26 @@ export async function perform(worker: Worker, call: Call): Promise<void> {
     outcome = { results: [encodeFailure(error, template.name, execute, call.began)], failed: true, errorNames: errorNames(error) };
   }
   call.ended = true;
-  session.pass(FrameKind.DONE, encodeDone(call.number, { ...outcome, runNs: (performance.now() - started) * 1e6 }), uses);
+  if (worker.checkpointer && call.began && template.kind === TemplateKind.METHOD) await worker.checkpointer.save();
+  const exitActor = worker.exitingCall === call;
+  if (exitActor) await worker.untilLastCall();
+  // CUDA keeps the devices that it saw first, and their memory, so the next task needs a new process.
+  const exitWorker = execute.gpus.length > 0 && template.kind === TemplateKind.FUNCTION;
+  worker.leaving ||= exitWorker;
+  const done = encodeDone(call.number, { ...outcome, exitActor, exitWorker, runNs: (performance.now() - started) * 1e6 });
+  session.enqueue(FrameKind.DONE, done, uses);
   for (const entry of uses) session.release(entry);
+  if (exitWorker) session.whenWritten(() => worker.end());
 }
 
-/** Returns the results of a task, as many as its caller wants. Items of a stream are given to the node meanwhile. */
-async function resultsOf({ yielding }: Worker, call: Call, value: unknown): Promise<readonly unknown[]> {
+/** Returns as many results of a task as its caller wants. If the result is a stream, it sends the items to the node first. */
+async function resultsOf({ streamCredit }: Worker, call: Call, value: unknown): Promise<readonly unknown[]> {
   const { name, options, numReturns } = call.template;
   const items = value as Partial<AsyncIterable<unknown> & Iterable<unknown> & Iterator<unknown>> | null | undefined;
   const isIterable = typeof items === "object" && (items?.[Symbol.asyncIterator] ?? items?.[Symbol.iterator]) !== undefined;
   if (options?.streaming) {
-    if (isIterable) return [await yielding.run(call, items as Iterable<unknown>, options.generatorBackpressure)];
-    throw new TypeError(`${name} was called as one that yields, and has returned ${value === null ? "null" : `a ${typeof value}`}`);
+    if (isIterable) return [await streamCredit.run(call, items as Iterable<unknown>, options.generatorBackpressure)];
+    throw new TypeError(`${name} was called as a generator, but returned ${value === null ? "null" : `a ${typeof value}`}`);
   }
   if (isIterable && typeof items?.next === "function") {
     throw new TypeError(`${name} yields: call it as a stream, with .stream() in TypeScript or num_returns="streaming" in Python`);
@@ -61,11 +76,11 @@ async function resultsOf({ yielding }: Worker, call: Call, value: unknown): Prom
   const count = options?.numReturns ?? Math.max(1, numReturns);
   if (count === 1) return [value];
   if (Array.isArray(value) && value.length === count) return value;
-  throw new TypeError(`${name} was called for ${count} results, and has returned ${Array.isArray(value) ? `a list of ${value.length}` : "no list"}`);
+  throw new TypeError(`${name} was called for ${count} results, but returned ${Array.isArray(value) ? `a list of ${value.length}` : "no list"}`);
 }
 
-/** Returns what a task calls. */
-async function codeOf(worker: Worker, { template }: Call): Promise<AnyFunction> {
+/** Returns the function that a task calls. */
+async function codeOf(worker: Worker, { template, execute }: Call): Promise<AnyFunction> {
   if (template.contract) {
     await worker.contracts.kept(template);
     if (template.name.endsWith(CONNECT)) return () => null;
@@ -74,6 +89,10 @@ async function codeOf(worker: Worker, { template }: Call): Promise<AnyFunction> 
     const name = template.name.slice(template.class ? template.class.length + 1 : template.name.lastIndexOf(".") + 1);
     const actor = worker.actor as Record<string, unknown> | undefined;
     if (!actor) throw new MobulaError("INTERNAL", `the actor of ${template.name} is not in this process`);
+    const group = template.options?.concurrencyGroup;
+    if (group && !worker.concurrencyGroups.includes(group)) {
+      throw invalid(`${template.name} was called in the concurrency group ${group}; the actor has ${worker.concurrencyGroups.join(", ") || "none"}`);
+    }
     const method = name === "constructor" ? undefined : actor[name];
     if (typeof method === "function") return method.bind(actor) as AnyFunction;
     const what = `${template.class || actor.constructor.name} has no method ${name}`;
@@ -83,8 +102,11 @@ async function codeOf(worker: Worker, { template }: Call): Promise<AnyFunction> 
   if (template.kind === TemplateKind.FUNCTION) return code;
   worker.contracts.schemaOf(template.name); // for stubs that find the actor later
   worker.actorClass = template.class || template.name;
-  return (...args) => {
-    worker.actor = new (code as unknown as new (...args: never[]) => object)(...args);
+  worker.concurrencyGroups = Object.keys(template.options?.concurrencyGroups ?? {});
+  return async (...args) => {
+    const actor = new (code as unknown as new (...args: never[]) => object)(...args);
+    worker.checkpointer = await Checkpointer.open(worker.session, actor, execute, template.options?.maxRestarts ?? 0);
+    worker.actor = actor;
     return null;
   };
 }
@@ -101,20 +123,22 @@ async function argumentsOf({ session }: Worker, { execute }: Call): Promise<unkn
   const read = async (encoded: Uint8Array) => unpack(await session.read(encoded), (named) => found(session, named));
   const args = (await read(execute.args)) as unknown[];
   for (const { position, value, objectId } of execute.resolved) {
+    const type = args[position]; // of a ref from a generated stub
+    const declared = (given: unknown) => (typeof type === "string" ? fitDescribed(type, given) : given);
     if (value.length > 0) {
-      args[position] = await read(value);
+      args[position] = declared(await read(value));
       continue;
     }
     const entry = session.refer(objectId); // it did not fit the frame
     try {
       await session.until("value", entry, {});
-      args[position] = await read(entry.value ?? value);
+      args[position] = declared(await read(entry.value ?? value));
     } finally {
       session.release(entry);
     }
   }
   if (execute.keywords.length === 0) return args;
-  // What the caller has given by name is one object, as a function of JavaScript takes it.
+  // Keyword arguments become one object, as is usual in JavaScript.
   const named = args.splice(args.length - execute.keywords.length);
   return [...args, Object.fromEntries(execute.keywords.map((name, i) => [name, named[i]]))];
 }

@@ -1,16 +1,17 @@
 import { setSession } from "../calls.js";
 import { Role as Roles } from "../gen/mobula/v1/session_pb.js";
 import { Language } from "../gen/mobula/v1/task_pb.js";
+import { reportMetrics } from "../metrics-report.js";
 import { BUILD, PROTOCOL_VERSION } from "../node.js";
 import { RESULT_WINDOW, Session } from "../session.js";
-import { openTracing } from "../tracing.js";
-import { Finder, type Import } from "./find.js";
+import { closeTracing, openTracing } from "../tracing.js";
+import type { Finder } from "./find.js";
 import { nameOutput, shortName } from "./output.js";
 import type { Role } from "./takeover.js";
 import { Worker } from "./worker.js";
 
-/** Opens the session of a worker, and runs what its node sends to the end of the process. */
-export async function serveNode(role: Role, load: Import): Promise<void> {
+/** Opens the session of a worker, and runs the tasks that its node sends until the process exits. */
+export async function serveNode(role: Role, finder: Finder): Promise<void> {
   const connection = { socket: role.socket, secret: role.secret, owned: false, ended: async () => {} };
   const hello = {
     protocolVersion: PROTOCOL_VERSION,
@@ -29,12 +30,13 @@ export async function serveNode(role: Role, load: Import): Promise<void> {
   let worker: Worker | undefined;
   const session = await Session.open(connection, hello, {
     work: (kind, payload) => (worker ? worker.take(kind, payload) : early.push([kind, payload])),
-    itemCredit: (bytes) => worker?.yielding.grant(bytes),
-    ended: () => process.exit(0), // a worker ends with its node
+    itemCredit: (bytes) => worker?.streamCredit.grant(bytes),
+    ended: () => closeTracing().finally(() => process.exit(0)), // a worker exits when its node does
   });
   await openTracing({ node: session.welcome.nodeId, job: session.welcome.jobId, worker: role.worker });
+  reportMetrics(session.welcome.address, role.worker);
   setSession(session);
-  worker = new Worker(session, new Finder(load));
+  worker = new Worker(session, finder);
   nameOutput(() => shortName(worker?.actorClass ?? ""));
   process.on("SIGTERM", () => worker?.end());
   for (const frame of early) worker.take(...frame);

@@ -7,29 +7,31 @@ import type { Session } from "../session.js";
 import type { TaskContext } from "../task.js";
 import { closeTracing, type Trace } from "../tracing.js";
 import type { TaskNumber } from "../wire.js";
+import type { Checkpointer } from "./checkpoint.js";
 import { Contracts } from "./contracts.js";
 import type { Finder } from "./find.js";
 import { decodeCancelTask, decodeExecute, type Execute, encodeBlocked, encodeRevoked, encodeUnblocked } from "./messages.js";
 import { perform } from "./run.js";
-import { decodeConsumed, Yielding } from "./yielding.js";
+import { decodeConsumed, StreamCredit } from "./stream-credit.js";
 
-/** A task on its way through this process. */
+/** A task in this process, from its arrival to its outcome. */
 export class Call {
   readonly execute: Execute;
   readonly template: Template;
   readonly lane: Lane;
   began = false;
+  gpuIds: readonly string[] = [];
   trace: Trace;
   ended = false;
-  /** Items of its stream that were read. */
+  /** How many items of its stream have been read. */
   read = 0;
   #abort: AbortController | undefined;
-  #waits = 0; // of the task, at the moment
-  #asked = false; // the node may not have lent its CPU, because what it asked for is there
-  readonly #session: Session;
+  #waits = 0; // the task's current waits
+  #asked = false; // the node may not have released the CPU, because the requested object may be ready
+  readonly #worker: Worker;
 
-  constructor(session: Session, execute: Execute, template: Template, lane: Lane) {
-    this.#session = session;
+  constructor(worker: Worker, execute: Execute, template: Template, lane: Lane) {
+    this.#worker = worker;
     this.execute = execute;
     this.trace = execute;
     this.template = template;
@@ -47,6 +49,7 @@ export class Call {
       id: Buffer.from(taskId).toString("hex"),
       attempt,
       function: this.template.name,
+      gpuIds: this.gpuIds,
       get signal() {
         return call.signal;
       },
@@ -69,66 +72,89 @@ export class Call {
     this.#abort.abort(new MobulaError("CANCELLED", reason || "the task was cancelled", { function: this.template.name }));
   }
 
-  /** Lends the task's CPU for as long as it waits for something, or gets would wait for each other for ever. */
+  exitActor(): boolean {
+    if (this.ended || this.template.kind !== TemplateKind.METHOD) return false;
+    this.#worker.leaving = true;
+    this.#worker.exitingCall ??= this;
+    return true;
+  }
+
+  /** Releases the task's CPU while the task is blocked. Nested gets would otherwise deadlock. */
   waits = (asked: Uint8Array | undefined): (() => void) => {
-    if (this.ended) return () => {}; // it has no CPU to lend
+    if (this.ended) return () => {}; // it has no CPU to release
     this.#waits++;
     if (this.#waits === 1 || this.#asked) {
       this.#asked = this.#waits === 1 && asked !== undefined;
       const returned = this.lane.isActor ? [] : this.lane.takeQueue();
-      this.#session.send(FrameKind.BLOCKED, encodeBlocked(this.number, returned, this.#asked ? asked : undefined));
+      this.#worker.session.send(FrameKind.BLOCKED, encodeBlocked(this.number, returned, this.#asked ? asked : undefined));
     }
     return () => {
-      if (--this.#waits === 0 && !this.ended) this.#session.send(FrameKind.UNBLOCKED, encodeUnblocked(this.number));
+      if (--this.#waits === 0 && !this.ended) this.#worker.session.send(FrameKind.UNBLOCKED, encodeUnblocked(this.number));
     };
   };
 }
 
-/** Tasks that run one after another, or so many at a time. */
+/** A queue of tasks, of which at most `limit` run at a time. */
 class Lane {
   readonly queue: Call[] = [];
   running = 0;
   limit = 1;
   isActor = false;
+  /** The lanes of an actor's concurrency groups, by name. */
+  readonly groups = new Map<string, Lane>();
   readonly #forget: (call: Call) => void;
 
-  /** `forget` is told of calls that leave without having run. */
+  /** `forget` is called for each call that is removed before it has run. */
   constructor(forget: (call: Call) => void) {
     this.#forget = forget;
   }
 
-  /** Takes out what has not begun, for the node to place anew. */
+  /** Removes the calls that have not started, so that the node can schedule them again. */
   takeQueue(): TaskNumber[] {
-    return this.queue.splice(0).map((call) => {
-      call.ended = true;
-      this.#forget(call);
-      return call.number;
-    });
+    return [this, ...this.groups.values()]
+      .flatMap((lane) => lane.queue.splice(0))
+      .map((call) => {
+        call.ended = true;
+        this.#forget(call);
+        return call.number;
+      });
   }
 }
 
-/** Runs what its node sends. */
+/** Runs the tasks that its node sends. */
 export class Worker {
   readonly session: Session;
   readonly finder: Finder;
   readonly contracts: Contracts;
-  readonly yielding: Yielding;
+  readonly streamCredit: StreamCredit;
   /** The actor that lives in this process. */
   actor: object | undefined;
-  /** Its class, by its full name. */
+  /** The names of the actor's concurrency groups. */
+  concurrencyGroups: readonly string[] = [];
+  /** The full name of the actor's class. */
   actorClass = "";
+  /** Is set if the actor saves its state. */
+  checkpointer: Checkpointer | undefined;
+  /** The first call that has asked the actor to exit. Its outcome is the last that the node gets. */
+  exitingCall: Call | undefined;
+  /** CUDA's names for the GPUs of this process. An actor keeps them, and the process exits after a task that has some. */
+  gpuIds: readonly string[] = [];
+  /** Whether the worker starts no more tasks. */
+  leaving = false;
   readonly #templates = new Map<number, Template>();
   readonly #lanes = new Map<number, Lane>();
   readonly #calls = new Map<string, Call>();
+  #running = 0; // in all lanes
+  #wakeLastCall: (() => void) | undefined;
 
   constructor(session: Session, finder: Finder) {
     this.session = session;
     this.finder = finder;
     this.contracts = new Contracts(session, finder);
-    this.yielding = new Yielding(session);
+    this.streamCredit = new StreamCredit(session);
   }
 
-  /** Takes what the node says to workers. */
+  /** Handles a frame that only workers get. */
   take(kind: FrameKind, payload: Uint8Array): void {
     switch (kind) {
       case FrameKind.EXECUTE:
@@ -151,19 +177,24 @@ export class Worker {
         const { task, items } = decodeConsumed(payload);
         const call = this.#calls.get(key(task));
         if (call) call.read = Math.max(call.read, items);
-        return this.yielding.look();
+        return this.streamCredit.wakeAll();
       }
       case FrameKind.EXIT:
         fromBinary(ExitSchema, payload);
         return this.end();
-      case FrameKind.ACTOR_GONE: // the node ends the process
+      case FrameKind.ACTOR_GONE: // the node stops the process
         return;
       default:
         throw new MobulaError("INTERNAL", `a frame of the unknown kind ${kind}`);
     }
   }
 
-  /** Ends the process, after the actor has let go of what it has. */
+  /** Waits until the calling task is the only one that runs. */
+  async untilLastCall(): Promise<void> {
+    if (this.#running > 1) await new Promise<void>((resolve) => (this.#wakeLastCall = resolve));
+  }
+
+  /** Disposes of the actor, if there is one, and then exits the process. */
   end(): void {
     const actor = this.actor as Partial<Disposable & AsyncDisposable> | undefined;
     this.actor = undefined;
@@ -181,29 +212,48 @@ export class Worker {
     if (!template) throw new MobulaError("INTERNAL", `template ${execute.template} was not announced`);
     let lane = this.#lanes.get(execute.lane);
     if (!lane) {
-      lane = new Lane((call) => this.#calls.delete(key(call.number)));
+      lane = this.#newLane();
       this.#lanes.set(execute.lane, lane);
     }
     if (template.kind === TemplateKind.ACTOR) {
       lane.isActor = true;
-      lane.limit = 1; // until it is made
+      lane.limit = 1; // until the constructor has finished
+      for (const name of Object.keys(template.options?.concurrencyGroups ?? {})) {
+        lane.groups.set(name, Object.assign(this.#newLane(), { isActor: true, limit: 0 }));
+      }
     }
-    const call = new Call(this.session, execute, template, lane);
+    if (template.options?.concurrencyGroup) lane = lane.groups.get(template.options.concurrencyGroup) ?? lane; // The call of an unknown group fails.
+    const call = new Call(this, execute, template, lane);
     lane.queue.push(call);
     this.#calls.set(key(call.number), call);
     this.#go(lane);
   }
 
+  #newLane(): Lane {
+    return new Lane((call) => this.#calls.delete(key(call.number)));
+  }
+
+  /** Lets the methods of an actor run, once its constructor has finished. */
+  #openActor(lane: Lane, { options }: Template): void {
+    lane.limit = Math.max(1, options?.maxConcurrency ?? 1);
+    for (const [name, group] of lane.groups) {
+      group.limit = options?.concurrencyGroups[name] ?? 1;
+      this.#go(group);
+    }
+  }
+
   #go(lane: Lane): void {
-    while (lane.running < lane.limit) {
+    while (lane.running < lane.limit && !this.leaving) {
       const call = lane.queue.shift();
       if (!call) return;
       if (call.ended) continue;
       lane.running++;
+      this.#running++;
       perform(this, call).finally(() => {
         lane.running--;
+        if (--this.#running === 1) this.#wakeLastCall?.();
         this.#calls.delete(key(call.number));
-        if (call.template.kind === TemplateKind.ACTOR) lane.limit = Math.max(1, call.template.options?.maxConcurrency ?? 1);
+        if (call.template.kind === TemplateKind.ACTOR) this.#openActor(lane, call.template);
         this.#go(lane);
       });
     }

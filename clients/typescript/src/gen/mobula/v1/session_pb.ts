@@ -4,7 +4,7 @@
 
 // The session protocol: how a driver or a worker in any language talks to its node manager. docs/protocol.md states frames,
 // states, credits, acks and limits exactly; this file is their schema. Values travel inside frames as encoded Value messages
-// (fields of type bytes), so that the node forwards them without building them anew.
+// (fields of type bytes), so that the node forwards them without encoding them again.
 
 import type { GenEnum, GenFile, GenMessage } from "@bufbuild/protobuf/codegenv2";
 import { enumDesc, fileDesc, messageDesc } from "@bufbuild/protobuf/codegenv2";
@@ -18,7 +18,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file mobula/v1/session.proto.
  */
 export const file_mobula_v1_session: GenFile = /*@__PURE__*/
-  fileDesc("Chdtb2J1bGEvdjEvc2Vzc2lvbi5wcm90bxIJbW9idWxhLnYxIkQKDEZ1bmN0aW9uSW5mbxIMCgRuYW1lGAEgASgJEhMKC2ZpbmdlcnByaW50GAIgASgEEhEKCXNpZ25hdHVyZRgDIAEoCSL2BAoFSGVsbG8SGAoQcHJvdG9jb2xfdmVyc2lvbhgBIAEoDRINCgVidWlsZBgCIAEoCRIdCgRyb2xlGAMgASgOMg8ubW9idWxhLnYxLlJvbGUSDgoGc2VjcmV0GAQgASgMEgsKA3BpZBgFIAEoBRIlCghsYW5ndWFnZRgGIAEoDjITLm1vYnVsYS52MS5MYW5ndWFnZRIYChBsYW5ndWFnZV92ZXJzaW9uGAcgASgJEg8KB3Byb2dyYW0YCCABKAkSEQoJbmFtZXNwYWNlGAkgASgJEioKCWZ1bmN0aW9ucxgKIAMoCzIXLm1vYnVsYS52MS5GdW5jdGlvbkluZm8SGwoTcmVzdWx0X2NyZWRpdF9ieXRlcxgLIAEoBBIWCg5oYXNfZXhlY3V0YWJsZRgMIAEoCBITCgt3b3JrZXJfYXJncxgNIAMoCRITCgt3b3JraW5nX2RpchgOIAEoCRIzCgp3b3JrZXJfZW52GA8gAygLMh8ubW9idWxhLnYxLkhlbGxvLldvcmtlckVudkVudHJ5EhEKCXdvcmtlcl9pZBgQIAEoDBIRCglvd25zX25vZGUYESABKAgSEgoKd2FudHNfbG9ncxgSIAEoCBITCgtyZWFkc19maWxlcxgTIAEoCBIOCgZ1bnBpbnMYFCABKAgSDgoGam9iX2lkGBUgASgMEg8KB2FkZHJlc3MYFiABKAkSGAoQc2VuZHNfZXhlY3V0YWJsZRgXIAEoCBIXCg9leGVjdXRhYmxlX2hhc2gYGCABKAwaMAoOV29ya2VyRW52RW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASK5AQoGTGltaXRzEhMKC2ZyYW1lX2J5dGVzGAEgASgNEhQKDGlubGluZV9ieXRlcxgCIAEoDRISCgpuYW1lX2J5dGVzGAMgASgNEgwKBGFyZ3MYBCABKA0SDwoHcmV0dXJucxgFIAEoDRIWCg5yZWZzX3Blcl92YWx1ZRgGIAEoDRIRCglqb2JfYnl0ZXMYByABKAQSEQoJam9iX3Rhc2tzGAggASgEEhMKC3N0b3JlX2J5dGVzGAkgASgEIv4BCgdXZWxjb21lEg8KB25vZGVfaWQYASABKAwSEgoKc2Vzc2lvbl9pZBgCIAEoBBIOCgZqb2JfaWQYAyABKAwSDwoHaWRfcm9vdBgEIAEoDBINCgVidWlsZBgFIAEoCRIhCgZsaW1pdHMYBiABKAsyES5tb2J1bGEudjEuTGltaXRzEhQKDGNyZWRpdF9ieXRlcxgHIAEoBBIUCgxjcmVkaXRfY291bnQYCCABKAQSEQoJbmFtZXNwYWNlGAkgASgJEg8KB2FkZHJlc3MYCiABKAkSEAoIbm9kZV9waWQYCyABKAUSGQoRaXRlbV9jcmVkaXRfYnl0ZXMYDCABKAQiLwoHUmVmdXNlZBIkCgVlcnJvchgBIAEoCzIVLm1vYnVsYS52MS5FcnJvclZhbHVlIhkKB0dvb2RieWUSDgoGcmVhc29uGAEgASgJIigKCENhbGxTaXRlEgoKAmlkGAEgASgNEhAKCGxvY2F0aW9uGAIgASgJIpkCCgZTdWJtaXQSEAoIc2VxdWVuY2UYASABKAQSDwoHdGFza19pZBgCIAEoDBIQCgh0ZW1wbGF0ZRgDIAEoDRIMCgRhcmdzGAQgASgMEiMKCHJlZl9hcmdzGAUgAygLMhEubW9idWxhLnYxLlJlZkFyZxIQCghhY3Rvcl9pZBgGIAEoDBISCgp0aW1lb3V0X25zGAcgASgDEhMKC3RyYWNlcGFyZW50GAggASgJEhIKCnRyYWNlc3RhdGUYCSABKAkSEQoJY2FsbF9zaXRlGAogASgNEg4KBnBhcmVudBgLIAEoBBIQCghrZXl3b3JkcxgMIAMoCRITCgtpbmNhcm5hdGlvbhgNIAEoDRIOCgZzcGFyZWQYDiABKA0iOgoDUHV0EhEKCW9iamVjdF9pZBgBIAEoDBINCgV2YWx1ZRgCIAEoDBIRCgljYWxsX3NpdGUYAyABKA0iJwoESG9sZBISCgpvYmplY3RfaWRzGAEgASgMEgsKA3BpbhgCIAEoCCIdCgdSZWxlYXNlEhIKCm9iamVjdF9pZHMYASABKAwiLQoDR2V0EhIKCm9iamVjdF9pZHMYASABKAwSEgoKcmVhZHlfb25seRgCIAEoCCI9CgZDYW5jZWwSEQoJb2JqZWN0X2lkGAEgASgMEg0KBWZvcmNlGAIgASgIEhEKCXJlY3Vyc2l2ZRgDIAEoCCIxCglLaWxsQWN0b3ISEAoIYWN0b3JfaWQYASABKAwSEgoKbm9fcmVzdGFydBgCIAEoCCJJCgZDcmVkaXQSDQoFYWNrZWQYASABKAQSDQoFYnl0ZXMYAiABKAQSDQoFY291bnQYAyABKAQSEgoKaXRlbV9ieXRlcxgEIAEoBCJfCgdWYWNhbmN5EhAKCHRlbXBsYXRlGAEgASgNEg0KBXRhc2tzGAIgASgNEgwKBGFza3MYAyABKAgSJQoIZHJhaW5pbmcYBCABKA4yEy5tb2J1bGEudjEuRHJhaW5pbmciWQoGUmVzdWx0EhAKCHNlcXVlbmNlGAEgASgEEg0KBWluZGV4GAIgASgNEhEKCW9iamVjdF9pZBgDIAEoDBINCgV2YWx1ZRgEIAEoDBIMCgRzaXplGAUgASgEIqwBCgZOb3RpY2USJAoEa2luZBgBIAEoDjIWLm1vYnVsYS52MS5Ob3RpY2UuS2luZBILCgNwaWQYAiABKAUSDgoGc291cmNlGAMgASgJEg0KBWxpbmVzGAQgAygJIlAKBEtpbmQSFAoQS0lORF9VTlNQRUNJRklFRBAAEg8KC0tJTkRfU1RET1VUEAESDwoLS0lORF9TVERFUlIQAhIQCgxLSU5EX1dBUk5JTkcQAyKjBAoFUXVlcnkSCgoCaWQYASABKAQSKAoJZ2V0X2FjdG9yGAIgASgLMhMubW9idWxhLnYxLkdldEFjdG9ySAASKAoJa2V5X3ZhbHVlGAMgASgLMhMubW9idWxhLnYxLktleVZhbHVlSAASLgoJcmVzb3VyY2VzGAQgASgLMhkubW9idWxhLnYxLlJlc291cmNlc1F1ZXJ5SAASKQoHZXhwbGFpbhgFIAEoCzIWLm1vYnVsYS52MS5FeHBsYWluVGFza0gAEiUKBXN0YXRlGAYgASgLMhQubW9idWxhLnYxLlN0YXRlQ2FsbEgAEkEKFmNyZWF0ZV9wbGFjZW1lbnRfZ3JvdXAYByABKAsyHy5tb2J1bGEudjEuQ3JlYXRlUGxhY2VtZW50R3JvdXBIABJBChZyZW1vdmVfcGxhY2VtZW50X2dyb3VwGAggASgLMh8ubW9idWxhLnYxLlJlbW92ZVBsYWNlbWVudEdyb3VwSAASPwoVbGlzdF9wbGFjZW1lbnRfZ3JvdXBzGAkgASgLMh4ubW9idWxhLnYxLkxpc3RQbGFjZW1lbnRHcm91cHNIABI3ChFsaXN0X25hbWVkX2FjdG9ycxgKIAEoCzIaLm1vYnVsYS52MS5MaXN0TmFtZWRBY3RvcnNIABIwCg1zZXJ2ZWRfbW9kdWxlGAsgASgLMhcubW9idWxhLnYxLlNlcnZlZE1vZHVsZUgAQgYKBGtpbmQiPgoMU2VydmVkTW9kdWxlEg4KBnNjaGVtYRgBIAEoCRIQCghjb250cmFjdBgCIAEoCRIMCgRmaWxlGAMgASgJIiwKCVN0YXRlQ2FsbBIOCgZtZXRob2QYASABKAkSDwoHcmVxdWVzdBgCIAEoDCKrAQoUQ3JlYXRlUGxhY2VtZW50R3JvdXASGgoScGxhY2VtZW50X2dyb3VwX2lkGAEgASgMEiIKB2J1bmRsZXMYAiADKAsyES5tb2J1bGEudjEuQnVuZGxlEjMKCHN0cmF0ZWd5GAMgASgOMiEubW9idWxhLnYxLlBsYWNlbWVudEdyb3VwU3RyYXRlZ3kSDAoEbmFtZRgEIAEoCRIQCghkZXRhY2hlZBgFIAEoCCJvCgZCdW5kbGUSMwoJcmVzb3VyY2VzGAEgAygLMiAubW9idWxhLnYxLkJ1bmRsZS5SZXNvdXJjZXNFbnRyeRowCg5SZXNvdXJjZXNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAM6AjgBIjIKFFJlbW92ZVBsYWNlbWVudEdyb3VwEhoKEnBsYWNlbWVudF9ncm91cF9pZBgBIAEoDCI/ChNMaXN0UGxhY2VtZW50R3JvdXBzEhoKEnBsYWNlbWVudF9ncm91cF9pZBgBIAEoDBIMCgRuYW1lGAIgASgJIsoCChJQbGFjZW1lbnRHcm91cEluZm8SGgoScGxhY2VtZW50X2dyb3VwX2lkGAEgASgMEgwKBG5hbWUYAiABKAkSMwoIc3RyYXRlZ3kYAyABKA4yIS5tb2J1bGEudjEuUGxhY2VtZW50R3JvdXBTdHJhdGVneRIyCgVzdGF0ZRgEIAEoDjIjLm1vYnVsYS52MS5QbGFjZW1lbnRHcm91cEluZm8uU3RhdGUSIgoHYnVuZGxlcxgFIAMoCzIRLm1vYnVsYS52MS5CdW5kbGUSFAoMYnVuZGxlX25vZGVzGAYgAygMEg4KBnJlYXNvbhgHIAEoCSJXCgVTdGF0ZRIVChFTVEFURV9VTlNQRUNJRklFRBAAEhEKDVNUQVRFX1BFTkRJTkcQARIRCg1TVEFURV9DUkVBVEVEEAISEQoNU1RBVEVfUkVNT1ZFRBADIikKD0xpc3ROYW1lZEFjdG9ycxIWCg5hbGxfbmFtZXNwYWNlcxgBIAEoCCItCgpOYW1lZEFjdG9yEgwKBG5hbWUYASABKAkSEQoJbmFtZXNwYWNlGAIgASgJIisKCEdldEFjdG9yEgwKBG5hbWUYASABKAkSEQoJbmFtZXNwYWNlGAIgASgJIuoBCghLZXlWYWx1ZRIiCgJvcBgBIAEoDjIWLm1vYnVsYS52MS5LZXlWYWx1ZS5PcBIRCgluYW1lc3BhY2UYAiABKAkSCwoDa2V5GAMgASgJEg0KBXZhbHVlGAQgASgMEg8KB3ZlcnNpb24YBSABKAQiegoCT3ASEgoOT1BfVU5TUEVDSUZJRUQQABIKCgZPUF9HRVQQARIKCgZPUF9QVVQQAhIUChBPUF9QVVRfSUZfQUJTRU5UEAMSFgoST1BfQ09NUEFSRV9BTkRfU0VUEAQSDQoJT1BfREVMRVRFEAUSCwoHT1BfTElTVBAGIhAKDlJlc291cmNlc1F1ZXJ5IiAKC0V4cGxhaW5UYXNrEhEKCW9iamVjdF9pZBgBIAEoDCLNAwoFUmVwbHkSCgoCaWQYASABKAQSJAoFZXJyb3IYAiABKAsyFS5tb2J1bGEudjEuRXJyb3JWYWx1ZRIkCgVhY3RvchgDIAEoCzIVLm1vYnVsYS52MS5BY3RvckZvdW5kEikKB2VudHJpZXMYBCADKAsyGC5tb2J1bGEudjEuS2V5VmFsdWVFbnRyeRIqCgV0b3RhbBgFIAMoCzIbLm1vYnVsYS52MS5SZXBseS5Ub3RhbEVudHJ5EjIKCWF2YWlsYWJsZRgGIAMoCzIfLm1vYnVsYS52MS5SZXBseS5BdmFpbGFibGVFbnRyeRIMCgR0ZXh0GAcgASgJEg0KBXN0YXRlGAggASgMEjcKEHBsYWNlbWVudF9ncm91cHMYCSADKAsyHS5tb2J1bGEudjEuUGxhY2VtZW50R3JvdXBJbmZvEisKDG5hbWVkX2FjdG9ycxgKIAMoCzIVLm1vYnVsYS52MS5OYW1lZEFjdG9yGiwKClRvdGFsRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgDOgI4ARowCg5BdmFpbGFibGVFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAM6AjgBIlQKCkFjdG9yRm91bmQSEAoIYWN0b3JfaWQYASABKAwSDQoFY2xhc3MYAiABKAkSJQoIdGVtcGxhdGUYAyABKAsyEy5tb2J1bGEudjEuVGVtcGxhdGUiPAoNS2V5VmFsdWVFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAwSDwoHdmVyc2lvbhgDIAEoBCJHCgdTZWdtZW50Eg8KB3NlZ21lbnQYASABKA0SDAoEc2l6ZRgCIAEoBBIMCgRmaWxlGAMgASgIEg8KB25vZGVfZmQYBCABKA0icwoMR3JhbnRSZXF1ZXN0EgoKAmlkGAEgASgEEg0KBWJ5dGVzGAIgASgEEhEKCWNhbGxfc2l0ZRgDIAEoDRISCgp0aW1lb3V0X25zGAQgASgDEhAKCHdpdGhkcmF3GAUgASgIEg8KB2J5X25vZGUYBiABKAgiagoFR3JhbnQSCgoCaWQYASABKAQSDQoFYnl0ZXMYAiABKAQSDwoHc2VnbWVudBgDIAEoDRIkCgVlcnJvchgEIAEoCzIVLm1vYnVsYS52MS5FcnJvclZhbHVlEg8KB25vZGVfZmQYBSABKA0iPAoFRnJlZWQSIAoGYmxvY2tzGAEgAygLMhAubW9idWxhLnYxLkJsb2NrEhEKCWdpdmVfYmFjaxgCIAEoCCIbCgVVbnBpbhISCgpvYmplY3RfaWRzGAEgASgMIh4KC1NlZ21lbnRHb25lEg8KB3NlZ21lbnQYASABKA0iHQoHQ29sbGVjdBISCgpoZWxkX2J5dGVzGAEgASgEItUDCgdFeGVjdXRlEg4KBmhhbmRsZRgBIAEoBBIMCgRsYW5lGAIgASgNEhAKCHRlbXBsYXRlGAMgASgNEg8KB3Rhc2tfaWQYBCABKAwSDwoHYXR0ZW1wdBgFIAEoDRIMCgRhcmdzGAYgASgMEigKCHJlc29sdmVkGAcgAygLMhYubW9idWxhLnYxLlJlc29sdmVkQXJnEhAKCGFjdG9yX2lkGAggASgMEhMKC2luY2FybmF0aW9uGAkgASgNEhIKCnRpbWVvdXRfbnMYCiABKAMSEwoLdHJhY2VwYXJlbnQYCyABKAkSEgoKdHJhY2VzdGF0ZRgMIAEoCRI0CglyZXNvdXJjZXMYDSADKAsyIS5tb2J1bGEudjEuRXhlY3V0ZS5SZXNvdXJjZXNFbnRyeRIMCgRncHVzGA4gAygNEhAKCGtleXdvcmRzGA8gAygJEhUKDW1heV9ydW5fYWdhaW4YECABKAgSEQoJcXVldWVkX25zGBEgASgDEioKCmNoZWNrcG9pbnQYEiABKAsyFi5tb2J1bGEudjEuUmVzb2x2ZWRBcmcaMAoOUmVzb3VyY2VzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgDOgI4ASJACgpDaGVja3BvaW50EhAKCGFjdG9yX2lkGAEgASgMEhEKCW9iamVjdF9pZBgCIAEoDBINCgV2YWx1ZRgDIAEoDCKFAQoERG9uZRIOCgZoYW5kbGUYASABKAQSDwoHcmVzdWx0cxgCIAMoDBIOCgZmYWlsZWQYAyABKAgSDgoGcnVuX25zGAQgASgDEhIKCmV4aXRfYWN0b3IYBSABKAgSEwoLZXJyb3JfbmFtZXMYBiADKAkSEwoLZXhpdF93b3JrZXIYByABKAgiNQoFWWllbGQSDgoGaGFuZGxlGAEgASgEEg0KBWluZGV4GAIgASgNEg0KBXZhbHVlGAMgASgMIjwKCENvbnN1bWVkEhEKCW9iamVjdF9pZBgBIAEoDBINCgVpdGVtcxgCIAEoBBIOCgZoYW5kbGUYAyABKAQigQEKB0Jsb2NrZWQSDgoGaGFuZGxlGAEgASgEEhAKCHJldHVybmVkGAIgAygEEiMKB2F3YWl0ZWQYAyADKAsyEi5tb2J1bGEudjEuQXdhaXRlZBIhCgVhc2tlZBgEIAEoCzISLm1vYnVsYS52MS5Bd2FpdGVkEgwKBHJvb20YBSABKAgiKwoHQXdhaXRlZBISCgpvYmplY3RfaWRzGAEgASgMEgwKBG5lZWQYAiABKA0iGwoJVW5ibG9ja2VkEg4KBmhhbmRsZRgBIAEoBCIWCgZSZXZva2USDAoEbGFuZRgBIAEoDSIpCgdSZXZva2VkEgwKBGxhbmUYASABKA0SEAoIcmV0dXJuZWQYAiADKAQiLAoKQ2FuY2VsVGFzaxIOCgZoYW5kbGUYASABKAQSDgoGcmVhc29uGAIgASgJIlgKCUFjdG9yR29uZRIQCghhY3Rvcl9pZBgBIAEoDBITCgtpbmNhcm5hdGlvbhgCIAEoDRIkCgVkZWF0aBgDIAEoCzIVLm1vYnVsYS52MS5FcnJvclZhbHVlIhYKBEV4aXQSDgoGcmVhc29uGAEgASgJKrAHCglGcmFtZUtpbmQSGgoWRlJBTUVfS0lORF9VTlNQRUNJRklFRBAAEhQKEEZSQU1FX0tJTkRfSEVMTE8QARIWChJGUkFNRV9LSU5EX1dFTENPTUUQAhIWChJGUkFNRV9LSU5EX1JFRlVTRUQQAxIWChJGUkFNRV9LSU5EX0dPT0RCWUUQBBIXChNGUkFNRV9LSU5EX1RFTVBMQVRFEAgSGAoURlJBTUVfS0lORF9DQUxMX1NJVEUQCRIVChFGUkFNRV9LSU5EX1NVQk1JVBAKEhIKDkZSQU1FX0tJTkRfUFVUEAsSEwoPRlJBTUVfS0lORF9IT0xEEAwSFgoSRlJBTUVfS0lORF9SRUxFQVNFEA0SEgoORlJBTUVfS0lORF9HRVQQDhIVChFGUkFNRV9LSU5EX0NBTkNFTBAPEhkKFUZSQU1FX0tJTkRfS0lMTF9BQ1RPUhAQEhUKEUZSQU1FX0tJTkRfQ1JFRElUEBESFQoRRlJBTUVfS0lORF9SRVNVTFQQEhIUChBGUkFNRV9LSU5EX1FVRVJZEBMSFAoQRlJBTUVfS0lORF9SRVBMWRAUEhUKEUZSQU1FX0tJTkRfTk9USUNFEBUSFwoTRlJBTUVfS0lORF9DT05TVU1FRBAWEhYKEkZSQU1FX0tJTkRfVkFDQU5DWRAXEhYKEkZSQU1FX0tJTkRfU0VHTUVOVBAgEhwKGEZSQU1FX0tJTkRfR1JBTlRfUkVRVUVTVBAhEhQKEEZSQU1FX0tJTkRfR1JBTlQQIhIUChBGUkFNRV9LSU5EX0ZSRUVEECMSFAoQRlJBTUVfS0lORF9VTlBJThAkEhsKF0ZSQU1FX0tJTkRfU0VHTUVOVF9HT05FECUSFgoSRlJBTUVfS0lORF9DT0xMRUNUECYSFgoSRlJBTUVfS0lORF9FWEVDVVRFEDASEwoPRlJBTUVfS0lORF9ET05FEDESFgoSRlJBTUVfS0lORF9CTE9DS0VEEDISGAoURlJBTUVfS0lORF9VTkJMT0NLRUQQMxIVChFGUkFNRV9LSU5EX1JFVk9LRRA0EhYKEkZSQU1FX0tJTkRfUkVWT0tFRBA1EhoKFkZSQU1FX0tJTkRfQ0FOQ0VMX1RBU0sQNhITCg9GUkFNRV9LSU5EX0VYSVQQNxIZChVGUkFNRV9LSU5EX0FDVE9SX0dPTkUQOBIUChBGUkFNRV9LSU5EX1lJRUxEEDkSGQoVRlJBTUVfS0lORF9DSEVDS1BPSU5UEDoqTQoEUm9sZRIUChBST0xFX1VOU1BFQ0lGSUVEEAASDwoLUk9MRV9EUklWRVIQARIPCgtST0xFX1dPUktFUhACEg0KCVJPTEVfTk9ERRADKl8KCERyYWluaW5nEhgKFERSQUlOSU5HX1VOU1BFQ0lGSUVEEAASEgoORFJBSU5JTkdfQkVHVU4QARIRCg1EUkFJTklOR19MQVNUEAISEgoORFJBSU5JTkdfUVVJRVQQAyrgAQoWUGxhY2VtZW50R3JvdXBTdHJhdGVneRIoCiRQTEFDRU1FTlRfR1JPVVBfU1RSQVRFR1lfVU5TUEVDSUZJRUQQABIhCh1QTEFDRU1FTlRfR1JPVVBfU1RSQVRFR1lfUEFDSxABEiMKH1BMQUNFTUVOVF9HUk9VUF9TVFJBVEVHWV9TUFJFQUQQAhIoCiRQTEFDRU1FTlRfR1JPVVBfU1RSQVRFR1lfU1RSSUNUX1BBQ0sQAxIqCiZQTEFDRU1FTlRfR1JPVVBfU1RSQVRFR1lfU1RSSUNUX1NQUkVBRBAEQjVaM2dpdGh1Yi5jb20vbW9idWxhLWRldi9tb2J1bGEvZ2VuL21vYnVsYS92MTttb2J1bGF2MWIGcHJvdG8z", [file_mobula_v1_task, file_mobula_v1_value]);
+  fileDesc("Chdtb2J1bGEvdjEvc2Vzc2lvbi5wcm90bxIJbW9idWxhLnYxIkQKDEZ1bmN0aW9uSW5mbxIMCgRuYW1lGAEgASgJEhMKC2ZpbmdlcnByaW50GAIgASgEEhEKCXNpZ25hdHVyZRgDIAEoCSLkBQoFSGVsbG8SGAoQcHJvdG9jb2xfdmVyc2lvbhgBIAEoDRINCgVidWlsZBgCIAEoCRIdCgRyb2xlGAMgASgOMg8ubW9idWxhLnYxLlJvbGUSDgoGc2VjcmV0GAQgASgMEgsKA3BpZBgFIAEoBRIlCghsYW5ndWFnZRgGIAEoDjITLm1vYnVsYS52MS5MYW5ndWFnZRIYChBsYW5ndWFnZV92ZXJzaW9uGAcgASgJEg8KB3Byb2dyYW0YCCABKAkSEQoJbmFtZXNwYWNlGAkgASgJEioKCWZ1bmN0aW9ucxgKIAMoCzIXLm1vYnVsYS52MS5GdW5jdGlvbkluZm8SGwoTcmVzdWx0X2NyZWRpdF9ieXRlcxgLIAEoBBIWCg5oYXNfZXhlY3V0YWJsZRgMIAEoCBITCgt3b3JrZXJfYXJncxgNIAMoCRITCgt3b3JraW5nX2RpchgOIAEoCRIzCgp3b3JrZXJfZW52GA8gAygLMh8ubW9idWxhLnYxLkhlbGxvLldvcmtlckVudkVudHJ5EhEKCXdvcmtlcl9pZBgQIAEoDBIRCglvd25zX25vZGUYESABKAgSEgoKd2FudHNfbG9ncxgSIAEoCBITCgtyZWFkc19maWxlcxgTIAEoCBIOCgZ1bnBpbnMYFCABKAgSDgoGam9iX2lkGBUgASgMEg8KB2FkZHJlc3MYFiABKAkSGAoQc2VuZHNfZXhlY3V0YWJsZRgXIAEoCBIXCg9leGVjdXRhYmxlX2hhc2gYGCABKAwSFgoOZHJpdmVyX25vZGVfaWQYGSABKAwSGwoTZHJpdmVyX25vZGVfYWRkcmVzcxgaIAEoCRIVCg1yZXBsYWNlc19ob21lGBsgASgIEg8KB2xvY2F0ZXMYHCABKAgSDwoHbGlua19pZBgdIAEoDBowCg5Xb3JrZXJFbnZFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIrkBCgZMaW1pdHMSEwoLZnJhbWVfYnl0ZXMYASABKA0SFAoMaW5saW5lX2J5dGVzGAIgASgNEhIKCm5hbWVfYnl0ZXMYAyABKA0SDAoEYXJncxgEIAEoDRIPCgdyZXR1cm5zGAUgASgNEhYKDnJlZnNfcGVyX3ZhbHVlGAYgASgNEhEKCWpvYl9ieXRlcxgHIAEoBBIRCglqb2JfdGFza3MYCCABKAQSEwoLc3RvcmVfYnl0ZXMYCSABKAQizAIKB1dlbGNvbWUSDwoHbm9kZV9pZBgBIAEoDBISCgpzZXNzaW9uX2lkGAIgASgEEg4KBmpvYl9pZBgDIAEoDBIPCgdpZF9yb290GAQgASgMEg0KBWJ1aWxkGAUgASgJEiEKBmxpbWl0cxgGIAEoCzIRLm1vYnVsYS52MS5MaW1pdHMSFAoMY3JlZGl0X2J5dGVzGAcgASgEEhQKDGNyZWRpdF9jb3VudBgIIAEoBBIRCgluYW1lc3BhY2UYCSABKAkSDwoHYWRkcmVzcxgKIAEoCRIQCghub2RlX3BpZBgLIAEoBRIZChFpdGVtX2NyZWRpdF9ieXRlcxgMIAEoBBIXCg9uZXR3b3JrX2FkZHJlc3MYDSABKAkSEgoKY2x1c3Rlcl9pZBgOIAEoDBIPCgdsb2NhdGVzGA8gASgIEg4KBmZlbmNlcxgQIAEoCCIvCgdSZWZ1c2VkEiQKBWVycm9yGAEgASgLMhUubW9idWxhLnYxLkVycm9yVmFsdWUiGQoHR29vZGJ5ZRIOCgZyZWFzb24YASABKAkiKAoIQ2FsbFNpdGUSCgoCaWQYASABKA0SEAoIbG9jYXRpb24YAiABKAkimQIKBlN1Ym1pdBIQCghzZXF1ZW5jZRgBIAEoBBIPCgd0YXNrX2lkGAIgASgMEhAKCHRlbXBsYXRlGAMgASgNEgwKBGFyZ3MYBCABKAwSIwoIcmVmX2FyZ3MYBSADKAsyES5tb2J1bGEudjEuUmVmQXJnEhAKCGFjdG9yX2lkGAYgASgMEhIKCnRpbWVvdXRfbnMYByABKAMSEwoLdHJhY2VwYXJlbnQYCCABKAkSEgoKdHJhY2VzdGF0ZRgJIAEoCRIRCgljYWxsX3NpdGUYCiABKA0SDgoGcGFyZW50GAsgASgEEhAKCGtleXdvcmRzGAwgAygJEhMKC2luY2FybmF0aW9uGA0gASgNEg4KBnNwYXJlZBgOIAEoDSI6CgNQdXQSEQoJb2JqZWN0X2lkGAEgASgMEg0KBXZhbHVlGAIgASgMEhEKCWNhbGxfc2l0ZRgDIAEoDSInCgRIb2xkEhIKCm9iamVjdF9pZHMYASABKAwSCwoDcGluGAIgASgIIh0KB1JlbGVhc2USEgoKb2JqZWN0X2lkcxgBIAEoDCItCgNHZXQSEgoKb2JqZWN0X2lkcxgBIAEoDBISCgpyZWFkeV9vbmx5GAIgASgIIj0KBkNhbmNlbBIRCglvYmplY3RfaWQYASABKAwSDQoFZm9yY2UYAiABKAgSEQoJcmVjdXJzaXZlGAMgASgIIjEKCUtpbGxBY3RvchIQCghhY3Rvcl9pZBgBIAEoDBISCgpub19yZXN0YXJ0GAIgASgIIkkKBkNyZWRpdBINCgVhY2tlZBgBIAEoBBINCgVieXRlcxgCIAEoBBINCgVjb3VudBgDIAEoBBISCgppdGVtX2J5dGVzGAQgASgEIocBCgdWYWNhbmN5EhAKCHRlbXBsYXRlGAEgASgNEg0KBXRhc2tzGAIgASgNEgwKBGFza3MYAyABKAgSJQoIZHJhaW5pbmcYBCABKA4yEy5tb2J1bGEudjEuRHJhaW5pbmcSJgoHcmVmdXNhbBgFIAEoCzIVLm1vYnVsYS52MS5FcnJvclZhbHVlIrICCghMb2NhdGlvbhIiCgJvcBgBIAEoDjIWLm1vYnVsYS52MS5Mb2NhdGlvbi5PcBIRCglvYmplY3RfaWQYAiABKAwSDQoFc3RhbXAYAyABKA0SDgoGbnVtYmVyGAQgASgEEg8KB25vZGVfaWQYBSABKAwSDwoHYWRkcmVzcxgGIAEoCRINCgVhdm9pZBgHIAEoDBIRCglyZWNlaXZpbmcYCCABKAgSDQoFdmFsdWUYCSABKAwifQoCT3ASEgoOT1BfVU5TUEVDSUZJRUQQABIKCgZPUF9BU0sQARIMCghPUF9GT1VORBACEg4KCk9QX01JU1NJTkcQAxINCglPUF9DT1BJRUQQBBIQCgxPUF9BQkFORE9ORUQQBRILCgdPUF9LRUVQEAYSCwoHT1BfS0VQVBAHIlkKBlJlc3VsdBIQCghzZXF1ZW5jZRgBIAEoBBINCgVpbmRleBgCIAEoDRIRCglvYmplY3RfaWQYAyABKAwSDQoFdmFsdWUYBCABKAwSDAoEc2l6ZRgFIAEoBCKsAQoGTm90aWNlEiQKBGtpbmQYASABKA4yFi5tb2J1bGEudjEuTm90aWNlLktpbmQSCwoDcGlkGAIgASgFEg4KBnNvdXJjZRgDIAEoCRINCgVsaW5lcxgEIAMoCSJQCgRLaW5kEhQKEEtJTkRfVU5TUEVDSUZJRUQQABIPCgtLSU5EX1NURE9VVBABEg8KC0tJTkRfU1RERVJSEAISEAoMS0lORF9XQVJOSU5HEAMizwQKBVF1ZXJ5EgoKAmlkGAEgASgEEigKCWdldF9hY3RvchgCIAEoCzITLm1vYnVsYS52MS5HZXRBY3RvckgAEigKCWtleV92YWx1ZRgDIAEoCzITLm1vYnVsYS52MS5LZXlWYWx1ZUgAEi4KCXJlc291cmNlcxgEIAEoCzIZLm1vYnVsYS52MS5SZXNvdXJjZXNRdWVyeUgAEikKB2V4cGxhaW4YBSABKAsyFi5tb2J1bGEudjEuRXhwbGFpblRhc2tIABIlCgVzdGF0ZRgGIAEoCzIULm1vYnVsYS52MS5TdGF0ZUNhbGxIABJBChZjcmVhdGVfcGxhY2VtZW50X2dyb3VwGAcgASgLMh8ubW9idWxhLnYxLkNyZWF0ZVBsYWNlbWVudEdyb3VwSAASQQoWcmVtb3ZlX3BsYWNlbWVudF9ncm91cBgIIAEoCzIfLm1vYnVsYS52MS5SZW1vdmVQbGFjZW1lbnRHcm91cEgAEj8KFWxpc3RfcGxhY2VtZW50X2dyb3VwcxgJIAEoCzIeLm1vYnVsYS52MS5MaXN0UGxhY2VtZW50R3JvdXBzSAASNwoRbGlzdF9uYW1lZF9hY3RvcnMYCiABKAsyGi5tb2J1bGEudjEuTGlzdE5hbWVkQWN0b3JzSAASMAoNc2VydmVkX21vZHVsZRgLIAEoCzIXLm1vYnVsYS52MS5TZXJ2ZWRNb2R1bGVIABIqCgpvZmZlcl9jb2RlGBQgASgLMhQubW9idWxhLnYxLk9mZmVyQ29kZUgAQgYKBGtpbmQiPgoMU2VydmVkTW9kdWxlEg4KBnNjaGVtYRgBIAEoCRIQCghjb250cmFjdBgCIAEoCRIMCgRmaWxlGAMgASgJIiwKCU9mZmVyQ29kZRIMCgRwYXRoGAEgASgJEhEKCWRpcmVjdG9yeRgCIAEoCCIsCglTdGF0ZUNhbGwSDgoGbWV0aG9kGAEgASgJEg8KB3JlcXVlc3QYAiABKAwiqwEKFENyZWF0ZVBsYWNlbWVudEdyb3VwEhoKEnBsYWNlbWVudF9ncm91cF9pZBgBIAEoDBIiCgdidW5kbGVzGAIgAygLMhEubW9idWxhLnYxLkJ1bmRsZRIzCghzdHJhdGVneRgDIAEoDjIhLm1vYnVsYS52MS5QbGFjZW1lbnRHcm91cFN0cmF0ZWd5EgwKBG5hbWUYBCABKAkSEAoIZGV0YWNoZWQYBSABKAgibwoGQnVuZGxlEjMKCXJlc291cmNlcxgBIAMoCzIgLm1vYnVsYS52MS5CdW5kbGUuUmVzb3VyY2VzRW50cnkaMAoOUmVzb3VyY2VzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgDOgI4ASIyChRSZW1vdmVQbGFjZW1lbnRHcm91cBIaChJwbGFjZW1lbnRfZ3JvdXBfaWQYASABKAwiPwoTTGlzdFBsYWNlbWVudEdyb3VwcxIaChJwbGFjZW1lbnRfZ3JvdXBfaWQYASABKAwSDAoEbmFtZRgCIAEoCSLKAgoSUGxhY2VtZW50R3JvdXBJbmZvEhoKEnBsYWNlbWVudF9ncm91cF9pZBgBIAEoDBIMCgRuYW1lGAIgASgJEjMKCHN0cmF0ZWd5GAMgASgOMiEubW9idWxhLnYxLlBsYWNlbWVudEdyb3VwU3RyYXRlZ3kSMgoFc3RhdGUYBCABKA4yIy5tb2J1bGEudjEuUGxhY2VtZW50R3JvdXBJbmZvLlN0YXRlEiIKB2J1bmRsZXMYBSADKAsyES5tb2J1bGEudjEuQnVuZGxlEhQKDGJ1bmRsZV9ub2RlcxgGIAMoDBIOCgZyZWFzb24YByABKAkiVwoFU3RhdGUSFQoRU1RBVEVfVU5TUEVDSUZJRUQQABIRCg1TVEFURV9QRU5ESU5HEAESEQoNU1RBVEVfQ1JFQVRFRBACEhEKDVNUQVRFX1JFTU9WRUQQAyIpCg9MaXN0TmFtZWRBY3RvcnMSFgoOYWxsX25hbWVzcGFjZXMYASABKAgiLQoKTmFtZWRBY3RvchIMCgRuYW1lGAEgASgJEhEKCW5hbWVzcGFjZRgCIAEoCSI9CghHZXRBY3RvchIMCgRuYW1lGAEgASgJEhEKCW5hbWVzcGFjZRgCIAEoCRIQCghhY3Rvcl9pZBgDIAEoDCLqAQoIS2V5VmFsdWUSIgoCb3AYASABKA4yFi5tb2J1bGEudjEuS2V5VmFsdWUuT3ASEQoJbmFtZXNwYWNlGAIgASgJEgsKA2tleRgDIAEoCRINCgV2YWx1ZRgEIAEoDBIPCgd2ZXJzaW9uGAUgASgEInoKAk9wEhIKDk9QX1VOU1BFQ0lGSUVEEAASCgoGT1BfR0VUEAESCgoGT1BfUFVUEAISFAoQT1BfUFVUX0lGX0FCU0VOVBADEhYKEk9QX0NPTVBBUkVfQU5EX1NFVBAEEg0KCU9QX0RFTEVURRAFEgsKB09QX0xJU1QQBiIQCg5SZXNvdXJjZXNRdWVyeSIgCgtFeHBsYWluVGFzaxIRCglvYmplY3RfaWQYASABKAwizQMKBVJlcGx5EgoKAmlkGAEgASgEEiQKBWVycm9yGAIgASgLMhUubW9idWxhLnYxLkVycm9yVmFsdWUSJAoFYWN0b3IYAyABKAsyFS5tb2J1bGEudjEuQWN0b3JGb3VuZBIpCgdlbnRyaWVzGAQgAygLMhgubW9idWxhLnYxLktleVZhbHVlRW50cnkSKgoFdG90YWwYBSADKAsyGy5tb2J1bGEudjEuUmVwbHkuVG90YWxFbnRyeRIyCglhdmFpbGFibGUYBiADKAsyHy5tb2J1bGEudjEuUmVwbHkuQXZhaWxhYmxlRW50cnkSDAoEdGV4dBgHIAEoCRINCgVzdGF0ZRgIIAEoDBI3ChBwbGFjZW1lbnRfZ3JvdXBzGAkgAygLMh0ubW9idWxhLnYxLlBsYWNlbWVudEdyb3VwSW5mbxIrCgxuYW1lZF9hY3RvcnMYCiADKAsyFS5tb2J1bGEudjEuTmFtZWRBY3RvchosCgpUb3RhbEVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoAzoCOAEaMAoOQXZhaWxhYmxlRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgDOgI4ASJUCgpBY3RvckZvdW5kEhAKCGFjdG9yX2lkGAEgASgMEg0KBWNsYXNzGAIgASgJEiUKCHRlbXBsYXRlGAMgASgLMhMubW9idWxhLnYxLlRlbXBsYXRlIjwKDUtleVZhbHVlRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgMEg8KB3ZlcnNpb24YAyABKAQiRwoHU2VnbWVudBIPCgdzZWdtZW50GAEgASgNEgwKBHNpemUYAiABKAQSDAoEZmlsZRgDIAEoCBIPCgdub2RlX2ZkGAQgASgNInMKDEdyYW50UmVxdWVzdBIKCgJpZBgBIAEoBBINCgVieXRlcxgCIAEoBBIRCgljYWxsX3NpdGUYAyABKA0SEgoKdGltZW91dF9ucxgEIAEoAxIQCgh3aXRoZHJhdxgFIAEoCBIPCgdieV9ub2RlGAYgASgIImoKBUdyYW50EgoKAmlkGAEgASgEEg0KBWJ5dGVzGAIgASgEEg8KB3NlZ21lbnQYAyABKA0SJAoFZXJyb3IYBCABKAsyFS5tb2J1bGEudjEuRXJyb3JWYWx1ZRIPCgdub2RlX2ZkGAUgASgNIjwKBUZyZWVkEiAKBmJsb2NrcxgBIAMoCzIQLm1vYnVsYS52MS5CbG9jaxIRCglnaXZlX2JhY2sYAiABKAgiGwoFVW5waW4SEgoKb2JqZWN0X2lkcxgBIAEoDCIeCgtTZWdtZW50R29uZRIPCgdzZWdtZW50GAEgASgNIh0KB0NvbGxlY3QSEgoKaGVsZF9ieXRlcxgBIAEoBCLVAwoHRXhlY3V0ZRIOCgZoYW5kbGUYASABKAQSDAoEbGFuZRgCIAEoDRIQCgh0ZW1wbGF0ZRgDIAEoDRIPCgd0YXNrX2lkGAQgASgMEg8KB2F0dGVtcHQYBSABKA0SDAoEYXJncxgGIAEoDBIoCghyZXNvbHZlZBgHIAMoCzIWLm1vYnVsYS52MS5SZXNvbHZlZEFyZxIQCghhY3Rvcl9pZBgIIAEoDBITCgtpbmNhcm5hdGlvbhgJIAEoDRISCgp0aW1lb3V0X25zGAogASgDEhMKC3RyYWNlcGFyZW50GAsgASgJEhIKCnRyYWNlc3RhdGUYDCABKAkSNAoJcmVzb3VyY2VzGA0gAygLMiEubW9idWxhLnYxLkV4ZWN1dGUuUmVzb3VyY2VzRW50cnkSDAoEZ3B1cxgOIAMoDRIQCghrZXl3b3JkcxgPIAMoCRIVCg1tYXlfcnVuX2FnYWluGBAgASgIEhEKCXF1ZXVlZF9ucxgRIAEoAxIqCgpjaGVja3BvaW50GBIgASgLMhYubW9idWxhLnYxLlJlc29sdmVkQXJnGjAKDlJlc291cmNlc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoAzoCOAEiQAoKQ2hlY2twb2ludBIQCghhY3Rvcl9pZBgBIAEoDBIRCglvYmplY3RfaWQYAiABKAwSDQoFdmFsdWUYAyABKAwihQEKBERvbmUSDgoGaGFuZGxlGAEgASgEEg8KB3Jlc3VsdHMYAiADKAwSDgoGZmFpbGVkGAMgASgIEg4KBnJ1bl9ucxgEIAEoAxISCgpleGl0X2FjdG9yGAUgASgIEhMKC2Vycm9yX25hbWVzGAYgAygJEhMKC2V4aXRfd29ya2VyGAcgASgIIjUKBVlpZWxkEg4KBmhhbmRsZRgBIAEoBBINCgVpbmRleBgCIAEoDRINCgV2YWx1ZRgDIAEoDCI8CghDb25zdW1lZBIRCglvYmplY3RfaWQYASABKAwSDQoFaXRlbXMYAiABKAQSDgoGaGFuZGxlGAMgASgEIoEBCgdCbG9ja2VkEg4KBmhhbmRsZRgBIAEoBBIQCghyZXR1cm5lZBgCIAMoBBIjCgdhd2FpdGVkGAMgAygLMhIubW9idWxhLnYxLkF3YWl0ZWQSIQoFYXNrZWQYBCABKAsyEi5tb2J1bGEudjEuQXdhaXRlZBIMCgRyb29tGAUgASgIIisKB0F3YWl0ZWQSEgoKb2JqZWN0X2lkcxgBIAEoDBIMCgRuZWVkGAIgASgNIhsKCVVuYmxvY2tlZBIOCgZoYW5kbGUYASABKAQiFgoGUmV2b2tlEgwKBGxhbmUYASABKA0iKQoHUmV2b2tlZBIMCgRsYW5lGAEgASgNEhAKCHJldHVybmVkGAIgAygEIiwKCkNhbmNlbFRhc2sSDgoGaGFuZGxlGAEgASgEEg4KBnJlYXNvbhgCIAEoCSJYCglBY3RvckdvbmUSEAoIYWN0b3JfaWQYASABKAwSEwoLaW5jYXJuYXRpb24YAiABKA0SJAoFZGVhdGgYAyABKAsyFS5tb2J1bGEudjEuRXJyb3JWYWx1ZSIWCgRFeGl0Eg4KBnJlYXNvbhgBIAEoCSrJBwoJRnJhbWVLaW5kEhoKFkZSQU1FX0tJTkRfVU5TUEVDSUZJRUQQABIUChBGUkFNRV9LSU5EX0hFTExPEAESFgoSRlJBTUVfS0lORF9XRUxDT01FEAISFgoSRlJBTUVfS0lORF9SRUZVU0VEEAMSFgoSRlJBTUVfS0lORF9HT09EQllFEAQSFwoTRlJBTUVfS0lORF9URU1QTEFURRAIEhgKFEZSQU1FX0tJTkRfQ0FMTF9TSVRFEAkSFQoRRlJBTUVfS0lORF9TVUJNSVQQChISCg5GUkFNRV9LSU5EX1BVVBALEhMKD0ZSQU1FX0tJTkRfSE9MRBAMEhYKEkZSQU1FX0tJTkRfUkVMRUFTRRANEhIKDkZSQU1FX0tJTkRfR0VUEA4SFQoRRlJBTUVfS0lORF9DQU5DRUwQDxIZChVGUkFNRV9LSU5EX0tJTExfQUNUT1IQEBIVChFGUkFNRV9LSU5EX0NSRURJVBAREhUKEUZSQU1FX0tJTkRfUkVTVUxUEBISFAoQRlJBTUVfS0lORF9RVUVSWRATEhQKEEZSQU1FX0tJTkRfUkVQTFkQFBIVChFGUkFNRV9LSU5EX05PVElDRRAVEhcKE0ZSQU1FX0tJTkRfQ09OU1VNRUQQFhIWChJGUkFNRV9LSU5EX1ZBQ0FOQ1kQFxIXChNGUkFNRV9LSU5EX0xPQ0FUSU9OEBgSFgoSRlJBTUVfS0lORF9TRUdNRU5UECASHAoYRlJBTUVfS0lORF9HUkFOVF9SRVFVRVNUECESFAoQRlJBTUVfS0lORF9HUkFOVBAiEhQKEEZSQU1FX0tJTkRfRlJFRUQQIxIUChBGUkFNRV9LSU5EX1VOUElOECQSGwoXRlJBTUVfS0lORF9TRUdNRU5UX0dPTkUQJRIWChJGUkFNRV9LSU5EX0NPTExFQ1QQJhIWChJGUkFNRV9LSU5EX0VYRUNVVEUQMBITCg9GUkFNRV9LSU5EX0RPTkUQMRIWChJGUkFNRV9LSU5EX0JMT0NLRUQQMhIYChRGUkFNRV9LSU5EX1VOQkxPQ0tFRBAzEhUKEUZSQU1FX0tJTkRfUkVWT0tFEDQSFgoSRlJBTUVfS0lORF9SRVZPS0VEEDUSGgoWRlJBTUVfS0lORF9DQU5DRUxfVEFTSxA2EhMKD0ZSQU1FX0tJTkRfRVhJVBA3EhkKFUZSQU1FX0tJTkRfQUNUT1JfR09ORRA4EhQKEEZSQU1FX0tJTkRfWUlFTEQQORIZChVGUkFNRV9LSU5EX0NIRUNLUE9JTlQQOipNCgRSb2xlEhQKEFJPTEVfVU5TUEVDSUZJRUQQABIPCgtST0xFX0RSSVZFUhABEg8KC1JPTEVfV09SS0VSEAISDQoJUk9MRV9OT0RFEAMqXwoIRHJhaW5pbmcSGAoURFJBSU5JTkdfVU5TUEVDSUZJRUQQABISCg5EUkFJTklOR19CRUdVThABEhEKDURSQUlOSU5HX0xBU1QQAhISCg5EUkFJTklOR19RVUlFVBADKuABChZQbGFjZW1lbnRHcm91cFN0cmF0ZWd5EigKJFBMQUNFTUVOVF9HUk9VUF9TVFJBVEVHWV9VTlNQRUNJRklFRBAAEiEKHVBMQUNFTUVOVF9HUk9VUF9TVFJBVEVHWV9QQUNLEAESIwofUExBQ0VNRU5UX0dST1VQX1NUUkFURUdZX1NQUkVBRBACEigKJFBMQUNFTUVOVF9HUk9VUF9TVFJBVEVHWV9TVFJJQ1RfUEFDSxADEioKJlBMQUNFTUVOVF9HUk9VUF9TVFJBVEVHWV9TVFJJQ1RfU1BSRUFEEARCNVozZ2l0aHViLmNvbS9tb2J1bGEtZGV2L21vYnVsYS9nZW4vbW9idWxhL3YxO21vYnVsYXYxYgZwcm90bzM", [file_mobula_v1_task, file_mobula_v1_value]);
 
 /**
  * FunctionInfo names a function or a method and the fingerprint of its signature.
@@ -229,6 +229,42 @@ export type Hello = Message<"mobula.v1.Hello"> & {
    * @generated from field: bytes executable_hash = 24;
    */
   executableHash: Uint8Array;
+
+  /**
+   * The node of the job's driver, 16 bytes, when the role is node. It is empty if the sender does not know it, or if the job only remains for its
+   * detached actors. Then the job stays at the receiver only as long as the link that brought it there.
+   *
+   * @generated from field: bytes driver_node_id = 25;
+   */
+  driverNodeId: Uint8Array;
+
+  /**
+   * Address of that node.
+   *
+   * @generated from field: string driver_node_address = 26;
+   */
+  driverNodeAddress: string;
+
+  /**
+   * Whether the sender has lost the node that brought the job to it, and asks the driver's node to take that place. The driver's node refuses if the job has ended.
+   *
+   * @generated from field: bool replaces_home = 27;
+   */
+  replacesHome: boolean;
+
+  /**
+   * Whether the sender understands Location frames and stamps, when the role is node.
+   *
+   * @generated from field: bool locates = 28;
+   */
+  locates: boolean;
+
+  /**
+   * Between nodes: a random id of the link, 16 bytes. A sender that sets it answers requests to fence the link.
+   *
+   * @generated from field: bytes link_id = 29;
+   */
+  linkId: Uint8Array;
 };
 
 /**
@@ -404,6 +440,34 @@ export type Welcome = Message<"mobula.v1.Welcome"> & {
    * @generated from field: uint64 item_credit_bytes = 12;
    */
   itemCreditBytes: bigint;
+
+  /**
+   * The "host:port" that the node advertises to its cluster; empty for a node that is alone.
+   *
+   * @generated from field: string network_address = 13;
+   */
+  networkAddress: string;
+
+  /**
+   * Id of the cluster, 16 bytes, the same on all its nodes; empty for a node that is alone.
+   *
+   * @generated from field: bytes cluster_id = 14;
+   */
+  clusterId: Uint8Array;
+
+  /**
+   * To another node: whether the sender understands Location frames and stamps.
+   *
+   * @generated from field: bool locates = 15;
+   */
+  locates: boolean;
+
+  /**
+   * Between nodes: whether this node answers requests to fence the link.
+   *
+   * @generated from field: bool fences = 16;
+   */
+  fences: boolean;
 };
 
 /**
@@ -582,7 +646,7 @@ export type Submit = Message<"mobula.v1.Submit"> & {
   incarnation: number;
 
   /**
-   * Likewise: how many of its restarts were for the sake of nodes that were drained. They do not count.
+   * Likewise, its uncounted restarts: those that draining a node caused. They do not count against max_restarts.
    *
    * @generated from field: uint32 spared = 14;
    */
@@ -814,7 +878,8 @@ export const CreditSchema: GenMessage<Credit> = /*@__PURE__*/
   messageDesc(file_mobula_v1_session, 14);
 
 /**
- * Vacancy says how many tasks of a template another node may have given to the sender and not have the outcome of, or asks for that.
+ * Vacancy is a capacity report for spillback, or a request for one. It says how many unfinished tasks of a template another node may have
+ * forwarded to the sender. It reserves nothing.
  *
  * @generated from message mobula.v1.Vacancy
  */
@@ -846,6 +911,13 @@ export type Vacancy = Message<"mobula.v1.Vacancy"> & {
    * @generated from field: mobula.v1.Draining draining = 4;
    */
   draining: Draining;
+
+  /**
+   * Why the node can run no task of the template, whatever resources become free; tasks is 0 then.
+   *
+   * @generated from field: mobula.v1.ErrorValue refusal = 5;
+   */
+  refusal?: ErrorValue | undefined;
 };
 
 /**
@@ -854,6 +926,152 @@ export type Vacancy = Message<"mobula.v1.Vacancy"> & {
  */
 export const VacancySchema: GenMessage<Vacancy> = /*@__PURE__*/
   messageDesc(file_mobula_v1_session, 15);
+
+/**
+ * Location is a message about the copies of a stored value. A node's upstream is the peer at which it holds the object.
+ *
+ * @generated from message mobula.v1.Location
+ */
+export type Location = Message<"mobula.v1.Location"> & {
+  /**
+   * What the message says.
+   *
+   * @generated from field: mobula.v1.Location.Op op = 1;
+   */
+  op: Location_Op;
+
+  /**
+   * The object, 20 bytes.
+   *
+   * @generated from field: bytes object_id = 2;
+   */
+  objectId: Uint8Array;
+
+  /**
+   * The stamp of the value: see Value.away_stamp.
+   *
+   * @generated from field: uint32 stamp = 3;
+   */
+  stamp: number;
+
+  /**
+   * The number of an OP_ASK or OP_KEEP. The answer repeats it.
+   *
+   * @generated from field: uint64 number = 4;
+   */
+  number: bigint;
+
+  /**
+   * A node, 16 bytes. With OP_FOUND, it is the source. With OP_ASK, it is a source that no longer had the bytes, or is empty.
+   *
+   * @generated from field: bytes node_id = 5;
+   */
+  nodeId: Uint8Array;
+
+  /**
+   * With OP_FOUND: the address of the source. It is empty if the source is the sender.
+   *
+   * @generated from field: string address = 6;
+   */
+  address: string;
+
+  /**
+   * With OP_ASK: the sources that have failed, 16 bytes each.
+   *
+   * @generated from field: bytes avoid = 7;
+   */
+  avoid: Uint8Array;
+
+  /**
+   * With OP_ASK: whether the sender is about to receive the bytes, and can pass them on. Otherwise it asks on behalf of other nodes.
+   *
+   * @generated from field: bool receiving = 8;
+   */
+  receiving: boolean;
+
+  /**
+   * With OP_KEEP: the encoded Value, for a node that has only a cached copy.
+   *
+   * @generated from field: bytes value = 9;
+   */
+  value: Uint8Array;
+};
+
+/**
+ * Describes the message mobula.v1.Location.
+ * Use `create(LocationSchema)` to create a new message.
+ */
+export const LocationSchema: GenMessage<Location> = /*@__PURE__*/
+  messageDesc(file_mobula_v1_session, 16);
+
+/**
+ * What the message says.
+ *
+ * @generated from enum mobula.v1.Location.Op
+ */
+export enum Location_Op {
+  /**
+   * Not set. The receiver ignores the message, as it does for any op that it does not know.
+   *
+   * @generated from enum value: OP_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED = 0,
+
+  /**
+   * To the upstream: asks which node has the bytes. The answer is OP_FOUND or OP_MISSING.
+   *
+   * @generated from enum value: OP_ASK = 1;
+   */
+  ASK = 1,
+
+  /**
+   * The node `node_id` has the bytes, or is receiving them.
+   *
+   * @generated from enum value: OP_FOUND = 2;
+   */
+  FOUND = 2,
+
+  /**
+   * The sender does not have a value with this stamp, and knows no node that has one.
+   *
+   * @generated from enum value: OP_MISSING = 3;
+   */
+  MISSING = 3,
+
+  /**
+   * To the upstream: the sender has a complete copy.
+   *
+   * @generated from enum value: OP_COPIED = 4;
+   */
+  COPIED = 4,
+
+  /**
+   * To the upstream: the sender has stopped receiving the bytes, and has no copy.
+   *
+   * @generated from enum value: OP_ABANDONED = 5;
+   */
+  ABANDONED = 5,
+
+  /**
+   * To a node that has reported a copy: asks for a hold on that copy. The answer is OP_KEPT or OP_MISSING.
+   *
+   * @generated from enum value: OP_KEEP = 6;
+   */
+  KEEP = 6,
+
+  /**
+   * The sender has the bytes, and has given the receiver a hold on the object.
+   *
+   * @generated from enum value: OP_KEPT = 7;
+   */
+  KEPT = 7,
+}
+
+/**
+ * Describes the enum mobula.v1.Location.Op.
+ */
+export const Location_OpSchema: GenEnum<Location_Op> = /*@__PURE__*/
+  enumDesc(file_mobula_v1_session, 16, 0);
 
 /**
  * Result tells a client of an object: its value, its error, or only that it is ready.
@@ -902,7 +1120,7 @@ export type Result = Message<"mobula.v1.Result"> & {
  * Use `create(ResultSchema)` to create a new message.
  */
 export const ResultSchema: GenMessage<Result> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 16);
+  messageDesc(file_mobula_v1_session, 17);
 
 /**
  * Notice is something that a person at the driver should read.
@@ -944,7 +1162,7 @@ export type Notice = Message<"mobula.v1.Notice"> & {
  * Use `create(NoticeSchema)` to create a new message.
  */
 export const NoticeSchema: GenMessage<Notice> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 17);
+  messageDesc(file_mobula_v1_session, 18);
 
 /**
  * The kind decides how it is shown.
@@ -985,7 +1203,7 @@ export enum Notice_Kind {
  * Describes the enum mobula.v1.Notice.Kind.
  */
 export const Notice_KindSchema: GenEnum<Notice_Kind> = /*@__PURE__*/
-  enumDesc(file_mobula_v1_session, 17, 0);
+  enumDesc(file_mobula_v1_session, 18, 0);
 
 /**
  * Query asks the node something that is answered once.
@@ -1085,6 +1303,14 @@ export type Query = Message<"mobula.v1.Query"> & {
      */
     value: ServedModule;
     case: "servedModule";
+  } | {
+    /**
+     * The hash of code on the driver's node. Only nodes ask this.
+     *
+     * @generated from field: mobula.v1.OfferCode offer_code = 20;
+     */
+    value: OfferCode;
+    case: "offerCode";
   } | { case: undefined; value?: undefined };
 };
 
@@ -1093,7 +1319,7 @@ export type Query = Message<"mobula.v1.Query"> & {
  * Use `create(QuerySchema)` to create a new message.
  */
 export const QuerySchema: GenMessage<Query> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 18);
+  messageDesc(file_mobula_v1_session, 19);
 
 /**
  * ServedModule has the schema of a module kept with the job, and compared with what a caller believes. The Reply has an error of kind STALE_STUBS
@@ -1129,7 +1355,36 @@ export type ServedModule = Message<"mobula.v1.ServedModule"> & {
  * Use `create(ServedModuleSchema)` to create a new message.
  */
 export const ServedModuleSchema: GenMessage<ServedModule> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 19);
+  messageDesc(file_mobula_v1_session, 20);
+
+/**
+ * OfferCode asks the driver's node to make a program or a directory available for transfer. The text of the Reply is the hash of the content,
+ * in hexadecimal. A node that does not have the driver passes the query on.
+ *
+ * @generated from message mobula.v1.OfferCode
+ */
+export type OfferCode = Message<"mobula.v1.OfferCode"> & {
+  /**
+   * The absolute path on the driver's node.
+   *
+   * @generated from field: string path = 1;
+   */
+  path: string;
+
+  /**
+   * Whether the path names a directory. Otherwise it names a program.
+   *
+   * @generated from field: bool directory = 2;
+   */
+  directory: boolean;
+};
+
+/**
+ * Describes the message mobula.v1.OfferCode.
+ * Use `create(OfferCodeSchema)` to create a new message.
+ */
+export const OfferCodeSchema: GenMessage<OfferCode> = /*@__PURE__*/
+  messageDesc(file_mobula_v1_session, 21);
 
 /**
  * StateCall is a unary call of NodeService through the session, for clients without gRPC.
@@ -1157,7 +1412,7 @@ export type StateCall = Message<"mobula.v1.StateCall"> & {
  * Use `create(StateCallSchema)` to create a new message.
  */
 export const StateCallSchema: GenMessage<StateCall> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 20);
+  messageDesc(file_mobula_v1_session, 22);
 
 /**
  * CreatePlacementGroup reserves resources together: all bundles or none.
@@ -1206,7 +1461,7 @@ export type CreatePlacementGroup = Message<"mobula.v1.CreatePlacementGroup"> & {
  * Use `create(CreatePlacementGroupSchema)` to create a new message.
  */
 export const CreatePlacementGroupSchema: GenMessage<CreatePlacementGroup> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 21);
+  messageDesc(file_mobula_v1_session, 23);
 
 /**
  * Bundle is one reservation of a placement group.
@@ -1227,7 +1482,7 @@ export type Bundle = Message<"mobula.v1.Bundle"> & {
  * Use `create(BundleSchema)` to create a new message.
  */
 export const BundleSchema: GenMessage<Bundle> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 22);
+  messageDesc(file_mobula_v1_session, 24);
 
 /**
  * RemovePlacementGroup gives a group's resources back; what runs inside is ended.
@@ -1248,7 +1503,7 @@ export type RemovePlacementGroup = Message<"mobula.v1.RemovePlacementGroup"> & {
  * Use `create(RemovePlacementGroupSchema)` to create a new message.
  */
 export const RemovePlacementGroupSchema: GenMessage<RemovePlacementGroup> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 23);
+  messageDesc(file_mobula_v1_session, 25);
 
 /**
  * ListPlacementGroups asks for the job's groups, or for one.
@@ -1276,7 +1531,7 @@ export type ListPlacementGroups = Message<"mobula.v1.ListPlacementGroups"> & {
  * Use `create(ListPlacementGroupsSchema)` to create a new message.
  */
 export const ListPlacementGroupsSchema: GenMessage<ListPlacementGroups> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 24);
+  messageDesc(file_mobula_v1_session, 26);
 
 /**
  * PlacementGroupInfo is what is known of a group.
@@ -1339,10 +1594,10 @@ export type PlacementGroupInfo = Message<"mobula.v1.PlacementGroupInfo"> & {
  * Use `create(PlacementGroupInfoSchema)` to create a new message.
  */
 export const PlacementGroupInfoSchema: GenMessage<PlacementGroupInfo> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 25);
+  messageDesc(file_mobula_v1_session, 27);
 
 /**
- * Where it is in its life.
+ * Its lifecycle state.
  *
  * @generated from enum mobula.v1.PlacementGroupInfo.State
  */
@@ -1380,7 +1635,7 @@ export enum PlacementGroupInfo_State {
  * Describes the enum mobula.v1.PlacementGroupInfo.State.
  */
 export const PlacementGroupInfo_StateSchema: GenEnum<PlacementGroupInfo_State> = /*@__PURE__*/
-  enumDesc(file_mobula_v1_session, 25, 0);
+  enumDesc(file_mobula_v1_session, 27, 0);
 
 /**
  * ListNamedActors asks for the names of live actors.
@@ -1401,7 +1656,7 @@ export type ListNamedActors = Message<"mobula.v1.ListNamedActors"> & {
  * Use `create(ListNamedActorsSchema)` to create a new message.
  */
 export const ListNamedActorsSchema: GenMessage<ListNamedActors> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 26);
+  messageDesc(file_mobula_v1_session, 28);
 
 /**
  * NamedActor is a live actor that has a name.
@@ -1429,7 +1684,7 @@ export type NamedActor = Message<"mobula.v1.NamedActor"> & {
  * Use `create(NamedActorSchema)` to create a new message.
  */
 export const NamedActorSchema: GenMessage<NamedActor> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 27);
+  messageDesc(file_mobula_v1_session, 29);
 
 /**
  * GetActor looks an actor up.
@@ -1450,6 +1705,13 @@ export type GetActor = Message<"mobula.v1.GetActor"> & {
    * @generated from field: string namespace = 2;
    */
   namespace: string;
+
+  /**
+   * Between nodes: the actor, 16 bytes. If it is set, the name is ignored, except by nodes of earlier versions.
+   *
+   * @generated from field: bytes actor_id = 3;
+   */
+  actorId: Uint8Array;
 };
 
 /**
@@ -1457,7 +1719,7 @@ export type GetActor = Message<"mobula.v1.GetActor"> & {
  * Use `create(GetActorSchema)` to create a new message.
  */
 export const GetActorSchema: GenMessage<GetActor> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 28);
+  messageDesc(file_mobula_v1_session, 30);
 
 /**
  * KeyValue is one access to the control plane's key-value table.
@@ -1506,7 +1768,7 @@ export type KeyValue = Message<"mobula.v1.KeyValue"> & {
  * Use `create(KeyValueSchema)` to create a new message.
  */
 export const KeyValueSchema: GenMessage<KeyValue> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 29);
+  messageDesc(file_mobula_v1_session, 31);
 
 /**
  * What to do.
@@ -1568,7 +1830,7 @@ export enum KeyValue_Op {
  * Describes the enum mobula.v1.KeyValue.Op.
  */
 export const KeyValue_OpSchema: GenEnum<KeyValue_Op> = /*@__PURE__*/
-  enumDesc(file_mobula_v1_session, 29, 0);
+  enumDesc(file_mobula_v1_session, 31, 0);
 
 /**
  * ResourcesQuery asks for the totals and what is free.
@@ -1583,7 +1845,7 @@ export type ResourcesQuery = Message<"mobula.v1.ResourcesQuery"> & {
  * Use `create(ResourcesQuerySchema)` to create a new message.
  */
 export const ResourcesQuerySchema: GenMessage<ResourcesQuery> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 30);
+  messageDesc(file_mobula_v1_session, 32);
 
 /**
  * ExplainTask asks why a task has not finished.
@@ -1604,7 +1866,7 @@ export type ExplainTask = Message<"mobula.v1.ExplainTask"> & {
  * Use `create(ExplainTaskSchema)` to create a new message.
  */
 export const ExplainTaskSchema: GenMessage<ExplainTask> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 31);
+  messageDesc(file_mobula_v1_session, 33);
 
 /**
  * Reply answers a Query.
@@ -1688,7 +1950,7 @@ export type Reply = Message<"mobula.v1.Reply"> & {
  * Use `create(ReplySchema)` to create a new message.
  */
 export const ReplySchema: GenMessage<Reply> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 32);
+  messageDesc(file_mobula_v1_session, 34);
 
 /**
  * ActorFound is an actor that GetActor found; the asking session has a hold on its handle.
@@ -1723,7 +1985,7 @@ export type ActorFound = Message<"mobula.v1.ActorFound"> & {
  * Use `create(ActorFoundSchema)` to create a new message.
  */
 export const ActorFoundSchema: GenMessage<ActorFound> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 33);
+  messageDesc(file_mobula_v1_session, 35);
 
 /**
  * KeyValueEntry is one entry of the key-value table.
@@ -1758,7 +2020,7 @@ export type KeyValueEntry = Message<"mobula.v1.KeyValueEntry"> & {
  * Use `create(KeyValueEntrySchema)` to create a new message.
  */
 export const KeyValueEntrySchema: GenMessage<KeyValueEntry> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 34);
+  messageDesc(file_mobula_v1_session, 36);
 
 /**
  * Segment announces a shared-memory segment; its descriptor comes beside the frame.
@@ -1800,7 +2062,7 @@ export type Segment = Message<"mobula.v1.Segment"> & {
  * Use `create(SegmentSchema)` to create a new message.
  */
 export const SegmentSchema: GenMessage<Segment> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 35);
+  messageDesc(file_mobula_v1_session, 37);
 
 /**
  * GrantRequest asks for room in the object store.
@@ -1856,7 +2118,7 @@ export type GrantRequest = Message<"mobula.v1.GrantRequest"> & {
  * Use `create(GrantRequestSchema)` to create a new message.
  */
 export const GrantRequestSchema: GenMessage<GrantRequest> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 36);
+  messageDesc(file_mobula_v1_session, 38);
 
 /**
  * Grant answers a GrantRequest.
@@ -1905,7 +2167,7 @@ export type Grant = Message<"mobula.v1.Grant"> & {
  * Use `create(GrantSchema)` to create a new message.
  */
 export const GrantSchema: GenMessage<Grant> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 37);
+  messageDesc(file_mobula_v1_session, 39);
 
 /**
  * Freed tells a writer that objects in its segments are gone and their space may be used again.
@@ -1933,7 +2195,7 @@ export type Freed = Message<"mobula.v1.Freed"> & {
  * Use `create(FreedSchema)` to create a new message.
  */
 export const FreedSchema: GenMessage<Freed> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 38);
+  messageDesc(file_mobula_v1_session, 40);
 
 /**
  * Unpin tells the node that the client no longer reads stored values that were pinned for it, one pin each.
@@ -1954,7 +2216,7 @@ export type Unpin = Message<"mobula.v1.Unpin"> & {
  * Use `create(UnpinSchema)` to create a new message.
  */
 export const UnpinSchema: GenMessage<Unpin> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 39);
+  messageDesc(file_mobula_v1_session, 41);
 
 /**
  * SegmentGone says that a segment will not be used again: by its writer (it gave it back) or by the node (readers may unmap it).
@@ -1975,7 +2237,7 @@ export type SegmentGone = Message<"mobula.v1.SegmentGone"> & {
  * Use `create(SegmentGoneSchema)` to create a new message.
  */
 export const SegmentGoneSchema: GenMessage<SegmentGone> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 40);
+  messageDesc(file_mobula_v1_session, 42);
 
 /**
  * Collect asks a client to run its garbage collector and to send releases, because memory is short, and to unpin stored values that it does not read at
@@ -1997,7 +2259,7 @@ export type Collect = Message<"mobula.v1.Collect"> & {
  * Use `create(CollectSchema)` to create a new message.
  */
 export const CollectSchema: GenMessage<Collect> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 41);
+  messageDesc(file_mobula_v1_session, 43);
 
 /**
  * Execute gives a worker one task.
@@ -2137,7 +2399,7 @@ export type Execute = Message<"mobula.v1.Execute"> & {
  * Use `create(ExecuteSchema)` to create a new message.
  */
 export const ExecuteSchema: GenMessage<Execute> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 42);
+  messageDesc(file_mobula_v1_session, 44);
 
 /**
  * Checkpoint gives an actor's state to the node, for the next process in which it lives. The state before goes when this one is kept.
@@ -2172,7 +2434,7 @@ export type Checkpoint = Message<"mobula.v1.Checkpoint"> & {
  * Use `create(CheckpointSchema)` to create a new message.
  */
 export const CheckpointSchema: GenMessage<Checkpoint> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 43);
+  messageDesc(file_mobula_v1_session, 45);
 
 /**
  * Done gives the node the outcome of one Execute.
@@ -2235,7 +2497,7 @@ export type Done = Message<"mobula.v1.Done"> & {
  * Use `create(DoneSchema)` to create a new message.
  */
 export const DoneSchema: GenMessage<Done> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 44);
+  messageDesc(file_mobula_v1_session, 46);
 
 /**
  * Yield gives the node one item of a stream while its task runs. Object 0 of the task is the stream itself: it resolves to the number of items
@@ -2272,7 +2534,7 @@ export type Yield = Message<"mobula.v1.Yield"> & {
  * Use `create(YieldSchema)` to create a new message.
  */
 export const YieldSchema: GenMessage<Yield> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 45);
+  messageDesc(file_mobula_v1_session, 47);
 
 /**
  * Consumed says how far a stream was read. The producer of one with generator_backpressure pauses when it is as many items ahead as that option
@@ -2309,7 +2571,7 @@ export type Consumed = Message<"mobula.v1.Consumed"> & {
  * Use `create(ConsumedSchema)` to create a new message.
  */
 export const ConsumedSchema: GenMessage<Consumed> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 46);
+  messageDesc(file_mobula_v1_session, 48);
 
 /**
  * Blocked says that a running task waits in get, and gives back what stands behind it in its lane.
@@ -2325,7 +2587,7 @@ export type Blocked = Message<"mobula.v1.Blocked"> & {
   handle: bigint;
 
   /**
-   * Tasks of the lane that have not begun and that the node shall place anew.
+   * Tasks of the lane that have not begun and that the node must schedule again.
    *
    * @generated from field: repeated uint64 returned = 2;
    */
@@ -2340,7 +2602,7 @@ export type Blocked = Message<"mobula.v1.Blocked"> & {
 
   /**
    * What the task has asked for before this and waits for, where that is one get for a few objects: once enough of them are there, their values are on their
-   * way, and the task keeps its CPUs. They are lent for all that does not say it.
+   * way, and the task keeps its CPUs. A task that blocks without this field releases its CPUs.
    *
    * @generated from field: mobula.v1.Awaited asked = 4;
    */
@@ -2359,7 +2621,7 @@ export type Blocked = Message<"mobula.v1.Blocked"> & {
  * Use `create(BlockedSchema)` to create a new message.
  */
 export const BlockedSchema: GenMessage<Blocked> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 47);
+  messageDesc(file_mobula_v1_session, 49);
 
 /**
  * Awaited is what one get waits for.
@@ -2387,7 +2649,7 @@ export type Awaited = Message<"mobula.v1.Awaited"> & {
  * Use `create(AwaitedSchema)` to create a new message.
  */
 export const AwaitedSchema: GenMessage<Awaited> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 48);
+  messageDesc(file_mobula_v1_session, 50);
 
 /**
  * Unblocked says that the task goes on.
@@ -2408,7 +2670,7 @@ export type Unblocked = Message<"mobula.v1.Unblocked"> & {
  * Use `create(UnblockedSchema)` to create a new message.
  */
 export const UnblockedSchema: GenMessage<Unblocked> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 49);
+  messageDesc(file_mobula_v1_session, 51);
 
 /**
  * Revoke asks a worker to give back what has not begun in a lane.
@@ -2429,7 +2691,7 @@ export type Revoke = Message<"mobula.v1.Revoke"> & {
  * Use `create(RevokeSchema)` to create a new message.
  */
 export const RevokeSchema: GenMessage<Revoke> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 50);
+  messageDesc(file_mobula_v1_session, 52);
 
 /**
  * Revoked answers Revoke.
@@ -2457,7 +2719,7 @@ export type Revoked = Message<"mobula.v1.Revoked"> & {
  * Use `create(RevokedSchema)` to create a new message.
  */
 export const RevokedSchema: GenMessage<Revoked> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 51);
+  messageDesc(file_mobula_v1_session, 53);
 
 /**
  * CancelTask ends the context of a running task.
@@ -2485,7 +2747,7 @@ export type CancelTask = Message<"mobula.v1.CancelTask"> & {
  * Use `create(CancelTaskSchema)` to create a new message.
  */
 export const CancelTaskSchema: GenMessage<CancelTask> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 52);
+  messageDesc(file_mobula_v1_session, 54);
 
 /**
  * ActorGone tells a worker that an actor's state may be dropped. A node tells it the one that had the actor made when its process has ended and it restarts,
@@ -2521,7 +2783,7 @@ export type ActorGone = Message<"mobula.v1.ActorGone"> & {
  * Use `create(ActorGoneSchema)` to create a new message.
  */
 export const ActorGoneSchema: GenMessage<ActorGone> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 53);
+  messageDesc(file_mobula_v1_session, 55);
 
 /**
  * Exit asks a worker to end: it finishes nothing more and closes its session.
@@ -2542,7 +2804,7 @@ export type Exit = Message<"mobula.v1.Exit"> & {
  * Use `create(ExitSchema)` to create a new message.
  */
 export const ExitSchema: GenMessage<Exit> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 54);
+  messageDesc(file_mobula_v1_session, 56);
 
 /**
  * FrameKind is the second field of a frame's header and says which message its payload is.
@@ -2691,11 +2953,18 @@ export enum FrameKind {
   CONSUMED = 22,
 
   /**
-   * Either way between nodes: Vacancy.
+   * Either way between nodes: Vacancy, a capacity report.
    *
    * @generated from enum value: FRAME_KIND_VACANCY = 23;
    */
   VACANCY = 23,
+
+  /**
+   * Either way between nodes that have both set `locates`: Location.
+   *
+   * @generated from enum value: FRAME_KIND_LOCATION = 24;
+   */
+  LOCATION = 24,
 
   /**
    * Either way, with one descriptor beside it: Segment.
@@ -2892,7 +3161,7 @@ export enum Draining {
   BEGUN = 1,
 
   /**
-   * It only waits for the calls of its actors: those that can be made again elsewhere are sent no more.
+   * It only waits for the calls of its actors. Actors that can restart on another node are sent no more calls.
    *
    * @generated from enum value: DRAINING_LAST = 2;
    */

@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file mobula/v1/value.proto.
  */
 export const file_mobula_v1_value: GenFile = /*@__PURE__*/
-  fileDesc("ChVtb2J1bGEvdjEvdmFsdWUucHJvdG8SCW1vYnVsYS52MSI2CgVCbG9jaxIPCgdzZWdtZW50GAEgASgNEg4KBm9mZnNldBgCIAEoBBIMCgRzaXplGAMgASgEIpEBCgVWYWx1ZRImCgZmb3JtYXQYASABKA4yFi5tb2J1bGEudjEuVmFsdWVGb3JtYXQSDAoEbWV0YRgCIAEoDBIPCgdidWZmZXJzGAMgAygMEgwKBHJlZnMYBCABKAwSHwoFYmxvY2sYBSABKAsyEC5tb2J1bGEudjEuQmxvY2sSEgoKYXdheV9ieXRlcxgGIAEoBCKYAQoJRXJyb3JMaW5rEg8KB21lc3NhZ2UYASABKAkSEQoJdHlwZV9uYW1lGAIgASgJEhIKCnJlZ2lzdGVyZWQYAyABKAkSIQoHcGF5bG9hZBgEIAEoCzIQLm1vYnVsYS52MS5WYWx1ZRIOCgZjYXVzZXMYBSABKA0SEQoJdHlwZV9wYXRoGAYgASgJEg0KBXBsYWNlGAcgASgSIrQCCgpFcnJvclZhbHVlEiIKBGtpbmQYASABKA4yFC5tb2J1bGEudjEuRXJyb3JLaW5kEg8KB21lc3NhZ2UYAiABKAkSJwoJZXhlY3V0aW9uGAMgASgOMhQubW9idWxhLnYxLkV4ZWN1dGlvbhIQCghmdW5jdGlvbhgEIAEoCRIPCgd0YXNrX2lkGAUgASgMEg8KB2F0dGVtcHQYBiABKA0SCwoDcGlkGAcgASgFEgwKBG5vZGUYCCABKAkSDQoFc3RhY2sYCSABKAkSIwoFY2hhaW4YCiADKAsyFC5tb2J1bGEudjEuRXJyb3JMaW5rEgwKBGhpbnQYCyABKAkSEQoJY2FsbF9zaXRlGAwgASgJEiQKBWNhdXNlGA0gASgLMhUubW9idWxhLnYxLkVycm9yVmFsdWUqdwoLVmFsdWVGb3JtYXQSHAoYVkFMVUVfRk9STUFUX1VOU1BFQ0lGSUVEEAASGAoUVkFMVUVfRk9STUFUX01TR1BBQ0sQARIYChRWQUxVRV9GT1JNQVRfUElDS0xFNRACEhYKElZBTFVFX0ZPUk1BVF9FUlJPUhADKqoGCglFcnJvcktpbmQSGgoWRVJST1JfS0lORF9VTlNQRUNJRklFRBAAEhoKFkVSUk9SX0tJTkRfVEFTS19GQUlMRUQQARIdChlFUlJPUl9LSU5EX1dPUktFUl9DUkFTSEVEEAISGQoVRVJST1JfS0lORF9BQ1RPUl9ESUVEEAMSIAocRVJST1JfS0lORF9BQ1RPUl9VTkFWQUlMQUJMRRAEEhgKFEVSUk9SX0tJTkRfQ0FOQ0VMTEVEEAUSIAocRVJST1JfS0lORF9ERUFETElORV9FWENFRURFRBAGEhwKGEVSUk9SX0tJTkRfVU5TQ0hFRFVMQUJMRRAHEhkKFUVSUk9SX0tJTkRfUVVFVUVfRlVMTBAIEhkKFUVSUk9SX0tJTkRfU1RPUkVfRlVMTBAJEhoKFkVSUk9SX0tJTkRfT0JKRUNUX0xPU1QQChIYChRFUlJPUl9LSU5EX05PREVfTE9TVBALEh8KG0VSUk9SX0tJTkRfSU5WQUxJRF9BUkdVTUVOVBAMEhgKFEVSUk9SX0tJTkRfTk9UX0ZPVU5EEA0SHQoZRVJST1JfS0lORF9BTFJFQURZX0VYSVNUUxAOEhoKFkVSUk9SX0tJTkRfU1RBTEVfU1RVQlMQDxIYChRFUlJPUl9LSU5EX0JBRF9WQUxVRRAQEhoKFkVSUk9SX0tJTkRfT1VUX09GX0RJU0sQERIXChNFUlJPUl9LSU5EX0lOVEVSTkFMEBISGwoXRVJST1JfS0lORF9XT1JLRVJfU1RBUlQQExIiCh5FUlJPUl9LSU5EX1BFTkRJTkdfQ0FMTFNfTElNSVQQFBIgChxFUlJPUl9LSU5EX1BFUk1JU1NJT05fREVOSUVEEBUSGgoWRVJST1JfS0lORF9VTkFWQUlMQUJMRRAWEh0KGUVSUk9SX0tJTkRfU0VTU0lPTl9DTE9TRUQQFxIcChhFUlJPUl9LSU5EX09VVF9PRl9NRU1PUlkQGBIaChZFUlJPUl9LSU5EX1JVTlRJTUVfRU5WEBkSJgoiRVJST1JfS0lORF9QTEFDRU1FTlRfR1JPVVBfUkVNT1ZFRBAaKnkKCUV4ZWN1dGlvbhIZChVFWEVDVVRJT05fVU5TUEVDSUZJRUQQABIaChZFWEVDVVRJT05fTk9UX0VYRUNVVEVEEAESHwobRVhFQ1VUSU9OX01BWV9IQVZFX0VYRUNVVEVEEAISFAoQRVhFQ1VUSU9OX0ZBSUxFRBADQjVaM2dpdGh1Yi5jb20vbW9idWxhLWRldi9tb2J1bGEvZ2VuL21vYnVsYS92MTttb2J1bGF2MWIGcHJvdG8z");
+  fileDesc("ChVtb2J1bGEvdjEvdmFsdWUucHJvdG8SCW1vYnVsYS52MSI2CgVCbG9jaxIPCgdzZWdtZW50GAEgASgNEg4KBm9mZnNldBgCIAEoBBIMCgRzaXplGAMgASgEIr0BCgVWYWx1ZRImCgZmb3JtYXQYASABKA4yFi5tb2J1bGEudjEuVmFsdWVGb3JtYXQSDAoEbWV0YRgCIAEoDBIPCgdidWZmZXJzGAMgAygMEgwKBHJlZnMYBCABKAwSHwoFYmxvY2sYBSABKAsyEC5tb2J1bGEudjEuQmxvY2sSEgoKYXdheV9ieXRlcxgGIAEoBBISCgphd2F5X3N0YW1wGAcgASgNEhYKDmF3YXlfYXRfc2VuZGVyGAggASgIIpgBCglFcnJvckxpbmsSDwoHbWVzc2FnZRgBIAEoCRIRCgl0eXBlX25hbWUYAiABKAkSEgoKcmVnaXN0ZXJlZBgDIAEoCRIhCgdwYXlsb2FkGAQgASgLMhAubW9idWxhLnYxLlZhbHVlEg4KBmNhdXNlcxgFIAEoDRIRCgl0eXBlX3BhdGgYBiABKAkSDQoFcGxhY2UYByABKBIiugMKCkVycm9yVmFsdWUSIgoEa2luZBgBIAEoDjIULm1vYnVsYS52MS5FcnJvcktpbmQSDwoHbWVzc2FnZRgCIAEoCRInCglleGVjdXRpb24YAyABKA4yFC5tb2J1bGEudjEuRXhlY3V0aW9uEhAKCGZ1bmN0aW9uGAQgASgJEg8KB3Rhc2tfaWQYBSABKAwSDwoHYXR0ZW1wdBgGIAEoDRILCgNwaWQYByABKAUSDAoEbm9kZRgIIAEoCRINCgVzdGFjaxgJIAEoCRIjCgVjaGFpbhgKIAMoCzIULm1vYnVsYS52MS5FcnJvckxpbmsSDAoEaGludBgLIAEoCRIRCgljYWxsX3NpdGUYDCABKAkSJAoFY2F1c2UYDSABKAsyFS5tb2J1bGEudjEuRXJyb3JWYWx1ZRImCgZyZWFzb24YDiABKA4yFi5tb2J1bGEudjEuRXJyb3JSZWFzb24SEAoIYWN0b3JfaWQYDyABKAwSEwoLYWN0b3JfY2xhc3MYECABKAkSEgoKYWN0b3JfbmFtZRgRIAEoCRIRCglvYmplY3RfaWQYEiABKAwSDgoGZGV0YWlsGBMgASgJKncKC1ZhbHVlRm9ybWF0EhwKGFZBTFVFX0ZPUk1BVF9VTlNQRUNJRklFRBAAEhgKFFZBTFVFX0ZPUk1BVF9NU0dQQUNLEAESGAoUVkFMVUVfRk9STUFUX1BJQ0tMRTUQAhIWChJWQUxVRV9GT1JNQVRfRVJST1IQAyqqBgoJRXJyb3JLaW5kEhoKFkVSUk9SX0tJTkRfVU5TUEVDSUZJRUQQABIaChZFUlJPUl9LSU5EX1RBU0tfRkFJTEVEEAESHQoZRVJST1JfS0lORF9XT1JLRVJfQ1JBU0hFRBACEhkKFUVSUk9SX0tJTkRfQUNUT1JfRElFRBADEiAKHEVSUk9SX0tJTkRfQUNUT1JfVU5BVkFJTEFCTEUQBBIYChRFUlJPUl9LSU5EX0NBTkNFTExFRBAFEiAKHEVSUk9SX0tJTkRfREVBRExJTkVfRVhDRUVERUQQBhIcChhFUlJPUl9LSU5EX1VOU0NIRURVTEFCTEUQBxIZChVFUlJPUl9LSU5EX1FVRVVFX0ZVTEwQCBIZChVFUlJPUl9LSU5EX1NUT1JFX0ZVTEwQCRIaChZFUlJPUl9LSU5EX09CSkVDVF9MT1NUEAoSGAoURVJST1JfS0lORF9OT0RFX0xPU1QQCxIfChtFUlJPUl9LSU5EX0lOVkFMSURfQVJHVU1FTlQQDBIYChRFUlJPUl9LSU5EX05PVF9GT1VORBANEh0KGUVSUk9SX0tJTkRfQUxSRUFEWV9FWElTVFMQDhIaChZFUlJPUl9LSU5EX1NUQUxFX1NUVUJTEA8SGAoURVJST1JfS0lORF9CQURfVkFMVUUQEBIaChZFUlJPUl9LSU5EX09VVF9PRl9ESVNLEBESFwoTRVJST1JfS0lORF9JTlRFUk5BTBASEhsKF0VSUk9SX0tJTkRfV09SS0VSX1NUQVJUEBMSIgoeRVJST1JfS0lORF9QRU5ESU5HX0NBTExTX0xJTUlUEBQSIAocRVJST1JfS0lORF9QRVJNSVNTSU9OX0RFTklFRBAVEhoKFkVSUk9SX0tJTkRfVU5BVkFJTEFCTEUQFhIdChlFUlJPUl9LSU5EX1NFU1NJT05fQ0xPU0VEEBcSHAoYRVJST1JfS0lORF9PVVRfT0ZfTUVNT1JZEBgSGgoWRVJST1JfS0lORF9SVU5USU1FX0VOVhAZEiYKIkVSUk9SX0tJTkRfUExBQ0VNRU5UX0dST1VQX1JFTU9WRUQQGiqGAwoLRXJyb3JSZWFzb24SHAoYRVJST1JfUkVBU09OX1VOU1BFQ0lGSUVEEAASIAocRVJST1JfUkVBU09OX0FSR1VNRU5UX0ZBSUxFRBABEiIKHkVSUk9SX1JFQVNPTl9SRVRSSUVTX0VYSEFVU1RFRBACEiAKHEVSUk9SX1JFQVNPTl9MSU5FQUdFX0VWSUNURUQQAxImCiJFUlJPUl9SRUFTT05fQUNUT1JfQ1JFQVRJT05fRkFJTEVEEAQSIwofRVJST1JfUkVBU09OX0FDVE9SX1BST0NFU1NfRElFRBAFEh0KGUVSUk9SX1JFQVNPTl9BQ1RPUl9LSUxMRUQQBhIdChlFUlJPUl9SRUFTT05fQUNUT1JfRVhJVEVEEAcSIwofRVJST1JfUkVBU09OX0FDVE9SX09VVF9PRl9TQ09QRRAIEh4KGkVSUk9SX1JFQVNPTl9BQ1RPUl9TVE9QUEVEEAkSIQodRVJST1JfUkVBU09OX0FDVE9SX09XTkVSX0RJRUQQCip5CglFeGVjdXRpb24SGQoVRVhFQ1VUSU9OX1VOU1BFQ0lGSUVEEAASGgoWRVhFQ1VUSU9OX05PVF9FWEVDVVRFRBABEh8KG0VYRUNVVElPTl9NQVlfSEFWRV9FWEVDVVRFRBACEhQKEEVYRUNVVElPTl9GQUlMRUQQA0I1WjNnaXRodWIuY29tL21vYnVsYS1kZXYvbW9idWxhL2dlbi9tb2J1bGEvdjE7bW9idWxhdjFiBnByb3RvMw");
 
 /**
  * Block is a place in a shared-memory segment.
@@ -21,7 +21,7 @@ export const file_mobula_v1_value: GenFile = /*@__PURE__*/
  */
 export type Block = Message<"mobula.v1.Block"> & {
   /**
-   * Id of the segment on its node; never used twice in the life of a node.
+   * Id of the segment on its node; never used twice within an epoch of a node.
    *
    * @generated from field: uint32 segment = 1;
    */
@@ -91,11 +91,26 @@ export type Value = Message<"mobula.v1.Value"> & {
   block?: Block | undefined;
 
   /**
-   * Between nodes: the length of the stored layout, which the receiver fetches from the sender by the object's id.
+   * Between nodes: the length of the stored layout, which the receiver fetches by the object's id.
    *
    * @generated from field: uint64 away_bytes = 6;
    */
   awayBytes: bigint;
+
+  /**
+   * With away_bytes, between nodes that have both set `locates`: a number that is not 0 and identifies the bytes. A reconstructed value has
+   * another stamp than the lost one.
+   *
+   * @generated from field: uint32 away_stamp = 7;
+   */
+  awayStamp: number;
+
+  /**
+   * With away_stamp: whether the bytes are in the sender's object store.
+   *
+   * @generated from field: bool away_at_sender = 8;
+   */
+  awayAtSender: boolean;
 };
 
 /**
@@ -264,6 +279,48 @@ export type ErrorValue = Message<"mobula.v1.ErrorValue"> & {
    * @generated from field: mobula.v1.ErrorValue cause = 13;
    */
   cause?: ErrorValue | undefined;
+
+  /**
+   * Why it happened. A client treats a reason that it does not know as not set.
+   *
+   * @generated from field: mobula.v1.ErrorReason reason = 14;
+   */
+  reason: ErrorReason;
+
+  /**
+   * The actor that is dead or unavailable, 16 bytes; empty for other errors.
+   *
+   * @generated from field: bytes actor_id = 15;
+   */
+  actorId: Uint8Array;
+
+  /**
+   * The full name of that actor's class; empty if it is not known.
+   *
+   * @generated from field: string actor_class = 16;
+   */
+  actorClass: string;
+
+  /**
+   * The name of that actor, if it is a named actor.
+   *
+   * @generated from field: string actor_name = 17;
+   */
+  actorName: string;
+
+  /**
+   * The object that is lost, 20 bytes; empty for other errors.
+   *
+   * @generated from field: bytes object_id = 18;
+   */
+  objectId: Uint8Array;
+
+  /**
+   * The end of the message, which says how the actor's process died or why the actor was stopped. It is for clients that word the reason themselves.
+   *
+   * @generated from field: string detail = 19;
+   */
+  detail: string;
 };
 
 /**
@@ -391,7 +448,7 @@ export enum ErrorKind {
   STORE_FULL = 9,
 
   /**
-   * The value was lost and cannot be made again.
+   * The value was lost and cannot be reconstructed.
    *
    * @generated from enum value: ERROR_KIND_OBJECT_LOST = 10;
    */
@@ -517,6 +574,96 @@ export const ErrorKindSchema: GenEnum<ErrorKind> = /*@__PURE__*/
   enumDesc(file_mobula_v1_value, 1);
 
 /**
+ * ErrorReason says why an error happened, where its kind leaves that open. Programs branch on it instead of on the message.
+ *
+ * @generated from enum mobula.v1.ErrorReason
+ */
+export enum ErrorReason {
+  /**
+   * Not set: there is no more to say than the kind, or the sender is older than this field.
+   *
+   * @generated from enum value: ERROR_REASON_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED = 0,
+
+  /**
+   * The task did not run because an argument failed. The argument's error is the cause, and gives this error its kind.
+   *
+   * @generated from enum value: ERROR_REASON_ARGUMENT_FAILED = 1;
+   */
+  ARGUMENT_FAILED = 1,
+
+  /**
+   * A lost object is not reconstructed because its task has no retries left.
+   *
+   * @generated from enum value: ERROR_REASON_RETRIES_EXHAUSTED = 2;
+   */
+  RETRIES_EXHAUSTED = 2,
+
+  /**
+   * A lost object is not reconstructed because its job had no room to keep the lineage.
+   *
+   * @generated from enum value: ERROR_REASON_LINEAGE_EVICTED = 3;
+   */
+  LINEAGE_EVICTED = 3,
+
+  /**
+   * The actor could not be created: its constructor or an argument failed, or it could not be scheduled or started.
+   *
+   * @generated from enum value: ERROR_REASON_ACTOR_CREATION_FAILED = 4;
+   */
+  ACTOR_CREATION_FAILED = 4,
+
+  /**
+   * The actor's process or node died.
+   *
+   * @generated from enum value: ERROR_REASON_ACTOR_PROCESS_DIED = 5;
+   */
+  ACTOR_PROCESS_DIED = 5,
+
+  /**
+   * A program killed the actor.
+   *
+   * @generated from enum value: ERROR_REASON_ACTOR_KILLED = 6;
+   */
+  ACTOR_KILLED = 6,
+
+  /**
+   * The actor asked to exit.
+   *
+   * @generated from enum value: ERROR_REASON_ACTOR_EXITED = 7;
+   */
+  ACTOR_EXITED = 7,
+
+  /**
+   * The last handle of the actor was released.
+   *
+   * @generated from enum value: ERROR_REASON_ACTOR_OUT_OF_SCOPE = 8;
+   */
+  ACTOR_OUT_OF_SCOPE = 8,
+
+  /**
+   * The cluster stopped the actor, for example at an operator's request.
+   *
+   * @generated from enum value: ERROR_REASON_ACTOR_STOPPED = 9;
+   */
+  ACTOR_STOPPED = 9,
+
+  /**
+   * The actor was stopped because its owner node was declared dead.
+   *
+   * @generated from enum value: ERROR_REASON_ACTOR_OWNER_DIED = 10;
+   */
+  ACTOR_OWNER_DIED = 10,
+}
+
+/**
+ * Describes the enum mobula.v1.ErrorReason.
+ */
+export const ErrorReasonSchema: GenEnum<ErrorReason> = /*@__PURE__*/
+  enumDesc(file_mobula_v1_value, 2);
+
+/**
  * Execution says whether the work may have happened.
  *
  * @generated from enum mobula.v1.Execution
@@ -555,5 +702,5 @@ export enum Execution {
  * Describes the enum mobula.v1.Execution.
  */
 export const ExecutionSchema: GenEnum<Execution> = /*@__PURE__*/
-  enumDesc(file_mobula_v1_value, 2);
+  enumDesc(file_mobula_v1_value, 3);
 

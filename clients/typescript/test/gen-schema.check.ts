@@ -37,7 +37,7 @@ test("all that cannot cross is refused at once", () => {
   golden("refused.txt", err);
 });
 
-test("mistakes on the command line are told", () => {
+test("mistakes on the command line are reported", () => {
   assert.match(run().err, /name a module[\s\S]*usage:/);
   assert.match(run("--color", "x.ts").err, /--color[\s\S]*usage:/);
   assert.match(run("-m", "a", "b.ts", "c.ts").err, /name one module/);

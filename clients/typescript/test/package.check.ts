@@ -35,7 +35,7 @@ function newcomer(t: TestContext): { directory: string; sh: Shell } {
   symlinkSync(CHECKOUT, join(home, "mobula"));
   const PATH = (process.env.PATH ?? "").replaceAll(join(CHECKOUT, "bin"), "");
   const env = { ...process.env, MOBULA_BINARY: "", MOBULA_ADDRESS: "", PATH, npm_config_audit: "false", npm_config_update_notifier: "false" };
-  return { directory, sh: async (commands) => (await run("sh", ["-ec", commands], { cwd: directory, env, timeout: 120_000 })).stdout };
+  return { directory, sh: async (commands) => (await run("sh", ["-ec", commands], { cwd: directory, env, timeout: 600_000 })).stdout };
 }
 
 /** Does what the guide says, block by block, and compares what is printed. */

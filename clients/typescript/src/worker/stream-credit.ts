@@ -8,11 +8,11 @@ import { sizeOf } from "../wire.js";
 import { encodeYield } from "./messages.js";
 import type { Call } from "./worker.js";
 
-const ITEM_BYTES = 512; // that an item costs beside its length
-const SHARE_MS = 5; // for how long a generator that never waits keeps others, and what the node says, out
+const ITEM_BYTES = 512; // the credit that an item costs in addition to its length
+const SHARE_MS = 5; // how long a generator that never waits may block the event loop
 
-/** What the tasks of this process may yield: as much as there is credit for, and as was read of it. docs/protocol.md, section 6. */
-export class Yielding {
+/** Limits how much the tasks of this process yield, by the node's credit and by the reader's progress. See docs/protocol.md, section 6. */
+export class StreamCredit {
   readonly #session: Session;
   #credit: number;
   #used = 0;
@@ -23,21 +23,21 @@ export class Yielding {
     this.#credit = Number(session.welcome.itemCreditBytes) || Infinity;
   }
 
-  /** Notes how many bytes may have been yielded in all. */
+  /** Records the total number of bytes that may be yielded. */
   grant(bytes: number): void {
     this.#credit = Math.max(this.#credit, bytes);
-    this.look();
+    this.wakeAll();
   }
 
-  /** Has those who wait look again. */
-  look(): void {
+  /** Wakes the waiting tasks, so that they check their conditions again. */
+  wakeAll(): void {
     for (const wake of this.#waiting) wake();
   }
 
-  /** Gives what a generator yields to the reader of the stream, and returns how many items there were. */
+  /** Sends the items of a generator to the reader of the stream, and returns how many there were. */
   async run(call: Call, items: AsyncIterable<unknown> | Iterable<unknown>, backpressure: number): Promise<number> {
     let index = 0;
-    let rested = performance.now();
+    let pausedAt = performance.now();
     for await (const item of items) {
       index++;
       await this.#until(call, () => this.#used < this.#credit || call.read >= index - 1);
@@ -46,21 +46,21 @@ export class Yielding {
       try {
         const encoded = await this.#session.encode(packed);
         this.#used += sizeOf(packed) + ITEM_BYTES;
-        this.#session.pass(FrameKind.YIELD, encodeYield(call.number, index, encoded), uses);
+        this.#session.enqueue(FrameKind.YIELD, encodeYield(call.number, index, encoded), uses);
       } finally {
         for (const entry of uses) this.#session.release(entry);
       }
       if (backpressure > 0) await this.#until(call, () => call.read >= index - backpressure + 1);
-      if (performance.now() - rested > SHARE_MS) {
+      if (performance.now() - pausedAt > SHARE_MS) {
         await setImmediate();
-        rested = performance.now();
+        pausedAt = performance.now();
       }
       call.check();
     }
     return index;
   }
 
-  /** Waits until a task may go on; it lends its CPU meanwhile. */
+  /** Waits until a task may continue. The task releases its CPU while it waits. */
   async #until(call: Call, may: () => boolean): Promise<void> {
     while (!may()) {
       let wake = () => {};
@@ -74,7 +74,7 @@ export class Yielding {
   }
 }
 
-/** Reads how far the reader of a task's stream has come. Numbers beyond what JavaScript counts are without end, which they mean. */
+/** Decodes how many items the reader of a task's stream has consumed. A number too large for JavaScript means no limit, and works as such. */
 export function decodeConsumed(payload: Uint8Array): { task: Uint8Array; items: number } {
   const consumed = { task: payload.subarray(0, 0), items: 0 };
   for (const message = new Reader(payload); message.next(); ) {

@@ -1,0 +1,35 @@
+// Where this package's code is. It is found on the stack, because a CommonJS bundle has no `import.meta`.
+import { basename, dirname, isAbsolute } from "node:path";
+import { fileURLToPath } from "node:url";
+
+const STACK_FRAMES = 64;
+
+/** The file that contains this module. */
+export const PACKAGE_FILE = fileOf(callSites()[0]) ?? process.execPath;
+
+/** The directory of this package's modules, or of the bundle. */
+export const PACKAGE_DIRECTORY = dirname(PACKAGE_FILE);
+
+/** Whether a bundler has copied this package into a file of the program. */
+export const IS_BUNDLED = basename(PACKAGE_FILE) !== "package-files.js";
+
+/** Returns the stack, from the caller of the function `below` outwards. */
+export function callSites(below: (...args: never[]) => unknown = callSites): NodeJS.CallSite[] {
+  const { prepareStackTrace, stackTraceLimit } = Error;
+  try {
+    Error.stackTraceLimit = STACK_FRAMES;
+    Error.prepareStackTrace = (_, found) => found;
+    const holder: { stack?: unknown } = {};
+    Error.captureStackTrace(holder, below);
+    return Array.isArray(holder.stack) ? holder.stack : [];
+  } finally {
+    Object.assign(Error, { prepareStackTrace, stackTraceLimit });
+  }
+}
+
+/** Returns the file of a stack frame; undefined for Node.js itself, and for code that was typed in or created from text. */
+export function fileOf(site: NodeJS.CallSite | undefined): string | undefined {
+  const name = site?.getFileName() ?? site?.getEvalOrigin() ?? "";
+  const file = name.startsWith("file:") ? fileURLToPath(name) : name;
+  return isAbsolute(file) && !file.endsWith("]") ? file : undefined; // …/[eval1]
+}

@@ -1,0 +1,134 @@
+import assert from "node:assert/strict";
+import { existsSync, mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, before, test } from "node:test";
+
+import * as mobula from "../src/index.js";
+import { eventually, testNode } from "./cluster.js";
+import { exitFromTask, HalfStore, RemoteGates, RemoteStore } from "./stateful.js";
+
+const { get } = mobula;
+const directory = mkdtempSync(join(tmpdir(), "mobula-test-"));
+
+before(() => testNode({ numCpus: 1, logs: false }));
+after(async () => {
+  await mobula.shutdown();
+  rmSync(directory, { recursive: true, force: true });
+});
+
+test("each concurrency group has its own limit", async () => {
+  const gates = RemoteGates.options({ concurrencyGroups: { io: 2, control: 1 } }).remote();
+  const [io, open] = [gates.pass.options({ concurrencyGroup: "io" }), gates.open.options({ concurrencyGroup: "control" })];
+  await get(gates.echo.remote(0));
+  const calls = [gates.pass.remote("a"), gates.pass.remote("b"), io.remote("c"), io.remote("d"), io.remote("e")];
+  assert.deepEqual((await get(open.remote("e"))).sort(), ["a", "c", "d"]);
+  for (const name of "abcd") open.remote(name);
+  assert.deepEqual(await get(calls), [..."abcde"]);
+  await assert.rejects(get(gates.echo.options({ concurrencyGroup: "oi" }).remote(1)), {
+    code: "INVALID_ARGUMENT",
+    message: /group oi; the actor has/,
+  });
+});
+
+test("a restarted actor has the state that it saved last", async () => {
+  const store = RemoteStore.remote();
+  const afterCrash = async (...lengths: number[]) => {
+    for (const length of lengths) await get(store.resize.remote(length));
+    await assert.rejects(get(store.crash.remote()));
+    return get(store.describe.options({ maxTaskRetries: -1 }).remote());
+  };
+  assert.deepEqual(await afterCrash(2, 3, 0, 13), [3, 7], "neither undefined nor an error replaces the state");
+  assert.deepEqual(await afterCrash(3 << 20), [3 << 20, 7]);
+});
+
+test("an actor with only one of the checkpoint methods is not created", async () => {
+  await assert.rejects(get(HalfStore.remote().ping.remote()), { code: "ACTOR_DIED", message: /needs both of the methods/ });
+});
+
+test("an actor that exits finishes its running calls, starts no others, and is not restarted", async () => {
+  const disposed = join(directory, "disposed");
+  const gates = RemoteGates.options({ maxConcurrency: 2, maxRestarts: 1 }).remote(disposed);
+  const [running, left, queued] = [gates.pass.remote("a"), gates.leave.remote("a"), gates.echo.remote(1)];
+  assert.deepEqual(await get([running, left]), ["a", "left"]);
+  await assert.rejects(get(queued), { code: "ACTOR_DIED", reason: "ACTOR_EXITED", execution: "not executed" });
+  await assert.rejects(get(gates.echo.remote(1)), { reason: "ACTOR_EXITED" });
+  await eventually("the actor was disposed of", () => existsSync(disposed));
+});
+
+test("only a method can exit an actor", async () => {
+  assert.throws(() => mobula.exitActor(), { code: "INVALID_ARGUMENT" });
+  await assert.rejects(get(exitFromTask.remote()), /outside a running method/);
+});
+
+test("a pool", async (t) => {
+  const Gates = RemoteGates.options({ concurrencyGroups: { control: 1 } });
+  const [first, second] = [Gates.remote(), Gates.remote()];
+  const pool = mobula.actorPool([first, second]);
+  const open = (name: string) => get([first, second].map((gates) => gates.open.options({ concurrencyGroup: "control" }).remote(name)));
+  const all = async <T>(results: AsyncIterable<T>) => {
+    const values: T[] = [];
+    for await (const value of results) values.push(value);
+    return values;
+  };
+
+  await t.test("gives calls to the idle actor", async () => {
+    const slow = pool.run((gates) => gates.pass.remote("slow"));
+    const results: number[] = await all(pool.map([1, 2, 3], (gates, n) => gates.echo.remote(n)));
+    assert.deepEqual(results, [1, 2, 3]);
+    await open("slow");
+    assert.equal(await slow, "slow");
+  });
+
+  await t.test("yields results as they finish, also while its source waits", async () => {
+    await open("early");
+    let resume = () => {};
+    async function* names() {
+      yield* ["late", "early"];
+      await new Promise<void>((resolve) => (resume = resolve));
+    }
+    const results = pool.map(names(), (gates, name) => gates.pass.remote(name), { ordered: false });
+    assert.equal((await results.next()).value, "early");
+    resume();
+    await open("late");
+    assert.deepEqual(await all(results), ["late"]);
+  });
+
+  await t.test("reads a bounded number of items ahead, and closes its source", async () => {
+    let [read, isClosed] = [0, false];
+    function* endless() {
+      try {
+        for (;;) yield read++;
+      } finally {
+        isClosed = true;
+      }
+    }
+    for await (const _ of pool.map(endless(), (gates, n) => gates.echo.remote(n))) break;
+    await eventually("the source was closed", () => isClosed);
+    assert.equal(read, 8);
+  });
+
+  await t.test("reports the failure of a call and of the source", async () => {
+    await assert.rejects(all(pool.map([1, -1, 2, 3, 4], (gates, n) => gates.echo.remote(n))), /negative/);
+    function* broken() {
+      yield 1;
+      throw new Error("no more input");
+    }
+    await assert.rejects(all(pool.map(broken(), (gates, n) => gates.echo.remote(n))), /no more input/);
+  });
+
+  await t.test("drops dead actors", async () => {
+    mobula.kill(first);
+    const outcomes = await Promise.allSettled([1, 2, 3, 4, 5].map((n) => pool.run((gates) => gates.echo.remote(n))));
+    assert.ok(outcomes.filter(({ status }) => status === "rejected").length <= 1);
+    mobula.kill(second);
+    await Promise.all(
+      [1, 2, 3].map((n) =>
+        assert.rejects(
+          pool.run((gates) => gates.echo.remote(n)),
+          { reason: "ACTOR_KILLED" },
+        ),
+      ),
+    );
+  });
+});

@@ -1,0 +1,74 @@
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, afterEach, before, test } from "node:test";
+
+import * as mobula from "../src/index.js";
+import { TESTS } from "./cluster.js";
+import { bytes, Device, gpus, variables } from "./devices.js";
+
+const program = process.env.MOBULA_BINARY ?? join(TESTS, "../../../bin/mobula");
+const home = mkdtempSync(join(tmpdir(), "mobula-test-"));
+const directory = join(home, "node");
+let address = "";
+
+before(() => {
+  Object.assign(process.env, { XDG_STATE_HOME: home, XDG_RUNTIME_DIR: home, TMPDIR: home, MOBULA_ADDRESS: "", RAY_ADDRESS: "" });
+  const env = { ...process.env, CUDA_VISIBLE_DEVICES: "5,GPU-abc", AWS_REGION: "node", HF_TOKEN: "node", MOBULA_JOIN_TOKEN: "secret" };
+  const banner = execFileSync(program, ["up", "-d", "--dir", directory, "--listen", "127.0.0.1", "--cpus", "2", "--gpus", "2"], { env });
+  address = /mobula join (\S+)/.exec(banner.toString())?.[1] ?? "";
+});
+afterEach(() => mobula.shutdown());
+after(() => {
+  execFileSync(program, ["down", "--address", directory]);
+  rmSync(home, { recursive: true, force: true });
+});
+
+async function nodeOf(options: mobula.InitOptions): Promise<string> {
+  const { nodeId } = await mobula.init(options);
+  await mobula.shutdown();
+  return nodeId;
+}
+
+test("init finds this machine's node by host and port, by auto, and by RAY_ADDRESS", async (t) => {
+  const node = await nodeOf({ address: directory });
+  assert.equal(await nodeOf({ address }), node);
+  assert.equal(await nodeOf({ address: "auto" }), node);
+  await assert.rejects(mobula.init({ address: "127.0.0.1:1" }), { code: "UNAVAILABLE", message: /mobula join 127\.0\.0\.1:1/ });
+  process.env.RAY_ADDRESS = address;
+  t.after(() => delete process.env.RAY_ADDRESS);
+  assert.equal(await nodeOf({}), node);
+  assert.notEqual(await nodeOf({ address: "local", numCpus: 0 }), node);
+});
+
+test("a program starts its own node, with a warning, when RAY_ADDRESS is that of another cluster", async (t) => {
+  const warn = t.mock.method(process, "emitWarning", () => {});
+  const node = await nodeOf({ address: directory });
+  process.env.RAY_ADDRESS = "127.0.0.1:1";
+  t.after(() => delete process.env.RAY_ADDRESS);
+  assert.notEqual(await nodeOf({ numCpus: 0 }), node);
+  assert.match(String(warn.mock.calls[0]?.arguments[0]), /RAY_ADDRESS names no Mobula node/);
+  await assert.rejects(mobula.init({ address: "auto" }), { code: "UNAVAILABLE" });
+});
+
+test("workers inherit the environment of their node, and the job's values win", async () => {
+  await mobula.init({ address, workerEnv: { HF_TOKEN: "job" } });
+  assert.deepEqual(await mobula.get(variables.remote(["AWS_REGION", "HF_TOKEN", "MOBULA_JOIN_TOKEN"])), ["node", "job", "unset"]);
+});
+
+test("a worker sees only its own GPUs, by CUDA's names", async () => {
+  await mobula.init({ address });
+  const actor = Device.options({ numGpus: 1, numCpus: 0 }).remote();
+  const held = await mobula.get(actor.gpus.remote());
+  assert.deepEqual([held.visible, held.ids], ["5", ["5"]]);
+  const one = gpus.options({ numGpus: 1 });
+  const seen = await mobula.get([one.remote(), one.remote()]);
+  for (const { visible, ids } of seen) assert.deepEqual([visible, ids], ["GPU-abc", ["GPU-abc"]]);
+  assert.equal(new Set(seen.map(({ pid }) => pid)).size, 2, "a process is not used again after a task with a GPU");
+  const large = await mobula.get(bytes.options({ numGpus: 1, maxRetries: 0 }).remote(4 << 20));
+  assert.equal(large.at(-1), 7);
+  const plain = await mobula.get(gpus.remote());
+  assert.deepEqual([plain.visible, plain.ids], ["5,GPU-abc", []]);
+});

@@ -1,0 +1,104 @@
+// The actors and tasks of the tests of placement groups, checkpoints, pools and metrics.
+import { writeFileSync } from "node:fs";
+
+import * as mobula from "../src/index.js";
+
+export class Gates {
+  readonly #gates = new Map<string, { opened: Promise<void>; open: () => void }>();
+  readonly #entered: string[] = [];
+  readonly #disposalFile: string | undefined;
+
+  constructor(disposalFile?: string) {
+    this.#disposalFile = disposalFile;
+  }
+
+  #gate(name: string) {
+    let open = () => {};
+    const opened = new Promise<void>((resolve) => (open = resolve));
+    const gate = this.#gates.get(name) ?? { opened, open };
+    this.#gates.set(name, gate);
+    return gate;
+  }
+
+  async pass(name: string): Promise<string> {
+    this.#entered.push(name);
+    await this.#gate(name).opened;
+    return name;
+  }
+
+  /** Opens a gate, and returns the gates at which calls had arrived before. */
+  open(name: string): string[] {
+    this.#gate(name).open();
+    return [...this.#entered];
+  }
+
+  /** Exits, and lets the call at a gate finish only after this method has returned. */
+  leave(name: string): string {
+    mobula.exitActor();
+    setImmediate(this.#gate(name).open);
+    return "left";
+  }
+
+  echo(n: number): number {
+    if (n < 0) throw new RangeError("negative");
+    return n;
+  }
+
+  [Symbol.dispose](): void {
+    if (this.#disposalFile) writeFileSync(this.#disposalFile, "");
+  }
+}
+export const RemoteGates = mobula.actor("Gates", Gates);
+
+class Store implements mobula.Checkpointed<Uint8Array> {
+  #bytes: Uint8Array = new Uint8Array();
+
+  resize(length: number): void {
+    this.#bytes = new Uint8Array(length).fill(7);
+  }
+
+  describe(): [length: number, last: number | undefined] {
+    return [this.#bytes.length, this.#bytes.at(-1)];
+  }
+
+  crash(): void {
+    process.exit(1);
+  }
+
+  async [mobula.checkpoint](): Promise<Uint8Array | undefined> {
+    if (this.#bytes.length === 13) throw new Error("this state cannot be saved");
+    return this.#bytes.length === 0 ? undefined : this.#bytes;
+  }
+
+  [mobula.restore](bytes: Uint8Array): void {
+    this.#bytes = bytes;
+  }
+}
+export const RemoteStore = mobula.actor("Store", Store, { maxRestarts: -1 });
+
+export const HalfStore = mobula.actor(
+  "HalfStore",
+  class {
+    ping(): void {}
+    [mobula.restore](): void {}
+  },
+);
+
+export const exitFromTask = mobula.remote("exitFromTask", () => mobula.exitActor());
+
+export const parentPid = mobula.remote("parentPid", () => process.ppid);
+
+export const parentPidIn = mobula.remote("parentPidIn", (placementGroup: mobula.PlacementGroup, bundle: number) =>
+  mobula.get(parentPid.options({ scheduling: { placementGroup, bundle } }).remote()),
+);
+
+export const Meter = mobula.actor(
+  "Meter",
+  class {
+    record(): void {
+      mobula.metrics.counter("orders", { tags: ["shop"] }).add(2, { shop: "north" });
+      mobula.metrics.gauge("stock").set(5);
+      for (const value of [1, 1.5, 9]) mobula.metrics.histogram("weight", [1, 2]).observe(value);
+    }
+  },
+);
