@@ -7,6 +7,8 @@ from mobula.data import aggregate, datasource, expressions, preprocessors
 from mobula.data._blocks.schema import Schema
 from mobula.data._dataset import Dataset, MaterializedDataset
 from mobula.data._engine.compute import ActorPoolStrategy, TaskPoolStrategy
+from mobula.data._engine.sampling import RandomSeedConfig
+from mobula.data._errors import RecomputationError
 from mobula.data._grouped import GroupedData
 from mobula.data._io.custom import BlockBasedFileDatasink, FileBasedDatasource, RowBasedFileDatasink
 from mobula.data._io.sink import SaveMode
@@ -60,7 +62,9 @@ __all__ = [
     "PandasBatchCollateFn",
     "Partitioning",
     "Preprocessor",
+    "RandomSeedConfig",
     "ReadTask",
+    "RecomputationError",
     "RowBasedFileDatasink",
     "SaveMode",
     "Schema",

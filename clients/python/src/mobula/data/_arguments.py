@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from numbers import Integral
 
+from mobula._options import BRIDGE_ADVICE, unsupported
+
 
 def check_count(name: str, value: object, least: int = 1) -> None:
     """Raises ValueError unless the value is None or a whole number that is large enough."""
@@ -25,4 +27,11 @@ def column_names(name: str, value: str | Iterable[str]) -> list[str]:
 def check_known(function: str, options: Mapping[str, object], known: Iterable[str]) -> None:
     """Raises TypeError for an option that a function does not have."""
     if unknown := sorted(set(options) - set(known)):
-        raise TypeError(f"{function} has no option {unknown[0]!r}")
+        raise TypeError(f"{function} has no option {unknown[0]!r}; {BRIDGE_ADVICE}")
+
+
+def refuse_hooks(instance: object, *names: str) -> None:
+    """Raises ValueError if an instance of the program's class has a hook that Ray would call and Mobula does not."""
+    for name in names:
+        if getattr(instance, name, None) is not None:
+            raise unsupported(f"the hook {name}, which {type(instance).__name__} defines")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial, reduce
 from itertools import accumulate, pairwise
-from typing import Literal, NoReturn, Unpack, get_args
+from typing import Any, Literal, NoReturn, Unpack, get_args
 
 from mobula.data._arguments import check_count, column_names
 from mobula.data._blocks import columns, operations, tables
@@ -13,17 +13,19 @@ from mobula.data._blocks.formats import BatchFormat, check_format
 from mobula.data._blocks.keys import Order
 from mobula.data._blocks.tables import Block
 from mobula.data._engine import functions
-from mobula.data._engine.chance import Sample, Shuffle, ShuffleBlocks
 from mobula.data._engine.compute import Compute, ComputeOptions
+from mobula.data._engine.evaluation import evaluated
 from mobula.data._engine.exchange import ByKey, Repartition
 from mobula.data._engine.functions import Function, FunctionOptions
-from mobula.data._engine.parts import Cutter
-from mobula.data._engine.plan import RESIZE, Limit, Node, Recut, Stored, Union, Zip, then
+from mobula.data._engine.parts import Slicer
+from mobula.data._engine.plan import Limit, Node, Rebatch, Stored, Union, Zip, then
 from mobula.data._engine.relational import Join, JoinType
-from mobula.data._engine.task import Step
+from mobula.data._engine.sampling import Sample, Seed, Shuffle, ShuffleBlocks
+from mobula.data._engine.task import RESIZE, Step
 from mobula.data._grouped import GroupedData
 from mobula.data._iterator import DataIterator, shares
 from mobula.data._lazy import np
+from mobula.data._splitting import is_test_row
 from mobula.data._writing import Writing
 from mobula.data.expressions import Expr, col, parse
 
@@ -54,12 +56,12 @@ class Dataset(Writing):
     def map(self, fn: Callable[..., object], **options: Unpack[FunctionOptions]) -> Dataset:
         """Replaces each row, a dict, by the dict that a function returns for it."""
         function = Function("map", fn, options)
-        return self._call(function, function.step(functions.map_rows, False, keeps_rows=True))
+        return self._call(function, function.step(functions.map_rows, False, unit="row", keeps_rows=True))
 
     def flat_map(self, fn: Callable[..., object], **options: Unpack[FunctionOptions]) -> Dataset:
         """Replaces each row by the rows that a function returns or yields for it."""
         function = Function("flat_map", fn, options)
-        return self._call(function, function.step(functions.map_rows, True))
+        return self._call(function, function.step(functions.map_rows, True, unit="row"))
 
     def map_batches(
         self,
@@ -86,7 +88,8 @@ class Dataset(Writing):
         check_format(batch_format)
         function = Function("map_batches", fn, options)
         arguments = size, batch_format, not zero_copy_batch
-        return self._call(function, function.step(functions.map_batches, *arguments, batch_rows=size or 0, keeps_rows=not udf_modifying_row_count))
+        step = function.step(functions.map_batches, *arguments, unit="block", batch_rows=size or 0, keeps_rows=not udf_modifying_row_count)
+        return self._call(function, step)
 
     def filter(self, fn: Callable[..., object] | Expr | None = None, expr: Expr | str | None = None, **options: Unpack[FunctionOptions]) -> Dataset:
         """Keeps the rows for which a function is true or, much faster, an expression: ``col("age") > 30``, or the text ``"age > 30"``."""
@@ -95,27 +98,30 @@ class Dataset(Writing):
             raise ValueError("filter needs either a function or expr")
         if isinstance(condition, Expr | str):
             condition = parse(condition) if isinstance(condition, str) else condition
-            return self._apply(Step.each(f"Filter({condition})", partial(operations.where, condition), light=False), options)
+            return self._derive(evaluated(self._plan, f"Filter({condition})", partial(operations.where, condition), condition._needs, options))
         function = Function("filter", condition, options)
-        return self._call(function, function.step(functions.filter_rows))
+        return self._call(function, function.step(functions.filter_rows, unit="row"))
 
     def add_column(self, col: str, fn: Callable[..., object], *, batch_format: BatchFormat = "pandas", **options: Unpack[ComputeOptions]) -> Dataset:
         """Adds or replaces a column: the values that a function returns for each batch."""
         check_format(batch_format)
         function = Function("add_column", fn, options)
-        return self._call(function, function.step(functions.add_column, col, batch_format))
+        return self._call(function, function.step(functions.add_column, col, batch_format, unit="block"))
 
     def with_column(self, column_name: str, expr: Expr, **options: Unpack[ComputeOptions]) -> Dataset:
         """Adds or replaces a column: the values of an expression."""
         return self.with_columns({column_name: expr}, **options)
 
-    def with_columns(self, exprs: Mapping[str, Expr] | Expr, *more_exprs: Expr, **options: Unpack[ComputeOptions]) -> Dataset:
-        """Adds or replaces columns, given as a dict or as expressions with an alias."""
-        named = {**(exprs if isinstance(exprs, Mapping) else {exprs.name: exprs}), **{expr.name: expr for expr in more_exprs}}
+    def with_columns(self, exprs: Mapping[str, Expr] | Expr, *more_exprs: Mapping[str, Expr] | Expr, **options: Unpack[ComputeOptions]) -> Dataset:
+        """Adds or replaces columns, given as dicts, as expressions with an alias, or as the fields of a struct by ``unnest``."""
+        named: dict[str, Expr] = {}
+        for each in exprs, *more_exprs:
+            named.update(each if isinstance(each, Mapping) else {getattr(each, "name", "?"): each})
         for name, expr in named.items():
             if not isinstance(expr, Expr):
                 raise TypeError(f'column {name!r} needs an expression such as col("a") + 1 or lit(1), not {expr!r}; add_column takes a function')
-        return self._apply(Step.each(f"WithColumns({', '.join(named)})", partial(operations.assign, named), light=False), options)
+        needs = [need for expr in named.values() for need in expr._needs]
+        return self._derive(evaluated(self._plan, f"WithColumns({', '.join(named)})", partial(operations.assign, named), needs, options))
 
     def select_columns(self, cols: str | Sequence[str], **options: Unpack[ComputeOptions]) -> Dataset:
         """Keeps these columns, in this order. Right after `read_parquet`, the others are not even read."""
@@ -130,26 +136,32 @@ class Dataset(Writing):
         return self._apply(Step.each("DropColumns", partial(operations.drop, column_names("cols", cols)), keeps_rows=True), options)
 
     def rename_columns(self, names: Sequence[str] | Mapping[str, str], **options: Unpack[ComputeOptions]) -> Dataset:
-        """Renames some columns by a dict of old and new names, or all by a list."""
-        names = dict(names) if isinstance(names, Mapping) else column_names("names", names)
-        return self._apply(Step.each("RenameColumns", partial(operations.rename, names), keeps_rows=True), options)
+        """Renames some columns by a dict of old and new names, or all by a list in the order of `columns`, which it calls."""
+        if not isinstance(names, Mapping):
+            new = column_names("names", names)
+            old = self.columns() or new  # an empty dataset may not know its columns
+            if len(old) != len(new):
+                raise ValueError(f"rename_columns has {len(new)} names for the columns {old}")
+            step = Step.each("RenameColumns", partial(operations.rename_all, old, new), keeps_rows=True)
+            return self._apply(step, options)
+        return self._apply(Step.each("RenameColumns", partial(operations.rename, dict(names)), keeps_rows=True), options)
 
     def limit(self, limit: int) -> Dataset:
         """Keeps the first rows. What comes before stops when they are there."""
         check_count("limit", limit, 0)
         return self._derive(Limit(self._plan, limit))
 
-    def random_sample(self, fraction: float, *, seed: int | None = None) -> Dataset:
+    def random_sample(self, fraction: float, *, seed: Seed = None) -> Dataset:
         """Keeps each row with a probability."""
         if not 0 <= fraction <= 1:
             raise ValueError(f"fraction must be between 0 and 1, not {fraction}")
         return self._derive(Sample(self._plan, seed, fraction))
 
-    def random_shuffle(self, *, seed: int | None = None) -> Dataset:
+    def random_shuffle(self, *, seed: Seed = None) -> Dataset:
         """Puts all rows in random order: without a seed, another in each run."""
         return self._derive(Shuffle(self._plan, seed))
 
-    def randomize_block_order(self, *, seed: int | None = None) -> Dataset:
+    def randomize_block_order(self, *, seed: Seed = None) -> Dataset:
         """Puts the blocks in random order."""
         return self._derive(ShuffleBlocks(self._plan, seed))
 
@@ -160,7 +172,7 @@ class Dataset(Writing):
         if not names or len(order.descending) != len(names):
             raise ValueError(f"sort needs at least one key, and one direction for all or for each; it has {names} and {descending}")
         if not boundaries:
-            return self._derive(ByKey("Sort", [(self._plan, order)], order.sort))
+            return self._derive(ByKey("Sort", [(self._plan, order)], order.sort, splits_keys=True))
         if len(names) > 1:
             raise ValueError("boundaries are for a sort by one key")
         bounds = order.keys(order.sort(tables.table({names[0]: columns.to_arrow(boundaries)})))
@@ -185,7 +197,7 @@ class Dataset(Writing):
         check_count("target_num_rows_per_block", target_num_rows_per_block)
         plan = Shuffle(self._plan, None) if shuffle and not keys else self._plan
         if num_blocks is None and target_num_rows_per_block and not keys:
-            return self._derive(Recut(plan, target_num_rows_per_block))
+            return self._derive(Rebatch(plan, target_num_rows_per_block))
         if num_blocks is None or target_num_rows_per_block:
             raise ValueError("repartition needs either num_blocks or target_num_rows_per_block, and with keys the former")
         if not keys:
@@ -285,6 +297,28 @@ class Dataset(Writing):
             train, test = kept.split_proportionately([1 - test_size]) if is_fraction else kept.split_at_indices([rows - int(test_size)])
         return train, test
 
+    def streaming_train_test_split(
+        self,
+        test_size: float,
+        *,
+        split_type: Literal["hash", "random"] = "random",
+        hash_column: str | None = None,
+        seed: int | None = None,
+        **options: Unpack[ComputeOptions],
+    ) -> tuple[Dataset, Dataset]:
+        """Returns a training set and a test set without running the plan. Each row is in the test set with the probability ``test_size``.
+
+        Args:
+            test_size: a fraction.
+            split_type: "random" chooses rows by their numbers, so the plan must give the same rows in each run. "hash" chooses by a column.
+            hash_column: rows with the same value in this column come to the same set.
+            seed: of a random split. Without one, a seed is drawn now and holds for all runs of both sets.
+            options: where the rows are chosen.
+        """
+        in_test = is_test_row(self._plan, test_size, split_type, hash_column, seed)
+        given: dict[str, Any] = dict(options)
+        return self.filter(~in_test, **given), self.filter(in_test, **given)
+
     def num_blocks(self) -> int:
         """Returns the number of blocks of a materialized dataset."""
         raise NotImplementedError("the number of blocks is known when the plan has run: call materialize().num_blocks()")
@@ -313,9 +347,9 @@ class MaterializedDataset(Dataset):
         return len(self._plan.stored)
 
     def _cut(self, bounds: Sequence[int]) -> list[MaterializedDataset]:
-        cutter = Cutter(self._plan.stored)
+        slicer = Slicer(self._plan.stored)
         no_rows = [part.slice(0, 0) for part in self._plan.stored[:1]]  # which keeps the schema
-        return [self._keep(Stored(cutter.take(int(stop - start)) or no_rows)) for start, stop in pairwise(bounds)]
+        return [self._keep(Stored(slicer.take(int(stop - start)) or no_rows)) for start, stop in pairwise(bounds)]
 
 
 def _plans(operator: str, *datasets: Dataset) -> list[Node]:

@@ -10,8 +10,9 @@ from mobula.data._blocks.keys import Order
 from mobula.data._engine import functions
 from mobula.data._engine.exchange import ByKey
 from mobula.data._engine.functions import Function, FunctionOptions
-from mobula.data._engine.plan import RESIZE, Map
+from mobula.data._engine.plan import Map
 from mobula.data._engine.relational import aggregated
+from mobula.data._engine.task import RESIZE
 from mobula.data._results import Columns
 from mobula.data.aggregate import Aggregation, Count, Max, Mean, Min, Std, Sum
 
@@ -32,11 +33,12 @@ class GroupedData:
     def map_groups(
         self, fn: Callable[..., object], *, batch_format: BatchFormat = "default", zero_copy_batch: bool = False, **options: Unpack[FunctionOptions]
     ) -> Dataset:
-        """Is `Dataset.map_batches` with each group as one batch, which must fit a worker's memory."""
+        """Is `Dataset.map_batches` with each group as one batch, which must fit a worker's memory. By default the batch is a DataFrame."""
         check_format(batch_format)
+        batch_format = "pandas" if batch_format == "default" else batch_format
         function, order = Function("map_groups", fn, options), Order(self._keys)
         grouped = ByKey("GroupBy", [(self._dataset._plan, order)], order.sort, self._partitions)
-        step = function.step(functions.map_groups, self._keys, batch_format, not zero_copy_batch)
+        step = function.step(functions.map_groups, self._keys, batch_format, not zero_copy_batch, unit="task")
         return self._dataset._derive(Map(grouped, [step, RESIZE], function.compute, whole=True))
 
     def _each(self, on: Columns, make: Callable[[str], Aggregation]) -> Dataset:

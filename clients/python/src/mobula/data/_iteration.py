@@ -13,11 +13,11 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, ClassVar, Generic, TypedDict, TypeVar, Unpack
 
 from mobula.data._arguments import check_count
-from mobula.data._blocks import columns, formats, tables
+from mobula.data._blocks import formats, tables
 from mobula.data._blocks.columns import Array
 from mobula.data._blocks.formats import Batch, BatchFormat, Row
 from mobula.data._blocks.tables import Block
-from mobula.data._engine.parts import Part
+from mobula.data._engine.parts import Part, with_schema_so_far
 from mobula.data._lazy import is_instance, np
 
 if TYPE_CHECKING:
@@ -81,7 +81,7 @@ class Iteration:
 
     def _rows(self) -> Iterator[Row]:
         with closing(self._parts()) as parts:
-            for part in parts:
+            for part in with_schema_so_far(parts):
                 yield from formats.to_rows(part.load())
 
     def iter_rows(self) -> Iterable[Row]:
@@ -130,7 +130,7 @@ class Iteration:
 
         def begin() -> Iterator[T]:
             with closing(self._parts()) as parts:
-                blocks: Iterable[Block] = map(Part.load, parts)
+                blocks: Iterable[Block] = map(Part.load, with_schema_so_far(parts))
                 if local_shuffle_buffer_size:
                     blocks = _shuffled(blocks, local_shuffle_buffer_size, local_shuffle_seed)
                 batches = (batch for batch in tables.by_rows(blocks, batch_size) if not drop_last or batch_size in (None, len(batch)))
@@ -144,7 +144,7 @@ def _shuffled(blocks: Iterable[Block], buffer_rows: int, seed: int | None) -> It
     kept = tables.table({})
     for block in tables.by_rows(blocks, max(buffer_rows, 1024)):
         pool = tables.concat([kept, block])
-        pool = pool.take(columns.to_arrow(random.permutation(len(pool))))
+        pool = tables.take(pool, random.permutation(len(pool)))
         kept = pool.slice(0, buffer_rows)
         yield pool.slice(len(kept))
     yield kept

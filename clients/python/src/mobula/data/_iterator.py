@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import mobula
 from mobula.data._blocks.schema import Schema
-from mobula.data._engine.parts import Cutter, Part, count_rows
+from mobula.data._engine.parts import Part, Slicer, count_rows
 from mobula.data._engine.plan import Stored
 from mobula.data._iteration import Iteration
 from mobula.data.context import DataContext
@@ -56,30 +56,32 @@ class DataIterator(Iteration):
 class _Share(DataIterator):
     """One of the iterators of `Dataset.streaming_split`."""
 
-    def __init__(self, dataset: Dataset, dealer: Any, reader: int) -> None:
+    def __init__(self, dataset: Dataset, coordinator: Any, reader: int) -> None:
         super().__init__(dataset)
-        self._dealer, self._reader = dealer, reader
+        self._coordinator, self._reader = coordinator, reader
 
     def _parts(self) -> Generator[Part, None, None]:
-        epoch = mobula.get(self._dealer.begin.remote(self._reader))
-        coming = self._dealer.take.remote(self._reader, epoch)
+        epoch = mobula.get(self._coordinator.begin.remote(self._reader))
+        coming = self._coordinator.take.remote(self._reader, epoch)
         while (parts := mobula.get(coming)) is not None:
             if isinstance(parts, str):
                 raise RuntimeError(f"a pass over an iterator of streaming_split cannot go on: {parts}")
-            coming = self._dealer.take.remote(self._reader, epoch)
+            coming = self._coordinator.take.remote(self._reader, epoch)
             yield from parts
 
     def stats(self) -> str:
-        return str(mobula.get(self._dealer.stats.remote()))
+        return str(mobula.get(self._coordinator.stats.remote()))
 
 
 def shares(dataset: Dataset, readers: int, equal: bool) -> list[DataIterator]:
     """Returns iterators that share each run of a dataset. The actor that deals ends with the last of them."""
     # A reader has one call under way, and perhaps another of an epoch that it left.
-    dealer = (
-        mobula.remote(_Dealer).options(num_cpus=0, max_concurrency=2 * readers + 1, scheduling_strategy="DEFAULT").remote(dataset, readers, equal)
+    coordinator = (
+        mobula.remote(_SplitCoordinator)
+        .options(num_cpus=0, max_concurrency=2 * readers + 1, scheduling_strategy="DEFAULT")
+        .remote(dataset, readers, equal)
     )
-    return [_Share(dataset, dealer, reader) for reader in range(readers)]
+    return [_Share(dataset, coordinator, reader) for reader in range(readers)]
 
 
 def _rounds(dataset: Dataset, readers: int, equal: bool) -> Generator[list[list[Part]], None, None]:
@@ -92,15 +94,15 @@ def _rounds(dataset: Dataset, readers: int, equal: bool) -> Generator[list[list[
                 yield from _deal(held, readers)
     yield from _deal(held, readers)
     if not equal:
-        rest = Cutter(held)
+        rest = Slicer(held)
         yield [rest.take(1) for _ in range(readers)]
 
 
 def _deal(held: list[Part], readers: int) -> Iterator[list[list[Part]]]:
     """Yields one round if there are rows for it, and leaves the rest in the list."""
-    each, cutter = count_rows(held) // readers, Cutter(held.copy())
-    dealt = [cutter.take(each) for _ in range(readers)]
-    held[:] = cutter.take(readers)
+    each, slicer = count_rows(held) // readers, Slicer(held.copy())
+    dealt = [slicer.take(each) for _ in range(readers)]
+    held[:] = slicer.take(readers)
     if each:
         yield dealt
 
@@ -158,7 +160,7 @@ class _Epoch:
             self._changed.notify_all()
 
 
-class _Dealer:
+class _SplitCoordinator:
     """The actor that runs a dataset for several readers. The n-th pass of each belongs to the same run, whenever it begins."""
 
     def __init__(self, dataset: Dataset, readers: int, equal: bool) -> None:

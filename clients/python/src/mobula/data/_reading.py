@@ -12,18 +12,21 @@ from functools import partial
 from itertools import pairwise
 from typing import TYPE_CHECKING, Unpack
 
-from mobula.data._arguments import check_count, check_known, column_names
+from mobula.data._arguments import check_count, check_known, column_names, refuse_hooks
 from mobula.data._blocks import formats, tables
 from mobula.data._blocks.tables import Block
 from mobula.data._dataset import Dataset
 from mobula.data._engine.compute import Compute, ComputeOptions
 from mobula.data._engine.parts import Work
 from mobula.data._engine.source import Read, Source
-from mobula.data._io import binary, json, text
+from mobula.data._io import binary, text
 from mobula.data._io.csv import CsvFormat
 from mobula.data._io.files import FileOptions, Files, FileSource, ReadOptions
+from mobula.data._io.inference import InferredSource
+from mobula.data._io.json import JsonFormat
 from mobula.data._io.parquet import ParquetSource
 from mobula.data._io.paths import Paths
+from mobula.data._io.placement import on_this_node
 from mobula.data._io.sql import Connection, SQLDatasource
 from mobula.data._lazy import np, pa
 from mobula.data.datasource import Datasource
@@ -43,10 +46,15 @@ def block_count(override_num_blocks: int | None, parallelism: int = -1) -> int |
     return count
 
 
-def _read(source: Source, options: ReadOptions, known: type = FileOptions) -> Dataset:
+def _read(source: Source, options: ReadOptions, known: type = ReadOptions, *, on_any_node: bool = True) -> Dataset:
     check_known(source.name, options, known.__annotations__)
-    compute = Compute.of(source.name, {name: value for name, value in options.items() if name in ComputeOptions.__annotations__})
+    chosen = {name: value for name, value in options.items() if name in ComputeOptions.__annotations__}
+    compute = Compute.of(source.name, chosen if on_any_node else on_this_node(chosen))
     return Dataset(Read(source, compute, block_count(options.get("override_num_blocks"), options.get("parallelism", -1))))
+
+
+def _read_files(source: Source, files: Files, options: FileOptions) -> Dataset:
+    return _read(source, options, FileOptions, on_any_node=not files.is_node_local)
 
 
 def read_parquet(
@@ -59,26 +67,38 @@ def read_parquet(
 ) -> Dataset:
     """Reads Parquet: these ``columns`` of the rows for which ``filter`` holds. Without a ``schema``, it has the columns of all files."""
     if options.get("arrow_open_stream_args"):
-        raise TypeError("read_parquet has no option 'arrow_open_stream_args'")
+        check_known("read_parquet", options, options.keys() - {"arrow_open_stream_args"})
     files = Files(paths, options, ["parquet", "parq", "pq"], hive=True)
-    return _read(ParquetSource(files, None if columns is None else column_names("columns", columns), filter, schema), options)
+    return _read_files(ParquetSource(files, None if columns is None else column_names("columns", columns), filter, schema), files, options)
 
 
 def read_csv(
     paths: Paths,
     *,
     delimiter: str | None = None,
+    decimal_point: str | None = None,
     encoding: str | None = None,
     read_options: pyarrow.csv.ReadOptions | None = None,
     parse_options: pyarrow.csv.ParseOptions | None = None,
     convert_options: pyarrow.csv.ConvertOptions | None = None,
+    infer_bytes: int | None = None,
     **options: Unpack[FileOptions],
 ) -> Dataset:
-    """Reads CSV. The delimiter, titles above the header and decimal commas are recognised, unless the options of Arrow say how it is."""
-    if delimiter is not None and (len(delimiter) != 1 or not delimiter.isascii()):
-        raise ValueError(f"delimiter must be one character of ASCII, not {delimiter!r}")
-    decode = CsvFormat(read_options, parse_options, convert_options, delimiter, encoding)
-    return _read(FileSource("ReadCSV", Files(paths, options, hive=True), decode), options)
+    """Reads CSV. The delimiter, titles above the header and decimal commas are recognised, unless an option sets them.
+
+    The comma in ``parse_options`` and the point in ``convert_options`` are Arrow's defaults, and set nothing. ``delimiter=","`` and
+    ``decimal_point="."`` do.
+
+    The first run reads all files once to infer the types that ``convert_options`` does not give. With ``infer_bytes`` it reads only about so
+    many bytes for that, and a later value that needs another type is an error.
+    """
+    check_count("infer_bytes", infer_bytes)
+    for name, mark in ("delimiter", delimiter), ("decimal_point", decimal_point):
+        if mark is not None and (len(mark) != 1 or not mark.isascii()):
+            raise ValueError(f"{name} must be one character of ASCII, not {mark!r}")
+    file_format = CsvFormat(read_options, parse_options, convert_options, delimiter, encoding, decimal_point)
+    files = Files(paths, options, hive=True)
+    return _read_files(InferredSource("ReadCSV", files, file_format, infer_bytes), files, options)
 
 
 def read_json(
@@ -86,17 +106,24 @@ def read_json(
     *,
     lines: bool = False,
     encoding: str | None = None,
+    read_options: pyarrow.json.ReadOptions | None = None,
     parse_options: pyarrow.json.ParseOptions | None = None,
+    infer_bytes: int | None = None,
     **options: Unpack[FileOptions],
 ) -> Dataset:
-    """Reads JSON objects as rows: one on each line, which ``lines`` promises, or one after another, or in an array."""
+    """Reads JSON objects as rows: one on each line, one after another, or in an array. The file shows which, so ``lines`` is not needed.
+
+    The first run reads all files once to infer the schema, unless ``parse_options`` gives all of it. ``infer_bytes`` is as in `read_csv`.
+    """
+    check_count("infer_bytes", infer_bytes)
     files = Files(paths, options, ["json", "jsonl", "ndjson"], hive=True)
-    return _read(FileSource("ReadJSON", files, partial(json.read_json, encoding, lines, parse_options)), options)
+    return _read_files(InferredSource("ReadJSON", files, JsonFormat(encoding, read_options, parse_options), infer_bytes), files, options)
 
 
 def read_text(paths: Paths, *, encoding: str | None = None, drop_empty_lines: bool = True, **options: Unpack[FileOptions]) -> Dataset:
     """Reads lines into the column "text"."""
-    return _read(FileSource("ReadText", Files(paths, options), partial(text.read_lines, encoding, drop_empty_lines)), options)
+    files = Files(paths, options)
+    return _read_files(FileSource("ReadText", files, partial(text.read_lines, encoding, drop_empty_lines)), files, options)
 
 
 def read_images(paths: Paths, *, size: tuple[int, int] | None = None, mode: str | None = None, **options: Unpack[FileOptions]) -> Dataset:
@@ -104,17 +131,19 @@ def read_images(paths: Paths, *, size: tuple[int, int] | None = None, mode: str 
     if size is not None and (not isinstance(size, Sequence) or len(size) != 2 or min(size) < 1):
         raise ValueError(f"size must be a height and a width, not {size!r}")
     files = Files(paths, options, ["png", "jpg", "jpeg", "tif", "tiff", "bmp", "gif", "webp"])
-    return _read(FileSource("ReadImage", files, partial(binary.read_image, size, mode), rows_per_file=1, growth=10), options)
+    return _read_files(FileSource("ReadImage", files, partial(binary.read_image, size, mode), rows_per_file=1, growth=10), files, options)
 
 
 def read_binary_files(paths: Paths, **options: Unpack[FileOptions]) -> Dataset:
     """Reads each file as one row, into the column "bytes"."""
-    return _read(FileSource("ReadBinary", Files(paths, options), binary.read_bytes, rows_per_file=1), options)
+    files = Files(paths, options)
+    return _read_files(FileSource("ReadBinary", files, binary.read_bytes, rows_per_file=1), files, options)
 
 
 def read_numpy(paths: Paths, *, allow_pickle: bool = False, **options: Unpack[FileOptions]) -> Dataset:
     """Reads .npy files into the column "data". ``allow_pickle`` is for arrays of objects, and lets a file run code."""
-    return _read(FileSource("ReadNumpy", Files(paths, options, ["npy"]), partial(binary.read_array, allow_pickle)), options)
+    files = Files(paths, options, ["npy"])
+    return _read_files(FileSource("ReadNumpy", files, partial(binary.read_array, allow_pickle)), files, options)
 
 
 def read_sql(
@@ -130,12 +159,23 @@ def read_sql(
 
 def read_datasource(datasource: Datasource, **options: Unpack[ReadOptions]) -> Dataset:
     """Reads a source of the program's own."""
-    return _read(_OwnSource(datasource), options, ReadOptions)
+    if type(datasource).get_read_tasks is Datasource.get_read_tasks:
+        refuse_hooks(datasource, "create_reader", "prepare_read")
+    return _read(_OwnSource(datasource), options, on_any_node=datasource.supports_distributed_reads)
 
 
 class _OwnSource(Source):
+    repeatable = False
+
     def __init__(self, datasource: Datasource) -> None:
         self.name, self._datasource = f"Read{datasource.get_name()}", datasource
+        self._files: Files | None = getattr(datasource, "_found_files", None)
+        self.varies = self._files is not None and self._files.order_varies
+
+    def paths(self) -> list[str]:
+        if self._files is not None:
+            return [file.path for file in self._files.found]
+        return [path for task in self._datasource.get_read_tasks(1) for path in task.metadata.input_files or ()]
 
     def pieces(self, tasks: int, block_bytes: int) -> list[tuple[Work, int]]:
         return [(Work(task, task.metadata.num_rows), task.metadata.size_bytes or block_bytes) for task in self._datasource.get_read_tasks(tasks)]
@@ -143,12 +183,12 @@ class _OwnSource(Source):
 
 def range(n: int, **options: Unpack[ReadOptions]) -> Dataset:
     """Returns the numbers from 0 to n - 1 in the column "id"."""
-    return _read(_Range(n, "id", ()), options, ReadOptions)
+    return _read(_Range(n, "id", ()), options)
 
 
 def range_tensor(n: int, *, shape: tuple[int, ...] = (1,), **options: Unpack[ReadOptions]) -> Dataset:
     """Returns n tensors in the column "data", each filled with its number."""
-    return _read(_Range(n, "data", tuple(shape)), options, ReadOptions)
+    return _read(_Range(n, "data", tuple(shape)), options)
 
 
 class _Range(Source):

@@ -5,7 +5,6 @@ from __future__ import annotations
 import builtins
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from contextlib import closing
-from itertools import islice
 from typing import Any, TypeAlias
 
 import mobula
@@ -14,9 +13,9 @@ from mobula.data._blocks import columns, formats, tables
 from mobula.data._blocks.formats import Batch, BatchFormat, Row
 from mobula.data._blocks.schema import Schema
 from mobula.data._blocks.tables import Block
-from mobula.data._engine.parts import Part, common_schema
+from mobula.data._engine.parts import Part, common_schema, count_rows, with_one_schema
 from mobula.data._engine.plan import Limit, Node, then
-from mobula.data._engine.relational import aggregated
+from mobula.data._engine.relational import aggregated, distinct_values
 from mobula.data._engine.run import Run
 from mobula.data._engine.source import Read
 from mobula.data._engine.stats import RunStats
@@ -52,12 +51,18 @@ class Results(Iteration):
             self._stats = run.stats
         with closing(run):
             try:
-                yield from plan.parts(run)
+                for part in plan.parts(run):
+                    run.erase_progress()
+                    yield part
             except RayTaskError as error:
                 raise error.with_traceback(None) from None  # its text has the program's lines; the engine's would bury them
 
     def _parts(self) -> Generator[Part, None, None]:
         return self._run(self._plan)
+
+    def _all_parts(self, limit: int | None = None) -> list[Part]:
+        """Runs the plan, and returns all blocks or the first rows with one schema."""
+        return with_one_schema(list(self._run(self._plan if limit is None else Limit(self._plan, limit))))
 
     def _collect(self, plan: Node) -> Block:
         with closing(self._run(plan)) as parts:
@@ -66,14 +71,13 @@ class Results(Iteration):
     def take(self, limit: int = 20) -> list[Row]:
         """Returns the first rows."""
         check_count("limit", limit, 0)
-        with closing(self._run(Limit(self._plan, limit))) as parts:
-            return [row for part in parts for row in formats.to_rows(part.load())]
+        return _rows_of(self._all_parts(limit))
 
     def take_all(self, limit: int | None = None) -> list[Row]:
         """Returns all rows. Raises ValueError if they are more than ``limit``."""
-        rows = list(islice(self.iter_rows(), None if limit is None else limit + 1))
-        _check_limit(len(rows), limit)
-        return rows
+        parts = self._all_parts(None if limit is None else limit + 1)
+        _check_limit(count_rows(parts), limit)
+        return _rows_of(parts)
 
     def take_batch(self, batch_size: int = 20, *, batch_format: BatchFormat = "default") -> Batch:
         """Returns the first rows as one batch. Raises ValueError if there are none."""
@@ -97,17 +101,17 @@ class Results(Iteration):
 
     def to_arrow_refs(self) -> list[mobula.ObjectRef[Batch]]:
         """Returns the ref of an Arrow table for each block."""
-        return [part.ref if part.start is None else _converted.remote(part, "pyarrow", None) for part in self._parts()]
+        return [part.ref if part.is_plain else _converted.remote(part, "pyarrow", None) for part in self._all_parts()]
 
     get_internal_block_refs = to_arrow_refs
 
     def to_pandas_refs(self) -> list[mobula.ObjectRef[Batch]]:
         """Returns the ref of a DataFrame for each block."""
-        return [_converted.remote(part, "pandas", None) for part in self._parts()]
+        return [_converted.remote(part, "pandas", None) for part in self._all_parts()]
 
     def to_numpy_refs(self, *, column: str | None = None) -> list[mobula.ObjectRef[Batch]]:
         """Returns for each block the ref of a dict of arrays, or of the array of one column."""
-        return [_converted.remote(part, "numpy", column) for part in self._parts()]
+        return [_converted.remote(part, "numpy", column) for part in self._all_parts()]
 
     def count(self) -> int:
         """Returns the number of rows. Where the plan does not tell it, the plan runs."""
@@ -152,8 +156,8 @@ class Results(Iteration):
         return next(formats.to_rows(self._collect(aggregated(self._plan, (), aggs))), None) if aggs else {}
 
     def unique(self, column: str, ignore_nulls: bool = False) -> list[Value]:
-        """Returns the different values of a column, sorted."""
-        rows = formats.to_rows(self._collect(aggregated(self._plan, [column], ())))
+        """Returns the different values of a column. They are sorted, unless they are lists, structs or tensors."""
+        rows = formats.to_rows(self._collect(distinct_values(self._plan, column)))
         return [row[column] for row in rows if not ignore_nulls or row[column] is not None]
 
     def _chosen(self, on: Columns, keys: Sequence[str] = ()) -> list[str]:
@@ -184,6 +188,10 @@ class Results(Iteration):
         return self._total(on, lambda name: Std(name, ddof, ignore_nulls))
 
 
+def _rows_of(parts: Iterable[Part]) -> list[Row]:
+    return [row for part in parts if part.rows for row in formats.to_rows(part.load())]
+
+
 def _check_limit(rows: int, limit: int | None) -> None:
     if limit is not None and rows > limit:
         raise ValueError(f"the dataset has more rows than the limit of {limit}")
@@ -195,6 +203,8 @@ def _count(blocks: Iterable[Block], context: TaskContext) -> Iterator[Block]:
 
 def _convert(part: Part, batch_format: BatchFormat, column: str | None) -> Batch:
     block = part.load()
+    if batch_format == "pyarrow":
+        return tables.for_storing(block)
     return formats.to_batch(block, batch_format, writable=False) if column is None else columns.to_numpy(tables.column(block, column))
 
 

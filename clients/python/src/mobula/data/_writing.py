@@ -7,16 +7,23 @@ from functools import partial
 from itertools import chain
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, Unpack
 
-from mobula.data._arguments import check_count, check_known, column_names
-from mobula.data._blocks import columns, formats
+from mobula._annotations import read_signature
+from mobula._options import unsupported
+from mobula.data._arguments import check_count, check_known, column_names, refuse_hooks
+from mobula.data._blocks import columns, formats, tables
+from mobula.data._blocks.schema import Schema
 from mobula.data._blocks.tables import Block
+from mobula.data._blocks.unify import BlockSchema
 from mobula.data._engine.compute import Compute, ComputeOptions
-from mobula.data._engine.plan import RESIZE, then
-from mobula.data._engine.task import Step, TaskContext
+from mobula.data._engine.plan import Node, then
+from mobula.data._engine.task import RESIZE, Step, TaskContext
 from mobula.data._io import encoders
 from mobula.data._io.paths import Path
-from mobula.data._io.sink import FileSink, WriteOptions
+from mobula.data._io.placement import on_this_node
+from mobula.data._io.sink import FileSink, WriteOptions, one_row_per_file
 from mobula.data._io.sql import Connection, SQLDatasink
+from mobula.data._io.write_nodes import OrderColumns, Rewrite, WriteAfterFirstBlock
+from mobula.data._lazy import pa
 from mobula.data._results import Results
 from mobula.data.datasource import Datasink, WriteResult
 
@@ -26,67 +33,133 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 
+class ParquetOptions(WriteOptions, total=False):
+    """The options of all writers, and the common ones of Arrow's ParquetWriter. Its other options are accepted too."""
+
+    version: str
+    use_dictionary: bool | Sequence[str]
+    write_statistics: bool | Sequence[str]
+    coerce_timestamps: str | None
+    allow_truncated_timestamps: bool
+    use_deprecated_int96_timestamps: bool | None
+    data_page_size: int | None
+    write_page_index: bool
+
+
 class Writing(Results):
     """A plan whose rows can be written. Files go into a folder, one for each task: after ``repartition(1)`` there is one."""
 
     def write_datasink(self, datasink: Datasink[T], **options: Unpack[ComputeOptions]) -> None:
         """Writes to a sink of the program's own."""
+        self._write(self._plan, datasink, options)
+
+    def _write(self, plan: Node, datasink: Datasink[T], options: Mapping[str, object]) -> None:
         name = f"Write{datasink.get_name()}"
-        compute = Compute.of(name, options)
+        refuse_hooks(datasink, "min_bytes_per_write")
+        compute = Compute.of(name, options if datasink.supports_distributed_writes else on_this_node(options))
         step = Step(name, partial(_write, datasink), datasink.min_rows_per_write or 0, light=type(datasink) is FileSink)
         if isinstance(datasink, FileSink) and not datasink.begin():
             return
-        datasink.on_write_start()
+        if type(datasink).on_write_start is not Datasink.on_write_start and read_signature(datasink.on_write_start).parameters:
+            plan = WriteAfterFirstBlock(plan, datasink.on_write_start, step, compute)
+        else:
+            datasink.on_write_start()
+            plan = then(plan, [step], compute)
         try:
-            tasks = [row["task"] for row in formats.to_rows(self._collect(then(self._plan, [step], compute)))]
+            rows = list(formats.to_rows(self._collect(plan)))
+            tasks = [row["task"] for row in rows]
+            if type(datasink) is FileSink and (work := datasink.rewrites([(row["task"].write_returns[0], row["schemas"]) for row in rows])):
+                self._collect(Rewrite(work, compute))
         except BaseException as error:
             datasink.on_write_failed(error)
             raise
         returns = [value for task in tasks for value in task.write_returns]
         datasink.on_write_complete(WriteResult(sum(task.num_rows for task in tasks), sum(task.size_bytes for task in tasks), returns))
 
-    def _write_files(self, path: Path, extension: str, encoder: encoders.Encoder, options: WriteOptions, partition_by: Sequence[str] = ()) -> None:
+    def _write_files(
+        self,
+        path: Path,
+        extension: str,
+        encoder: encoders.Encoder,
+        options: WriteOptions,
+        *,
+        partition_by: Sequence[str] = (),
+        schema: pa.Schema | None = None,
+        decoder: encoders.Decoder | None = None,
+        plan: Node | None = None,
+    ) -> None:
         check_known(f"the writer of {extension} files", options, WriteOptions.__annotations__)
-        compute: dict[str, Any] = {name: value for name, value in options.items() if name in ComputeOptions.__annotations__}
-        self.write_datasink(FileSink(path, extension, encoder, options, partition_by), **compute)
+        compute = {name: value for name, value in options.items() if name in ComputeOptions.__annotations__}
+        self._write(plan or self._plan, FileSink(path, extension, encoder, options, partition_by, schema, decoder), compute)
 
     def write_parquet(
         self,
         path: Path,
         *,
         partition_cols: Sequence[str] | None = None,
+        schema: pa.Schema | None = None,
         compression: str | None = "snappy",
         compression_level: int | None = None,
         row_group_size: int | None = None,
         arrow_parquet_args_fn: Callable[[], Mapping[str, object]] = dict,
-        **options: Unpack[WriteOptions],
+        **options: Unpack[ParquetOptions],
     ) -> None:
-        """Writes Parquet; with ``partition_cols``, into folders such as ``year=2024``. The function gives more options of Arrow's ParquetWriter."""
-        check_count("row_group_size", row_group_size)
-        arrow = {"compression": compression, "compression_level": compression_level, "row_group_size": row_group_size, **arrow_parquet_args_fn()}
-        self._write_files(path, "parquet", partial(encoders.parquet, arrow), options, column_names("partition_cols", partition_cols or ()))
+        """Writes Parquet; with ``partition_cols``, into folders such as ``year=2024``.
+
+        With a ``schema`` all files have exactly those columns and types. The options of Arrow's ParquetWriter, such as ``use_dictionary``,
+        can be keywords or come from ``arrow_parquet_args_fn``.
+        """
+        arrow_names = encoders.parquet_option_names()
+        own: Any = {name: value for name, value in options.items() if name not in arrow_names}
+        arrow: dict[str, Any] = {
+            "schema": schema,
+            "compression": compression,
+            "compression_level": compression_level,
+            "row_group_size": row_group_size,
+        }
+        arrow |= {name: value for name, value in options.items() if name in arrow_names}
+        arrow |= arrow_parquet_args_fn()
+        check_known("write_parquet", arrow, [*arrow_names, "schema", "row_group_size"])
+        check_count("row_group_size", arrow["row_group_size"])
+        given = arrow.pop("schema")
+        given = given.base_schema if isinstance(given, Schema) else given
+        if given is not None and not isinstance(given, pa.Schema):
+            raise TypeError(f"schema must be a pyarrow.Schema, not {type(given).__name__}")
+        if (own.get("arrow_open_stream_args") or {}).get("compression"):
+            raise ValueError("a Parquet file that is compressed as a whole cannot be read: give compression= instead of arrow_open_stream_args")
+        partition_by = column_names("partition_cols", partition_cols or ())
+        self._write_files(
+            path, "parquet", partial(encoders.parquet, arrow), own, partition_by=partition_by, schema=given, decoder=encoders.parquet_blocks
+        )
 
     def write_csv(
         self,
         path: Path,
         *,
+        escape_formulas: bool = False,
         write_options: csv.WriteOptions | None = None,
         arrow_csv_args_fn: Callable[[], Mapping[str, object]] = dict,
         **options: Unpack[WriteOptions],
     ) -> None:
-        """Writes CSV in UTF-8, each file with a header. The function is another way to give ``write_options``."""
+        """Writes CSV in UTF-8, each file with a header. The function is another way to give ``write_options``.
+
+        With ``escape_formulas``, a text that begins with ``=``, ``+``, ``-`` or ``@`` gets an apostrophe before it, so that a spreadsheet
+        does not run it.
+        """
         arrow = {"write_options": write_options, **arrow_csv_args_fn()}
         check_known("write_csv", arrow, ["write_options"])
         given = arrow["write_options"]  # which cannot be pickled
         fields = {name: getattr(given, name) for name in dir(given) if not name.startswith("_") and name != "validate"}
-        self._write_files(path, "csv", partial(encoders.csv, fields), options)
+        plan = self._plan if fields.get("include_header", True) else OrderColumns(self._plan, "write_csv without a header")
+        self._write_files(path, "csv", partial(encoders.csv, fields, escape_formulas), options, plan=plan)
 
     def write_json(
         self, path: Path, *, force_ascii: bool = True, orient: Literal["records"] = "records", lines: bool = True, **options: Unpack[WriteOptions]
     ) -> None:
         """Writes one JSON object on each line. Without ``force_ascii``, other characters are written in UTF-8 and not as escapes."""
         if orient != "records" or not lines:
-            raise ValueError("write_json writes one object on each line; to_pandas().to_json() has other forms")
+            advice = "write_json writes one object on each line, and to_pandas().to_json() has other forms"
+            raise unsupported(f"write_json(orient={orient!r}, lines={lines})", advice)
         self._write_files(path, "json", partial(encoders.json, force_ascii), options)
 
     def write_numpy(self, path: Path, *, column: str, **options: Unpack[WriteOptions]) -> None:
@@ -95,23 +168,29 @@ class Writing(Results):
 
     def write_images(self, path: Path, column: str, file_format: str = "png", **options: Unpack[WriteOptions]) -> None:
         """Writes each value of a column as an image."""
-        self._write_files(path, file_format, partial(encoders.image, column, file_format), {**options, "max_rows_per_file": 1})
+        self._write_files(path, file_format, partial(encoders.image, column, file_format), one_row_per_file(options))
 
     def write_sql(self, sql: str, connection_factory: Callable[[], Connection], **options: Unpack[ComputeOptions]) -> None:
-        """Executes a statement such as ``INSERT INTO t VALUES (?, ?)`` with the values of each row."""
-        self.write_datasink(SQLDatasink(sql, connection_factory), **options)
+        """Executes a statement such as ``INSERT INTO t VALUES (?, ?)`` with the values of each row, in the order of `columns`.
+
+        Placeholders that have the names of columns, such as ``:price`` or ``%(price)s``, get the values of those columns.
+        """
+        self._write(OrderColumns(self._plan, "write_sql"), SQLDatasink(sql, connection_factory), options)
 
 
 def _write(sink: Datasink[T], blocks: Iterable[Block], context: TaskContext) -> Iterator[Block]:
-    """Yields one row with the task's WriteResult, if it had anything to write."""
+    """Yields one row with the task's WriteResult and the schemas of its blocks, if it had anything to write."""
     rows = size = 0
+    schemas: list[BlockSchema] = []
 
     def counted(block: Block) -> Block:
         nonlocal rows, size
         rows, size = rows + len(block), size + block.nbytes
+        if (schema := BlockSchema(block.schema, tables.null_columns(block))) not in schemas:
+            schemas.append(schema)
         return block
 
     filled = map(counted, filter(len, RESIZE.apply(blocks, context)))
     if (first := next(filled, None)) is not None:
         returned = sink.write(chain([first], filled), context)
-        yield formats.from_batch({"task": columns.pickled([WriteResult(rows, size, [returned])])})
+        yield formats.from_batch({"task": columns.pickled([WriteResult(rows, size, [returned])]), "schemas": columns.pickled([schemas])})

@@ -9,6 +9,7 @@ merges the rows of state that belong to the same group.
 from __future__ import annotations
 
 import functools
+import math
 import re
 import reprlib
 from collections import Counter
@@ -18,7 +19,7 @@ from typing import Any, ClassVar, Generic, TypeVar
 from mobula.data._blocks import columns, formats, tables
 from mobula.data._blocks.columns import Column
 from mobula.data._blocks.formats import Row
-from mobula.data._blocks.keys import Groups
+from mobula.data._blocks.keys import Groups, distinct, normalized
 from mobula.data._blocks.tables import Block
 from mobula.data._lazy import np, pa, pc
 
@@ -132,13 +133,32 @@ class Max(_Associative):
     _LABEL = _FUNCTION = "max"
 
 
-class Sum(_Associative):
-    """The sum."""
+class Sum(_OnColumn):
+    """The sum. One of integers is exact, and raises OverflowError if it does not fit 64 bits."""
 
-    _LABEL = _FUNCTION = "sum"
+    _LABEL = "sum"
+
+    def _halves(self, groups: Groups, values: Column) -> list[Column]:
+        """Returns ``low`` and ``high``, such that each sum is ``low + high * 2**32``. Arrow's own sum of integers wraps around."""
+        if pa.types.is_integer(values.type) and max(abs(end or 0) for end in pc.min_max(values).as_py().values()) * len(values) >= 2**63:
+            values = values.cast(pa.int64()) if values.type.bit_width < 64 else values
+            low, high = pc.bit_wise_and(values, pa.scalar(2**32 - 1, values.type)), pc.shift_right(values, pa.scalar(32, values.type))
+            return [self._reduce(groups, low, "sum"), groups.reduce(high.cast(pa.int64()).fill_null(0), "sum")]
+        return [self._reduce(groups, values, "sum"), columns.to_arrow(np.zeros(groups.count, np.int64))]
 
     def states(self, groups: Groups, block: Block) -> list[Column]:
-        return [self._reduce(groups, self._numbers(block), "sum")]
+        return self._halves(groups, self._numbers(block))
+
+    def results(self, groups: Groups, states: Sequence[Column]) -> Column:
+        low, high = self._halves(groups, states[0])
+        high = columns.to_numpy(high) + columns.to_numpy(groups.reduce(states[1], "sum"))
+        if not high.any():
+            return low
+        sums = [None if part is None else part + (rest << 32) for part, rest in zip(columns.to_list(low), high.tolist(), strict=True)]
+        try:
+            return pa.array(sums, low.type)
+        except OverflowError:
+            raise OverflowError(f"{self.name} does not fit {low.type}: cast column {self._on!r} to float64, or to decimal128(38, 0)") from None
 
 
 class AbsMax(_Associative):
@@ -147,7 +167,8 @@ class AbsMax(_Associative):
     _LABEL, _FUNCTION = "abs_max", "max"
 
     def states(self, groups: Groups, block: Block) -> list[Column]:
-        return [self._reduce(groups, pc.abs(self._numbers(block)), "max")]
+        values = self._numbers(block)
+        return [self._reduce(groups, pc.abs_checked(values.cast(pa.int64()) if pa.types.is_signed_integer(values.type) else values), "max")]
 
 
 class Mean(_OnColumn):
@@ -246,7 +267,7 @@ class Unique(_Collecting):
         super().__init__(on, ignore_nulls, alias_name)
 
     def _kept(self, values: Column) -> Column:
-        return super()._kept(values).unique()
+        return distinct(super()._kept(values))
 
 
 class CountDistinct(Unique):
@@ -362,10 +383,12 @@ class ValueCounter(AggregateFnV2[Counter[object], dict[str, list[object]]]):
         self._on = on
 
     def aggregate_block(self, block: Block) -> Counter[object]:
-        return Counter({each["values"]: each["counts"] for each in tables.column(block, self._on).value_counts().to_pylist()})
+        counted = normalized(columns.decoded(tables.column(block, self._on))).value_counts()
+        return Counter({each["values"]: each["counts"] for each in counted.to_pylist()})
 
     def combine(self, current_accumulator: Counter[object], new: Counter[object]) -> Counter[object]:
-        current_accumulator.update(new)
+        for value, count in new.items():
+            current_accumulator[math.nan if value != value else value] += count  # a NaN is found only as the same object
         return current_accumulator
 
     def finalize(self, accumulator: Counter[object]) -> dict[str, list[object]]:

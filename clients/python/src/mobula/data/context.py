@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import copy
-import warnings
 from dataclasses import dataclass, field
 from typing import ClassVar
+
+from mobula.data._settings import check_setting
 
 __all__ = ["DataContext", "ExecutionOptions", "ExecutionResources"]
 
@@ -37,13 +38,18 @@ class ExecutionOptions:
         resource_limits: the most CPUs and GPUs that one stage uses, and the most bytes that wait between all stages.
         exclude_resources: what of the cluster is not counted.
         preserve_order: rows keep their order whatever this says.
-        verbose_progress: nothing is printed whatever this says.
+        verbose_progress: the progress bar is one line whatever this says.
     """
 
     resource_limits: ExecutionResources = field(default_factory=ExecutionResources)
     exclude_resources: ExecutionResources = field(default_factory=ExecutionResources)
     preserve_order: bool = True
     verbose_progress: bool = False
+
+    def __setattr__(self, name: str, value: object) -> None:
+        if name not in self.__match_args__:
+            check_setting("ExecutionOptions", name, value)
+        super().__setattr__(name, value)
 
 
 @dataclass
@@ -54,15 +60,16 @@ class DataContext:
         target_max_block_size: bytes at which the output of a task is cut into blocks; less is taken where the object store is small.
         max_errored_blocks: how many tasks of a run may raise, and have their rows left out; -1 is any number.
         enable_auto_log_stats: whether each run ends by printing its `Dataset.stats` to standard error.
+        enable_progress_bars: whether a run that takes more than a second shows its progress, if standard error is a terminal.
     """
 
     target_max_block_size: int | None = 16 << 20
     max_errored_blocks: int = 0
     enable_auto_log_stats: bool = False
     execution_options: ExecutionOptions = field(default_factory=ExecutionOptions)
+    enable_progress_bars: bool = True
 
     # What Ray prints, and programs turn off. Here it is always off.
-    enable_progress_bars: ClassVar[bool] = False
     enable_operator_progress_bars: ClassVar[bool] = False
     enable_rich_progress_bars: ClassVar[bool] = False
     print_on_execution_start: ClassVar[bool] = False
@@ -83,6 +90,6 @@ class DataContext:
         return copy.deepcopy(self)
 
     def __setattr__(self, name: str, value: object) -> None:
-        if name not in self.__match_args__ and getattr(DataContext, name, None) != value:
-            warnings.warn(f"DataContext.{name} has no effect in Mobula", stacklevel=2)
+        if name not in self.__match_args__:
+            check_setting("DataContext", name, value)
         super().__setattr__(name, value)

@@ -25,7 +25,7 @@ T = TypeVar("T")
 
 @dataclass(slots=True)
 class BlockMetadata:
-    """What is known of the rows of a `ReadTask` before it runs. The two numbers guide how tasks are bundled; the rest is the source's own."""
+    """What is known of the rows of a `ReadTask` before it runs. The numbers guide how tasks are bundled, and `Dataset.input_files` has the files."""
 
     num_rows: int | None = None
     size_bytes: int | None = None
@@ -50,6 +50,9 @@ class ReadTask:
 class Datasource:
     """The base of a source: define `get_read_tasks`."""
 
+    supports_distributed_reads: bool = True
+    """Whether the tasks may run on any node. Otherwise they run on the node of the program."""
+
     def get_name(self) -> str:
         """Returns what plans call it."""
         return type(self).__name__.removesuffix("Datasource")
@@ -71,6 +74,9 @@ class WriteResult(Generic[T]):
 class Datasink(Generic[T]):
     """The base of a sink: define `write`, which workers call on copies. The other methods are called in the program."""
 
+    supports_distributed_writes: bool = True
+    """Whether the tasks may run on any node. Otherwise they run on the node of the program."""
+
     def get_name(self) -> str:
         """Returns what plans call it."""
         return type(self).__name__.removesuffix("Datasink")
@@ -80,8 +86,8 @@ class Datasink(Generic[T]):
         """How many rows each call of `write` but the last gets at least."""
         return None
 
-    def on_write_start(self) -> None:
-        """Is called before the plan runs."""
+    def on_write_start(self, schema: pa.Schema | None = None) -> None:
+        """Is called before anything is written. An override may leave out ``schema``, which is that of the first block, if there is one."""
 
     def write(self, blocks: Iterable[Block], ctx: TaskContext) -> T:
         """Writes Arrow tables. When its worker dies it is called again, with the same ``ctx.task_idx``."""

@@ -5,17 +5,43 @@ from __future__ import annotations
 import ast
 import builtins
 import functools
+import inspect
 import operator
 import reprlib
-from collections.abc import Callable, Iterable
-from typing import Any, NoReturn
+from collections.abc import Callable, Iterable, Sequence
+from typing import TYPE_CHECKING, Any, Literal, NoReturn
 
-from mobula.data._blocks import columns, tables
+from mobula.data._blocks import columns, lists, tables
 from mobula.data._blocks.columns import Column
+from mobula.data._blocks.keys import normalized
 from mobula.data._blocks.tables import Block
-from mobula.data._lazy import pa, pc
+from mobula.data._engine import evaluation
+from mobula.data._engine.evaluation import Dependency, FewRows, Generated
+from mobula.data._engine.functions import Function, awaited
+from mobula.data._engine.sampling import Purpose, RandomSeedConfig, Seeds
+from mobula.data._engine.task import choose
+from mobula.data._io.download import FILES_AT_ONCE, contents
+from mobula.data._lazy import np, pa, pc
 
-__all__ = ["DataType", "Expr", "col", "lit", "parse", "udf"]
+if TYPE_CHECKING:
+    from numpy.typing import DTypeLike
+    from pyarrow.fs import FileSystem
+
+__all__ = [
+    "DataType",
+    "Expr",
+    "col",
+    "download",
+    "lit",
+    "monotonically_increasing_id",
+    "parse",
+    "pyarrow_udf",
+    "random",
+    "star",
+    "udf",
+    "unnest",
+    "uuid",
+]
 
 Kernel = str | Callable[..., Column]
 """A function of columns and scalars, or the name of one in pyarrow.compute."""
@@ -24,7 +50,7 @@ Kernel = str | Callable[..., Column]
 def _call(text: str, kernel: Kernel, operands: Iterable[object], /, *args: object, **kwargs: object) -> Expr:
     """Returns the expression ``kernel(*operands, *args, **kwargs)``."""
     inputs = [each if isinstance(each, Expr) else lit(each) for each in operands]
-    return Expr(text, functools.partial(_evaluate, text, kernel, inputs, args, kwargs))
+    return Expr(text, functools.partial(_evaluate, text, kernel, inputs, args, kwargs), needs=[need for each in inputs for need in each._needs])
 
 
 def _evaluate(text: str, kernel: Kernel, inputs: list[Expr], args: tuple[object, ...], kwargs: dict[str, object], block: Block) -> Column:
@@ -32,9 +58,14 @@ def _evaluate(text: str, kernel: Kernel, inputs: list[Expr], args: tuple[object,
     try:
         return (getattr(pc, kernel) if isinstance(kernel, str) else kernel)(*values, *args, **kwargs)
     except (pa.ArrowNotImplementedError, pa.ArrowTypeError) as error:
-        if any(pa.types.is_null(value.type) for value in values):  # a block in which a column has no values to show its type
+        if any(map(_has_no_values, values)):
             return pa.nulls(len(block))
         raise TypeError(f"{text} cannot be computed for {' and '.join(str(value.type) for value in values)}") from error
+
+
+def _has_no_values(value: Column) -> bool:
+    """Reports whether a column has no values in a block, so that its type there may be a guess."""
+    return bool(pa.types.is_null(value.type) or (not isinstance(value, pa.Scalar) and len(value) == value.null_count))
 
 
 def _operator(symbol: str, kernel: Kernel, reflected: bool = False) -> Callable[[Expr, object], Expr]:
@@ -43,6 +74,29 @@ def _operator(symbol: str, kernel: Kernel, reflected: bool = False) -> Callable[
         return _call(f"({left!r} {symbol} {right!r})", kernel, (left, right))
 
     return method
+
+
+def _division(symbol: str, kernel: Callable[[Column, Column], Column], reflected: bool = False) -> Callable[[Expr, object], Expr]:
+    def method(self: Expr, other: object) -> Expr:
+        left, right = (other, self) if reflected else (self, other)
+        text = f"({left!r} {symbol} {right!r})"
+        return _call(text, functools.partial(_divide_alike, text, kernel), (left, right))
+
+    return method
+
+
+def _divide_alike(text: str, kernel: Callable[[Column, Column], Column], left: Column, right: Column) -> Column:
+    """Divides, and has the run fail if one block was rounded as integers are while another has floats."""
+    result, choices = kernel(left, right), evaluation.choices.get()
+    if choices is None or isinstance(result, pa.Scalar) or result.null_count == len(result):
+        return result
+    if not pa.types.is_integer(result.type):
+        choose(choices, text, "fractions")
+    elif choices.get(text) != "integers":
+        left, right, rounded = (each.cast(pa.float64(), safe=False) for each in (left, right, result))
+        if pc.any(pc.not_equal(kernel(left, right), rounded)).as_py():
+            choose(choices, text, "integers")
+    return result
 
 
 def _method(kernel: str) -> Callable[..., Expr]:
@@ -61,8 +115,20 @@ def _add(left: Column, right: Column) -> Column:
     return pc.add_checked(left, right)
 
 
+def _checked(kernel: str, *values: Column, **options: Any) -> Column:
+    """Calls one of Arrow's functions so that integers raise an error instead of wrapping around. Floats give infinity or NaN."""
+    return pc.call_function(f"{kernel}_checked" if all(pa.types.is_integer(value.type) for value in values) else kernel, list(values), **options)
+
+
+_divide = functools.partial(_checked, "divide")
+
+
+def _negate(values: Column, *args: Any, **options: Any) -> Column:
+    return _checked("negate", values.cast(pa.int64()) if pa.types.is_unsigned_integer(values.type) else values, *args, **options)
+
+
 def _floor_divide(left: Column, right: Column) -> Column:
-    quotient = pc.divide(left, right)
+    quotient = _divide(left, right)
     return quotient if pa.types.is_integer(quotient.type) else pc.floor(quotient)
 
 
@@ -76,7 +142,7 @@ def _logical(kernel: str, *values: Column) -> Column:
 
 def _is_in(values: Column, members: Column) -> Column:
     members = members.cast(values.type) if pa.types.is_null(members.type) else members
-    return pc.is_in(values.cast(members.type) if pa.types.is_null(values.type) else values, members)
+    return pc.is_in(normalized(values.cast(members.type) if pa.types.is_null(values.type) else values), normalized(members))
 
 
 _and, _or = functools.partial(_logical, "and_kleene"), functools.partial(_logical, "or_kleene")
@@ -85,14 +151,20 @@ _and, _or = functools.partial(_logical, "and_kleene"), functools.partial(_logica
 class Expr:
     """An expression, made by `col`, `lit` and operators. A division of two integers gives an integer, rounded toward zero, as in SQL."""
 
-    def __init__(self, text: builtins.str, value: Callable[[Block], Column], name: builtins.str | None = None) -> None:
-        self._text, self._value = text, value
+    def __init__(
+        self, text: builtins.str, value: Callable[[Block], Column], name: builtins.str | None = None, *, needs: Sequence[Dependency] = ()
+    ) -> None:
+        self._text, self._value, self._needs = text, value, needs
         self.name = name or text
 
     def evaluate(self, block: Block) -> Column:
         """Returns the value for each row of an Arrow table."""
         value = self._value(block)
         return pa.repeat(value, len(block)) if isinstance(value, pa.Scalar) else value
+
+    def _columns(self, name: builtins.str, block: Block) -> dict[builtins.str, Column]:
+        """Returns the columns that `Dataset.with_columns` sets for this expression."""
+        return {name: self.evaluate(block)}
 
     def __repr__(self) -> builtins.str:
         return self._text
@@ -103,20 +175,28 @@ class Expr:
     __add__, __radd__ = _operator("+", _add), _operator("+", _add, True)
     __sub__, __rsub__ = _operator("-", "subtract_checked"), _operator("-", "subtract_checked", True)
     __mul__, __rmul__ = _operator("*", "multiply_checked"), _operator("*", "multiply_checked", True)
-    __truediv__, __rtruediv__ = _operator("/", "divide"), _operator("/", "divide", True)
-    __floordiv__, __rfloordiv__ = _operator("//", _floor_divide), _operator("//", _floor_divide, True)
-    __mod__, __rmod__ = _operator("%", _remainder), _operator("%", _remainder, True)
+    __truediv__, __rtruediv__ = _division("/", _divide), _division("/", _divide, True)
+    __floordiv__, __rfloordiv__ = _division("//", _floor_divide), _division("//", _floor_divide, True)
+    __mod__, __rmod__ = _division("%", _remainder), _division("%", _remainder, True)
     __and__, __or__ = _operator("&", _and), _operator("|", _or)
     __lt__, __le__ = _operator("<", "less"), _operator("<=", "less_equal")
     __gt__, __ge__ = _operator(">", "greater"), _operator(">=", "greater_equal")
     __eq__, __ne__ = _operator("==", "equal"), _operator("!=", "not_equal")  # type: ignore[assignment]
-    power = __pow__ = _operator("**", "power")
-    negate = __neg__ = _method("negate")
-    abs = __abs__ = _method("abs")
+    power = __pow__ = _operator("**", functools.partial(_checked, "power"))
     __invert__, is_null, is_not_null, cast = map(_method, ("invert", "is_null", "is_valid", "cast"))
     ceil, floor, round, trunc, sign = map(_method, ("ceil", "floor", "round", "trunc", "sign"))
     exp, ln, log2, log10 = map(_method, ("exp", "ln", "log2", "log10"))
     sin, cos, tan, asin, acos, atan = map(_method, ("sin", "cos", "tan", "asin", "acos", "atan"))
+
+    def negate(self, *args: object, **kwargs: Any) -> Expr:
+        """The value with the other sign. The arguments are passed to Arrow's function."""
+        return _call(f"negate({self})", _negate, [self], *args, **kwargs)
+
+    def abs(self, *args: object, **kwargs: Any) -> Expr:
+        """The absolute value. The arguments are passed to Arrow's function."""
+        return _call(f"abs({self})", functools.partial(_checked, "abs"), [self], *args, **kwargs)
+
+    __neg__, __abs__ = negate, abs
 
     def is_in(self, values: Iterable[object]) -> Expr:
         """Whether the value is one of these."""
@@ -129,7 +209,7 @@ class Expr:
 
     def alias(self, name: builtins.str) -> Expr:
         """The same expression, with the name that `Dataset.with_columns` gives its column."""
-        return Expr(self._text, self._value, name)
+        return Expr(self._text, self._value, name, needs=self._needs)
 
     @property
     def str(self) -> _Text:
@@ -150,6 +230,29 @@ class Expr:
     def struct(self) -> _Struct:
         """The fields of structs."""
         return _Struct(self)
+
+    @property
+    def map(self) -> _Map:
+        """The keys and values of maps."""
+        return _Map(self)
+
+    @property
+    def arr(self) -> _FixedList:
+        """Functions of lists of a fixed size."""
+        return _FixedList(self)
+
+
+class _Unnested(Expr):
+    def _columns(self, name: str, block: Block) -> dict[str, Column]:
+        values = self.evaluate(block)
+        if not pa.types.is_struct(values.type):
+            raise TypeError(f"{self} needs a struct, but has values of type {values.type}")
+        return {field.name: pc.struct_field(values, at) for at, field in enumerate(values.type)}
+
+
+class _Star(Expr):
+    def _columns(self, name: str, block: Block) -> dict[str, Column]:
+        return {} if name == self.name else super()._columns(name, block)
 
 
 class _Namespace:
@@ -176,6 +279,14 @@ class _Text(_Namespace):
     split, split_regex, split_whitespace = map(_method, ("split_pattern", "split_pattern_regex", "utf8_split_whitespace"))
     center, lpad, rpad = map(_method, ("utf8_center", "utf8_lpad", "utf8_rpad"))
     strip, lstrip, rstrip = map(_trim, ("utf8_trim", "utf8_ltrim", "utf8_rtrim"))
+    is_decimal, is_printable, is_title = map(_method, ("utf8_is_decimal", "utf8_is_printable", "utf8_is_title"))
+    replace_slice = _method("utf8_replace_slice")
+
+    def pad(self, width: int, fillchar: str = " ", side: Literal["left", "right", "both"] = "right") -> Expr:
+        kernels = {"left": "utf8_lpad", "right": "utf8_rpad", "both": "utf8_center"}
+        if side not in kernels:
+            raise ValueError(f'side must be "left", "right" or "both", not {side!r}')
+        return _method(kernels[side])(self, width, fillchar)
 
 
 def _rounding(kernel: str) -> Callable[[_Namespace, str], Expr]:
@@ -188,14 +299,41 @@ class _Time(_Namespace):
 
 
 class _List(_Namespace):
-    len, get, slice = map(_method, ("list_value_length", "list_element", "list_slice"))
+    len, get = map(_method, ("list_value_length", "list_element"))
 
     def __getitem__(self, at: int | builtins.slice) -> Expr:
-        return self.slice(at.start or 0, at.stop, at.step or 1) if isinstance(at, slice) else self.get(at)
+        return self.slice(at.start, at.stop, at.step) if isinstance(at, slice) else self.get(at)
+
+    def slice(self, start: int | None = None, stop: int | None = None, step: int | None = None, **options: object) -> Expr:
+        return _method("list_slice")(self, start or 0, stop, 1 if step is None else step, **options)
+
+    def sort(self, order: Literal["ascending", "descending"] = "ascending", null_placement: Literal["at_start", "at_end"] = "at_end") -> Expr:
+        if order not in ("ascending", "descending") or null_placement not in ("at_start", "at_end"):
+            raise ValueError('order must be "ascending" or "descending", and null_placement "at_start" or "at_end"')
+        return _call(f"list_sort({self._expr})", lists.sort, [self._expr], order, null_placement)
+
+    def flatten(self) -> Expr:
+        return _call(f"list_flatten({self._expr})", lists.flatten, [self._expr])
+
+
+class _FixedList(_Namespace):
+    def to_list(self) -> Expr:
+        return _call(f"to_list({self._expr})", lists.to_variable, [self._expr])
+
+
+class _Map(_Namespace):
+    def keys(self) -> Expr:
+        return _call(f"map_keys({self._expr})", lists.map_part, [self._expr], 0)
+
+    def values(self) -> Expr:
+        return _call(f"map_values({self._expr})", lists.map_part, [self._expr], 1)
 
 
 class _Struct(_Namespace):
     field = __getitem__ = _method("struct_field")
+
+    def field_by_index(self, index: int) -> Expr:
+        return self.field(index)
 
 
 def col(name: str) -> Expr:
@@ -209,40 +347,106 @@ def lit(value: object) -> Expr:
     return Expr(repr(value), lambda block: scalar)
 
 
+def _generated(text: str, make: Callable[[int, int, int], Column], seeds: Seeds) -> Expr:
+    column = Generated(make, seeds)
+    return Expr(text, column.values, needs=[column])
+
+
+def monotonically_increasing_id() -> Expr:
+    """The number of each row in its dataset, from 0 and without gaps."""
+    return _generated("monotonically_increasing_id()", evaluation.row_numbers, Seeds(0))
+
+
+def random(*, seed: int | None = None, reseed_after_execution: bool = True) -> Expr:
+    """A random number from 0 to below 1 for each row. The arguments are those of `RandomSeedConfig`."""
+    return _generated("random()", evaluation.random_numbers, Seeds(RandomSeedConfig(seed, reseed_after_execution), Purpose.COLUMN))
+
+
+def uuid() -> Expr:
+    """A random UUID of version 4 for each row, as text. Each run gives new ones."""
+    return _generated("uuid()", evaluation.uuids, Seeds(None))
+
+
+def unnest(expr: Expr) -> Expr:
+    """A struct of which `Dataset.with_columns` makes each field a column."""
+    return _Unnested(f"unnest({expr})", expr._value, needs=expr._needs)
+
+
+def star() -> Expr:
+    """All columns as they are, for `Dataset.with_columns`. It is not a value, so it cannot have a name or be an operand."""
+
+    def value(block: Block) -> NoReturn:
+        raise TypeError("star() stands for all columns, so it can only be an argument of with_columns: use col() for one column")
+
+    return _Star("star()", value)
+
+
+def download(uri_column_name: str, *, filesystem: FileSystem | None = None) -> Expr:
+    """The bytes of the file whose path or URI is in a column. If there is no such file the value is null, and a warning is logged.
+
+    Args:
+        uri_column_name: a column of text.
+        filesystem: one of Arrow or fsspec; by default the one that each path or URI names.
+    """
+    paths = col(uri_column_name)
+    return Expr(f"download({paths})", lambda block: contents(paths.evaluate(block), filesystem), needs=[FewRows(FILES_AT_ONCE)])
+
+
 class _Types:
     """Arrow's types: ``DataType.int64()`` is ``pyarrow.int64()``."""
 
     def __getattr__(self, name: str) -> Callable[..., pa.DataType]:
-        make: Callable[..., pa.DataType] = getattr(pa, {"bool": "bool_", "list": "list_"}.get(name, name))
+        make: Callable[..., pa.DataType] = getattr(pa, {"bool": "bool_", "list": "list_", "fixed_size_list": "list_", "map": "map_"}.get(name, name))
         return make
 
     def from_arrow(self, arrow_type: pa.DataType) -> pa.DataType:
         return arrow_type
 
+    def from_numpy(self, numpy_dtype: DTypeLike) -> pa.DataType:
+        return pa.from_numpy_dtype(np.dtype(numpy_dtype))
+
 
 DataType = _Types()
 
 
-def udf(return_dtype: pa.DataType) -> Callable[[Callable[..., object]], Callable[..., Expr]]:
-    """Makes of a function of Arrow arrays one of expressions, whose result has this type."""
+def udf(return_dtype: pa.DataType) -> Callable[[Callable[..., object]], Callable[..., Any]]:
+    """Turns a function of Arrow arrays into a function of expressions, whose result has this type.
 
-    def decorate(function: Callable[..., object]) -> Callable[..., Expr]:
-        if isinstance(function, type):
-            raise TypeError("udf takes a function; map_batches takes a class")
+    A class with ``__call__`` is called twice: ``Model(path)(col("text"))``. It runs in a pool of actors, each of which makes one instance.
+    """
 
-        @functools.wraps(function)
-        def call(*args: object, **kwargs: object) -> Expr:
-            def value(block: Block) -> Column:
-                def given(argument: object) -> object:
-                    return argument.evaluate(block) if isinstance(argument, Expr) else argument
+    def decorate(function: Callable[..., object]) -> Callable[..., Any]:
+        def of_class(*args: object, **kwargs: object) -> Callable[..., Expr]:
+            instance = Function("udf", function, {"fn_constructor_args": args, "fn_constructor_kwargs": kwargs})
+            return functools.partial(_udf_call, function.__name__, instance.prepare, [instance], return_dtype)
 
-                return columns.to_arrow(function(*map(given, args), **{name: given(each) for name, each in kwargs.items()})).cast(return_dtype)
+        def of_function(*args: object, **kwargs: object) -> Expr:
+            return _udf_call(function.__name__, lambda: function, [], return_dtype, *args, **kwargs)
 
-            return Expr(f"{function.__name__}({', '.join(map(repr, args))})", value)
-
-        return call
+        return functools.wraps(function, updated=())(of_class if isinstance(function, type) else of_function)
 
     return decorate
+
+
+pyarrow_udf = udf
+
+
+def _udf_call(
+    name: str, prepare: Callable[[], Callable[..., object]], needs: list[Dependency], kind: pa.DataType, /, *args: object, **kwargs: object
+) -> Expr:
+    def value(block: Block) -> Column:
+        def given(argument: object) -> object:
+            return argument.evaluate(block) if isinstance(argument, Expr) else argument
+
+        if not len(block):
+            return columns.nulls(0, kind)
+        result = prepare()(*map(given, args), **{keyword: given(each) for keyword, each in kwargs.items()})
+        if inspect.iscoroutine(result):
+            (result,) = awaited(iter([result]))
+        return columns.copied(columns.to_arrow(result).cast(kind))  # the function may fill the same array in its next call
+
+    inherited = [need for each in (*args, *kwargs.values()) if isinstance(each, Expr) for need in each._needs]
+    return Expr(f"{name}({', '.join(map(repr, args))})", value, needs=[*needs, *inherited])
 
 
 _OPERATORS: dict[type[ast.AST], Callable[..., Any]] = {

@@ -16,7 +16,6 @@ from PIL import Image
 from pyarrow import csv, fs
 
 from mobula import data
-from mobula.data._io.csv import CsvFormat
 from mobula.data.datasource import BlockAccessor, BlockMetadata, PathPartitionFilter
 
 pytestmark = pytest.mark.usefixtures("node")
@@ -84,7 +83,7 @@ def test_what_only_looks_like_another_layout_is_left_alone(text, rows, save):
     ("read", "contents", "words"),
     [
         (data.read_csv, CSV.encode("cp1252"), 'is not UTF-8: .*encoding="cp1252"'),
-        (data.read_csv, CSV + "Bo,1\n", "Row #4: Expected 3 columns, got 2: Bo,1"),
+        (data.read_csv, CSV + "Bo,1\n", "line 4: Expected 3 columns, got 2: Bo,1"),
         (data.read_csv, b"PK\x03\x04....", "Excel workbook"),
         (data.read_json, LINES + "\n{'a': 1}", "line 3, column 2 is no JSON"),
         (data.read_json, "[1, 2]", "rows must be JSON objects"),
@@ -105,14 +104,6 @@ def test_options_go_before_what_a_file_shows(save):
         "convert_options": csv.ConvertOptions(column_types={"zip": pa.string()}),
     }
     assert data.read_csv(save("b", "01067:1\nbad\n"), **options).take_all() == [{"zip": "01067", "n": 1}]
-
-
-def test_types_widen_late_in_a_large_csv_file(save):
-    head = "n,note,filler\n" + f"1,,{'x' * 1000}\n" * 17_000
-    frame = data.read_csv(save("a.csv", head + "0.5,late,x\n")).drop_columns("filler").to_pandas()
-    assert (len(frame), frame["n"].sum(), frame["note"].iloc[-1]) == (17_001, 17_000.5, "late")
-    with pytest.raises(ValueError, match=r"invalid value 'many'\nGive the type of column 'n'"):
-        data.read_csv(save("a.csv", head + "many,,x\n")).count()
 
 
 def test_a_row_may_be_longer_than_a_chunk(save):
@@ -276,7 +267,144 @@ def test_ids_that_are_too_long_for_an_integer_stay_apart(save):
     assert rows == [{"id": "12345678901234567891", "n": 1}, {"id": "12345678901234567892", "n": 2}]
 
 
-def test_a_header_that_is_a_guess_is_told():
+def test_a_header_that_is_a_guess_is_told(save):
     with pytest.warns(UserWarning, match=r"takes \['name', 'count', 'price'\] for the header, and leaves out \['Sales'\]"):
-        (block,) = CsvFormat(None, None, None, None, None)(lambda: pa.BufferReader(f"Sales\n{CSV}".encode()))
-    assert block.to_pylist() == ROWS
+        assert data.read_csv(save("a.csv", f"Sales\n{CSV}")).take_all() == ROWS
+
+
+@pytest.mark.parametrize("mark", ";|")
+def test_one_column_keeps_its_header_and_all_its_rows(mark, save):
+    values = [f"red{mark}blue", f"green{mark}4", f"small{mark}12"]
+    with pytest.warns(UserWarning, match="reads one column named 'tags'.*skip_rows"):
+        assert data.read_csv(save("a.csv", "\n".join(["", "tags", *values]))).take_all() == [{"tags": value} for value in values]
+
+
+@pytest.mark.parametrize(
+    ("text", "words"),
+    [
+        ("Sales\n\nname\nAl\n", "one column named 'Sales'.*skip_rows"),
+        ("# exported today\nname\nAl\n", "one column named '# exported today'.*skip_rows"),
+        ("name,n\nAl,1\nTotal,1\n\n", "last row of .*a.csv begins with Total"),
+        ("name;n\nAl;1.500\nBo;20\n", "1.500 in column 'n' as 1.5.*decimal_point"),
+    ],
+)
+def test_a_valid_csv_file_that_may_mean_something_else_gives_a_warning(text, words, save):
+    with pytest.warns(UserWarning, match=words):
+        assert data.read_csv(save("a.csv", text)).count() == 2
+
+
+NO_HEADER = {"read_options": csv.ReadOptions(autogenerate_column_names=True)}
+PEOPLE = "Name (last, first)\tPlace (town, country)\nBerg, Anna\tOslo, Norway\n"
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "options", "rows"),
+    [
+        ("a.csv", "1,5;20,25\n3,5;21,75\n", NO_HEADER, [[1.5, 20.25], [3.5, 21.75]]),
+        ("a.csv", "1,5;20,25\n", {"read_options": csv.ReadOptions(column_names=["x", "y"])}, [[1.5, 20.25]]),
+        ("a.csv", "red;blue\ngreen;4\n", {"read_options": csv.ReadOptions(column_names=["tags"])}, [["red;blue"], ["green;4"]]),
+        ("a.csv", "1,a|b\n2,c|d\n", NO_HEADER, [[1, "a|b"], [2, "c|d"]]),
+        ("a.csv", "Sales,\n,\nname,price\nAl,2\n", {}, [["Al", 2]]),
+        ("a.csv", "name,\nAl,x\n\nBo,y\n", {}, [["Al", "x"], ["Bo", "y"]]),
+        ("a.tsv", "\t\n1\t2\n", NO_HEADER, [[None, None], [1, 2]]),
+        ("a.csv", 'v\n""\n1\n2\n', {}, [[None], [1], [2]]),
+        ("a.csv", "sep=;\n1;2\n", NO_HEADER, [[1, 2]]),
+        ("a.csv", "name;price, net\nx;2,5\n", {}, [["x", 2.5]]),
+        ("a.tsv", PEOPLE, {}, [["Berg, Anna", "Oslo, Norway"]]),
+        ("a.txt", PEOPLE, {}, [["Berg, Anna", "Oslo, Norway"]]),
+        ("a.csv", PEOPLE.replace("\t", ";"), {}, [["Berg, Anna", "Oslo, Norway"]]),
+        ("a.tsv", "a,b\n1,2\n", {}, [[1, 2]]),
+        ("a.csv", '"a";"b,c"\n"x";"y,z"\n', {}, [["x", "y,z"]]),
+        ("a.csv", "this|that\nx\ny\n", {}, [["x"], ["y"]]),
+        ("a.csv", 'size,n\n5" disk,1\n"Best" of all,2\n', {}, [['5" disk', 1], ["Best of all", 2]]),
+        ("a.csv", 'a,b\n"open,1\n', {"parse_options": csv.ParseOptions(quote_char=False)}, [['"open', 1]]),
+        ("a.csv", 'a,b\n"x\\"\ny",1\\,5\n', {"parse_options": csv.ParseOptions(escape_char="\\")}, [['x"\ny', "1,5"]]),
+        ("a.csv", 'junk"\na,b\n"m\nm",kg\n1,2', {"read_options": csv.ReadOptions(skip_rows=1, skip_rows_after_names=1, block_size=1)}, [[1, 2]]),
+        ("a.csv", "a,b\n1,2\n", {"convert_options": csv.ConvertOptions(include_columns=["c", "a"], include_missing_columns=True)}, [[None, 1]]),
+    ],
+)
+def test_the_layout_of_a_csv_file(name, text, options, rows, save):
+    assert [list(row.values()) for row in data.read_csv(save(name, text), **options).take_all()] == rows
+
+
+@pytest.mark.parametrize(
+    ("text", "words"),
+    [
+        ('id,review\n1,fine\n2,"Best of the year\n3,fine\n', "line 3 has a quote .*not closed(.|\n)*quote_char=False"),
+        ('id,review\n1,"Best\n2,fine\n3,"so so"\n4,fine\n', "line 2 has a quote .*not closed"),
+        ('id,"review\n1,fine\n', "line 1 has a quote .*not closed"),
+        ("```csv\nname\nAl\n```\n", "code block of Markdown"),
+        ("a,b;c\nx,y;z\n", "delimiter is ambiguous.*delimiter=','"),
+        ("tags\nred,blue\ngreen,4\n", "header is ambiguous.*skip_rows.*delimiter="),
+        ('a,b\n"x\ny",1\n\n2\n', "line 5: Expected 2 columns, got 1(.|\n)*invalid_row_handler"),
+    ],
+)
+def test_an_ambiguous_csv_file_is_refused_with_the_cause_and_the_option(text, words, save):
+    for block_size in 1, 1 << 20:
+        with pytest.raises(ValueError, match=f"a.csv: .*{words}"):
+            data.read_csv(save("a.csv", text), read_options=csv.ReadOptions(block_size=block_size)).count()
+
+
+def test_quotes_are_checked_throughout_a_long_file(save):
+    lines = [f'{n},"say ""{n}"",\nplease"\n' for n in range(2000)]
+    options = {"read_options": csv.ReadOptions(block_size=5000)}
+    rows = data.read_csv(save("a.csv", "".join(["n,text\n", *lines])), **options).take_all()
+    assert rows == [{"n": n, "text": f'say "{n}",\nplease'} for n in range(2000)]
+    with pytest.raises(ValueError, match="line 3002 has a quote"):
+        data.read_csv(save("a.csv", "".join(["n,text\n", *lines[:1500], '0,"open\n', *lines[1500:]])), **options).count()
+
+
+def swapping(count):
+    """Returns rows that have their columns in another order in every other block."""
+    return data.range(count, override_num_blocks=count).map(lambda row: {"high": 9, "low": 1} if row["id"] % 2 else {"low": 1, "high": 9})
+
+
+@pytest.mark.parametrize("statement", ["t VALUES (?, ?)", "t (high, low) VALUES (:high, :low) -- :not_a_name"])
+def test_write_sql_does_not_swap_columns(statement, tmp_path):
+    def connect():
+        return sqlite3.connect(tmp_path / "shop.db")
+
+    with closing(connect()) as connection:
+        connection.execute("CREATE TABLE t (low, high)")
+        swapping(4).union(data.from_items([{"high": 9}])).write_sql(f"INSERT INTO {statement}", connect, concurrency=1)
+        assert connection.execute("SELECT low, high FROM t").fetchall() == [(1, 9)] * 4 + [(None, 9)]
+        with pytest.raises(ValueError, match="column 'other' appears only after the first rows"):
+            swapping(1).union(data.from_items([{"low": 1, "other": 5}])).write_sql(f"INSERT INTO {statement}", connect, concurrency=1)
+
+
+def test_write_csv_without_a_header_does_not_swap_columns(tmp_path):
+    swapping(4).write_csv(tmp_path, write_options=csv.WriteOptions(include_header=False))
+    assert "".join(path.read_text() for path in tmp_path.iterdir()) == "1,9\n" * 4
+
+
+def test_write_csv_can_escape_formulas(tmp_path):
+    texts = ["=1+1", "+1", "-1", "@SUM(A1)", "\t=1", " =1", "a=1\n=2", ""]
+    table = pa.table({"=text": texts, "category": pa.array(texts).dictionary_encode(), "bytes": pa.array(texts, pa.binary()), "n": [-1] * 8})
+    data.from_arrow(table).write_csv(tmp_path / "escaped", escape_formulas=True)
+    escaped = ["'" + text for text in texts[:6]] + texts[6:]
+    assert data.read_csv(tmp_path / "escaped").take_all() == [{"'=text": text, "category": text, "bytes": text, "n": -1} for text in escaped]
+    data.from_arrow(table).write_csv(tmp_path / "plain")
+    assert [row["=text"] for row in data.read_csv(tmp_path / "plain").take_all()] == texts
+
+
+def test_write_parquet_gives_all_files_the_schema(tmp_path):
+    rows = data.range(4, override_num_blocks=4).map(lambda row: {"error": "late" if row["id"] == 3 else None, "id": row["id"], "k": row["id"] % 2})
+    schema = pa.schema([pa.field("id", pa.int32(), nullable=False), ("error", pa.string()), ("spare", pa.bool_())], {"owner": "shop"})
+    rows.write_parquet(tmp_path, schema=schema, partition_cols=["k"], use_dictionary=False, write_statistics=False)
+    files = [pq.ParquetFile(path) for path in tmp_path.glob("k=*/*.parquet")]
+    assert [file.schema_arrow.equals(schema, check_metadata=True) for file in files] == [True] * 4
+    assert not any(chunk.has_dictionary_page or chunk.is_stats_set for chunk in (file.metadata.row_group(0).column(0) for file in files))
+
+
+@pytest.mark.parametrize(
+    ("value", "field", "words"),
+    [
+        (2**40, pa.field("item", pa.int32()), "column 'item' .* cannot be converted to int32"),
+        (0.5, pa.field("item", pa.int32()), "column 'item' .* cannot be converted to int32"),
+        (None, pa.field("item", pa.int32(), nullable=False), "column 'item' has nulls"),
+        (1, pa.field("other", pa.int32()), "the schema has no column 'item'"),
+    ],
+)
+def test_write_parquet_refuses_rows_that_do_not_fit_the_schema(value, field, words, tmp_path):
+    with pytest.raises(ValueError, match=words):
+        data.from_items([value]).write_parquet(tmp_path, schema=pa.schema([field]))

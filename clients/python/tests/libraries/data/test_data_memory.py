@@ -2,6 +2,7 @@
 
 import subprocess
 import sys
+from functools import partial
 from pathlib import Path
 
 import numpy as np
@@ -68,6 +69,27 @@ def test_a_dataset_uses_another_node_and_runs_again_without_it():
             without = plan.to_pandas()
         assert other.node_id in set(with_it["node"]) - set(without["node"])
         assert list(with_it["id"]) == list(without["id"]) == list(range(200_000))[::-1]
+    finally:
+        cluster.shutdown()
+
+
+def test_blocks_that_are_lost_with_a_node_cover_the_same_rows_or_are_an_error(tmp_path):
+    def answer(sizes, row):
+        return {**row, "text": "x" * sizes[(tmp_path / "lost").exists()]}
+
+    cluster = Cluster(initialize_head=True, head_node_args={"num_cpus": 1})
+    try:
+        other = cluster.add_node(num_cpus=1)
+        with mobula.init(address=cluster.address):
+            numbers, there = data.range(300, override_num_blocks=1), NodeAffinitySchedulingStrategy(other.node_id, soft=True)
+            numbers.context.target_max_block_size = 1 << 20
+            similar, smaller = (numbers.map(partial(answer, (10_000, size)), scheduling_strategy=there).materialize() for size in (11_000, 5000))
+            (tmp_path / "lost").touch()
+            cluster.remove_node(other)
+            rows = similar.take_all()
+            assert [row["id"] for row in rows] == list(range(300)) and len(rows[0]["text"]) == 11_000
+            with pytest.raises(RuntimeError, match="gave other rows when it ran again"):
+                smaller.take_all()
     finally:
         cluster.shutdown()
 

@@ -1,6 +1,8 @@
 """How plans run: lazily, in pools, within their resources, and through failures."""
 
 import asyncio
+import contextlib
+import io
 import os
 import re
 import signal
@@ -16,6 +18,7 @@ from eventually import eventually
 
 import mobula
 from mobula import data
+from mobula.data._engine import progress
 from mobula.data.expressions import col
 from mobula.util.state import list_actors
 
@@ -239,8 +242,38 @@ def test_a_mistake_is_named(mistake, words):
         mistake(data.range(1))
 
 
-def test_a_setting_without_effect_is_told():
+@pytest.mark.parametrize("enabled", [True, False])
+def test_a_terminal_shows_a_progress_bar(enabled, tmp_path, monkeypatch):
+    class Terminal(io.StringIO):
+        def isatty(self):
+            return True
+
+        def write(self, text):
+            if "1/2 tasks" in text:
+                (tmp_path / "shown").touch()
+            return super().write(text)
+
+    def wait_for_the_bar(row):
+        while enabled and row["item"] and not (tmp_path / "shown").exists():
+            threading.Event().wait(0.01)
+        return row
+
+    monkeypatch.setattr(progress, "_DELAY_S", 0)
+    monkeypatch.setenv("TERM", "xterm")
+    plan = data.from_items(range(2)).map(wait_for_the_bar)
+    plan.context.enable_progress_bars = enabled
+    with contextlib.redirect_stderr(Terminal()) as terminal:
+        assert len(plan.take_all()) == 2
+    shown = terminal.getvalue()
+    if enabled:
+        assert re.search(r"\[#{10}-{10}\] 1/2 tasks, 1 rows, \d+ s: Map\(wait_for_the_bar\)", shown) and shown.endswith("\r\x1b[K")
+    else:
+        assert shown == ""
+
+
+def test_a_setting_that_is_a_hint_is_accepted_and_a_misspelt_one_is_refused():
     context = data.DataContext()
-    context.enable_progress_bars = False
-    with pytest.warns(UserWarning, match="use_polars has no effect"):
-        context.use_polars = True
+    context.use_polars, context.checkpoint_config, context.execution_options.locality_with_output = True, None, True
+    context.use_streaming_executor = context.optimize_fuse_stages = True  # as programs for earlier versions of Ray do
+    with pytest.raises(ValueError, match=r"DataContext.max_error_blocks.*--libraries=ray"):
+        context.max_error_blocks = 1

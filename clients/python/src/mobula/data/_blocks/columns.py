@@ -6,11 +6,12 @@ import contextlib
 import math
 import pickle
 from collections.abc import Sequence
+from itertools import accumulate
 from typing import TYPE_CHECKING, Any, TypeAlias
 
-import cloudpickle
-
-from mobula.data._lazy import is_instance, np, pa
+from mobula import _cloudpickle
+from mobula.data._blocks import missing
+from mobula.data._lazy import is_instance, np, pa, pc
 
 if TYPE_CHECKING:
     from numpy.typing import NDArray
@@ -33,11 +34,16 @@ def is_list(kind: pa.DataType) -> bool:
     return bool(pa.types.is_list(kind) or pa.types.is_large_list(kind) or pa.types.is_fixed_size_list(kind))
 
 
+def is_lossy_in_python(kind: pa.DataType) -> bool:
+    """Reports whether different values of a type can become the same Python object."""
+    return bool(kind == pa.time64("ns") or pa.types.is_union(kind) or any(is_lossy_in_python(kind.field(at).type) for at in range(kind.num_fields)))
+
+
 def to_lists(values: Any) -> Column:
     """Is `to_arrow`, but makes lists and not tensors of an array of vectors, which is what a column of lists is in a batch."""
     if getattr(values, "dtype", None) == np.dtype(object):
         with contextlib.suppress(pa.ArrowException, OverflowError):
-            return pa.array(values)
+            return _inferred(values, False)
     return to_arrow(values)
 
 
@@ -83,9 +89,32 @@ def _from_objects(values: list[Any], nan_is_null: bool = False) -> Column:
         if all(value is None or (isinstance(value, np.ndarray) and value.dtype.kind in "biuf") for value in values):
             return _from_arrays(values)
     try:
-        return pa.array(values, from_pandas=nan_is_null)
+        return _inferred(values, nan_is_null)
     except (pa.ArrowException, OverflowError, TypeError, ValueError):
         return pickled(values)
+
+
+def _inferred(values: Any, nan_is_null: bool) -> Column:
+    """Returns a column of the type that Arrow infers, except that times keep the nanoseconds of pandas."""
+    column = pa.array(values, from_pandas=nan_is_null)
+    finer = _in_nanoseconds(column.type)
+    return pa.array(values, finer, from_pandas=nan_is_null) if finer != column.type and any(map(_has_nanoseconds, values)) else column
+
+
+def _in_nanoseconds(kind: pa.DataType) -> pa.DataType:
+    if pa.types.is_timestamp(kind):
+        return pa.timestamp("ns", kind.tz)
+    if pa.types.is_list(kind):
+        return pa.list_(_in_nanoseconds(kind.value_type))
+    if pa.types.is_struct(kind):
+        return pa.struct([field.with_type(_in_nanoseconds(field.type)) for field in kind])
+    return pa.duration("ns") if pa.types.is_duration(kind) else kind
+
+
+def _has_nanoseconds(value: Any) -> bool:
+    if isinstance(value, dict | list | tuple):
+        return any(map(_has_nanoseconds, value.values() if isinstance(value, dict) else value))
+    return bool(getattr(value, "nanosecond", 0) or getattr(value, "nanoseconds", 0))
 
 
 def _from_arrays(values: list[Any]) -> Column:
@@ -106,7 +135,7 @@ def pickled(values: Sequence[object]) -> Column:
     """Returns a column that gives back exactly these objects."""
     from mobula.data._blocks.extensions import ObjectType
 
-    storage = pa.array([None if value is None else cloudpickle.dumps(value) for value in values], pa.large_binary())
+    storage = pa.array([None if value is None else _cloudpickle.dumps(value) for value in values], pa.large_binary())
     return pa.ExtensionArray.from_storage(ObjectType(storage.type), storage)
 
 
@@ -123,27 +152,75 @@ def whole(column: Column) -> Column:
 
 
 def decoded(column: Column) -> Column:
-    """Returns the values of a column of categories, and any other column as it is."""
-    return column.cast(column.type.value_type) if pa.types.is_dictionary(column.type) else column
-
-
-def to_numpy(column: Column, *, writable: bool = False) -> Array:
-    """Returns a column as an array, which shares its memory where it can unless it has to be writable."""
+    """Returns the plain values of a column of categories, runs or views, for which Arrow has few functions, and any other column as it is."""
     kind = column.type
+    if pa.types.is_dictionary(kind):
+        chunks = [decoded(chunk.dictionary).take(chunk.indices) for chunk in getattr(column, "chunks", [column])] or [nulls(0, kind.value_type)]
+        return chunks[0] if isinstance(column, pa.Array) else pa.chunked_array(chunks)
+    if pa.types.is_run_end_encoded(kind):
+        return pc.run_end_decode(column)
+    if pa.types.is_string_view(kind) or pa.types.is_binary_view(kind):
+        return column.cast(pa.large_string() if pa.types.is_string_view(kind) else pa.large_binary())
+    return column
+
+
+def take(column: Column, rows: Array) -> Column:
+    """Returns the values at some row numbers, also for the types that Arrow's own function refuses."""
+    try:
+        return column.take(_flat(rows))
+    except pa.ArrowNotImplementedError:
+        array = whole(column)
+        runs = np.split(rows, np.flatnonzero(np.diff(rows) != 1) + 1) if len(rows) else []
+        return pa.concat_arrays([array.slice(run[0], len(run)) for run in runs]) if runs else array.slice(0, 0)
+
+
+def copied(column: Column) -> Column:
+    """Returns a column that shares no memory with the given one, except for categories."""
+    return pa.concat_arrays([column]) if isinstance(column, pa.Array) else pa.chunked_array(map(copied, column.chunks), column.type)
+
+
+def fits_floats(column: Column) -> bool:
+    """Reports whether floats of 64 bits hold all integers of a column exactly."""
+    return column.type.bit_width < 64 or all(abs(end or 0) <= 2**53 for end in pc.min_max(column).as_py().values())
+
+
+def to_numpy(column: Column, *, writable: bool = False, marks: bool = False) -> Array:
+    """Returns a column as an array, which shares its memory where it can unless it has to be writable.
+
+    A null among numbers is NaN, and with ``marks`` a NaN that `missing` recognises. Integers that floats would round become Python objects.
+    """
+    kind = column.type
+    is_number = pa.types.is_integer(kind) or pa.types.is_floating(kind)
+    if is_number and len(column) and not column.null_count:
+        return _numbers(column, writable)
+    if (plain := decoded(column)) is not column:
+        return to_numpy(plain, writable=writable, marks=marks)
     array: Array
     if special(kind) == TENSOR and not column.null_count:
         array = to_numpy(whole(column).storage.flatten()).reshape(len(column), *kind.shape)
         if kind.permutation:
             array = array.transpose(0, *(axis + 1 for axis in kind.permutation))
-    elif special(kind) or pa.types.is_struct(kind):
+    elif is_list(kind):
+        return _arrays(whole(column), writable, marks)
+    elif special(kind) or pa.types.is_nested(kind) or pa.types.is_time(kind) or pa.types.is_interval(kind):
         array = object_array(to_list(column))
-    elif is_list(kind) and pa.types.is_struct(kind.value_type):  # Arrow would make floats of the integers in them
-        array = object_array([None if items is None else object_array(items) for items in to_list(column)])
-    elif (pa.types.is_integer(kind) or pa.types.is_floating(kind)) and len(column) and not column.null_count:
-        return _numbers(column, writable)
+    elif isinstance(kind, pa.BaseExtensionType):
+        return to_numpy(whole(column).storage, writable=writable, marks=marks)
+    elif pa.types.is_integer(kind) and not fits_floats(column):
+        array = object_array(to_list(column))
     else:
-        array = decoded(column).to_numpy(zero_copy_only=False)
+        array = column.to_numpy(zero_copy_only=False)
+        if marks and is_number and column.null_count:
+            array = missing.marked(array, to_numpy(column.is_null()), missing.NULL)
     return array.copy() if writable and not array.flags.writeable else array
+
+
+def _arrays(lists: Column, writable: bool, marks: bool) -> Array:
+    """Returns a column of lists as an array of arrays."""
+    elements = to_numpy(lists.flatten(), writable=writable, marks=marks)
+    lengths = pc.list_value_length(lists).to_pylist()
+    stops = accumulate(length or 0 for length in lengths)
+    return object_array([None if length is None else elements[stop - length : stop] for length, stop in zip(lengths, stops, strict=True)])
 
 
 def _numbers(column: Column, writable: bool) -> Array:
@@ -164,6 +241,8 @@ def to_list(column: Column) -> list[Any]:
     if kind is None or not len(column):
         if (pa.types.is_integer(column.type) or pa.types.is_floating(column.type)) and not column.null_count:
             return list(to_numpy(column).tolist())
+        if column.type == pa.time64("ns"):  # Python's times have microseconds
+            column = column.cast(pa.time64("us"), safe=False)
         return list(column.to_pylist())
     if kind == TENSOR and not column.null_count:
         return list(to_numpy(column, writable=True))

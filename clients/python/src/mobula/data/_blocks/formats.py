@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterator, Mapping, Sequence, Sized
+from collections.abc import Callable, Iterator, Mapping, Sequence, Sized
 from typing import Any, Literal, TypeAlias
 
-from mobula.data._blocks import columns, tables
+from mobula.data._blocks import columns, missing, tables
+from mobula.data._blocks.columns import Column
 from mobula.data._blocks.tables import Block
-from mobula.data._lazy import is_frame, pa, pd
+from mobula.data._lazy import is_frame, np, pa, pd
 
 Row: TypeAlias = dict[str, Any]
 Batch: TypeAlias = Any
@@ -23,26 +24,47 @@ def check_format(batch_format: object) -> None:
         raise ValueError(f'batch_format must be "numpy", "pandas" or "pyarrow", not {batch_format!r}')
 
 
-def to_batch(block: Block, batch_format: BatchFormat, *, writable: bool = True) -> Batch:
-    """Returns a block in a format."""
+def to_batch(block: Block, batch_format: BatchFormat, *, writable: bool = True, marks: bool = False) -> Batch:
+    """Returns a block in a format. With ``marks``, `missing` can tell null from NaN in it."""
     if batch_format in ("pyarrow", None):
         return block
     if batch_format == "pandas":
-        return to_frame(block)
-    return {name: columns.to_numpy(values, writable=writable) for name, values in zip(block.column_names, block.columns, strict=True)}
+        return to_frame(block, marks=marks)
+    return {name: columns.to_numpy(values, writable=writable, marks=marks) for name, values in zip(block.column_names, block.columns, strict=True)}
 
 
-def to_frame(block: Block) -> pd.DataFrame:
+def to_frame(block: Block, *, marks: bool = False) -> pd.DataFrame:
     """Returns a block as a DataFrame, in which a tensor is an array in a cell."""
-    special = {at: field.name for at, field in enumerate(block.schema) if columns.special(field.type)}
-    frame = block.drop_columns(list(special.values())).to_pandas(ignore_metadata=True, use_threads=False)
-    for at, name in special.items():
-        frame.insert(at, name, columns.object_array(columns.to_list(block.column(at))))
+    cells = {at: values for at, column in enumerate(block.columns) if (values := _for_pandas(column, marks)) is not None}
+    frame = block.select([at for at in range(block.num_columns) if at not in cells]).to_pandas(ignore_metadata=True, use_threads=False)
+    for at, values in cells.items():
+        frame.insert(at, block.field(at).name, pd.Series(values, dtype=values.dtype, copy=False))
     return frame
 
 
-def from_batch(batch: Batch, lists: Container[str] = ()) -> Block:
-    """Returns the block of a batch in any format; ``lists`` names the columns that were lists before. Raises ValueError for what is none."""
+def _for_pandas(column: Column, marks: bool) -> Any:
+    """Returns a column as an array for pandas, or None if Arrow's own conversion keeps its values."""
+    kind = column.type
+    if columns.special(kind):
+        return columns.object_array(columns.to_list(column))
+    if pa.types.is_integer(kind) and column.null_count and not columns.fits_floats(column):
+        return pd.arrays.IntegerArray(columns.to_numpy(column.fill_null(0), writable=True), columns.to_numpy(column.is_null(), writable=True))
+    if pa.types.is_floating(kind) and marks:
+        values = columns.to_numpy(column)
+        is_nan = np.isnan(values)
+        return missing.marked(values, is_nan & columns.to_numpy(column.is_valid()), missing.NAN) if is_nan.sum() > column.null_count else None
+    is_foreign = isinstance(kind, pa.BaseExtensionType) and not kind.extension_name.startswith("pandas.")
+    if pa.types.is_nested(kind) or pa.types.is_time(kind) or pa.types.is_interval(kind) or pa.types.is_run_end_encoded(kind) or is_foreign:
+        return columns.to_numpy(column, writable=True, marks=marks)
+    return None
+
+
+def _inferred(name: str, values: Any) -> Column:
+    return columns.to_arrow(values)
+
+
+def from_batch(batch: Batch, convert: Callable[[str, Any], Column] = _inferred) -> Block:
+    """Returns the block of a batch in any format; ``convert`` makes a column of a name and values. Raises ValueError for what is no batch."""
     if isinstance(batch, pa.Table):
         return batch
     if isinstance(batch, pa.RecordBatch):
@@ -55,7 +77,7 @@ def from_batch(batch: Batch, lists: Container[str] = ()) -> Block:
             raise ValueError(f"column {name!r} of a batch must be a list or an array with a value for each row, not {type(values).__name__}")
         if str(name) in named:
             raise ValueError(f"a batch has two columns named {name!r}")
-        named[str(name)] = columns.to_lists(values) if name in lists else columns.to_arrow(values)
+        named[str(name)] = convert(str(name), values)
     lengths = {name: len(values) for name, values in named.items()}
     if len(set(lengths.values())) > 1:
         raise ValueError(f"the columns of a batch must have one length, not {lengths}")
@@ -70,7 +92,7 @@ def to_rows(block: Block) -> Iterator[Row]:
             yield dict(zip(names, values))  # noqa: B905  # a keyword makes this loop a third slower
 
 
-def from_rows(rows: Sequence[Mapping[str, Any]]) -> Block:
+def from_rows(rows: Sequence[Mapping[str, Any]], convert: Callable[[str, list[Any]], Column] = _inferred) -> Block:
     """Returns the block of rows. A key that a row lacks is null there."""
     names = {name: None for row in rows for name in row}
-    return tables.table({str(name): columns.to_arrow([row.get(name) for row in rows]) for name in names})
+    return tables.table({str(name): convert(str(name), [row.get(name) for row in rows]) for name in names})

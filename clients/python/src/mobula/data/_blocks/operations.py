@@ -22,21 +22,25 @@ def drop(names: Sequence[str], block: Block) -> Block:
     return block.drop_columns(names)
 
 
-def rename(names: Sequence[str] | Mapping[str, str], block: Block) -> Block:
-    """Renames some columns by a mapping, or all by a list."""
-    if isinstance(names, Mapping):
-        tables.check_columns(block.column_names, names)
-        names = [names.get(name, name) for name in block.column_names]
-    if len(names) != block.num_columns:
-        raise ValueError(f"rename_columns has {len(names)} names for the columns {block.column_names}")
-    return block.rename_columns(column_names("the result of rename_columns", names))
+def rename(names: Mapping[str, str], block: Block) -> Block:
+    """Renames some columns."""
+    tables.check_columns(block.column_names, names)
+    return block.rename_columns(column_names("the result of rename_columns", [names.get(name, name) for name in block.column_names]))
+
+
+def rename_all(old: Sequence[str], new: Sequence[str], block: Block) -> Block:
+    """Renames all columns. They are found by their old names, because a block may have them in another order."""
+    if set(block.column_names) != set(old):
+        raise ValueError(f"rename_columns has names for the columns {list(old)}, but some rows have the columns {block.column_names}: give a dict")
+    return block.select(old).rename_columns(new)
 
 
 def assign(expressions: Mapping[str, Expr], block: Block) -> Block:
     """Sets columns to expressions, all of which see the block as it was."""
     result = block
     for name, expression in expressions.items():
-        result = tables.with_column(result, name, expression.evaluate(block))
+        for each, values in expression._columns(name, block).items():
+            result = tables.with_column(result, each, values)
     return result
 
 

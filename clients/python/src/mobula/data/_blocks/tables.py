@@ -6,8 +6,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import pairwise
 from typing import Any, TypeAlias
 
-from mobula.data._blocks import columns
-from mobula.data._blocks.columns import Column
+from mobula.data._blocks import columns, unify
+from mobula.data._blocks.columns import Array, Column
 from mobula.data._lazy import pa
 
 Block: TypeAlias = Any
@@ -43,6 +43,19 @@ def select(block: Block, names: Sequence[str]) -> Block:
     return block.select(names)
 
 
+def take(block: Block, rows: Array) -> Block:
+    """Returns the rows with these numbers."""
+    try:
+        return block.take(columns.to_arrow(rows))
+    except pa.ArrowNotImplementedError:
+        return pa.Table.from_arrays([columns.take(values, rows) for values in block.columns], schema=block.schema)
+
+
+def null_columns(block: Block) -> tuple[str, ...]:
+    """Returns the names of the columns that have no values. Their types may be guesses."""
+    return tuple(name for name, values in zip(block.column_names, block.columns, strict=True) if values.null_count == len(values))
+
+
 def with_column(block: Block, name: str, values: Column) -> Block:
     """Returns the block with a column replaced, or added at its end."""
     if len(values) != len(block):
@@ -57,23 +70,7 @@ def concat(blocks: Sequence[Block]) -> Block:
     blocks = [block for block in blocks if len(block)] or blocks[:1]
     if len(blocks) <= 1:
         return blocks[0] if blocks else table({})
-    if all(block.schema == blocks[0].schema for block in blocks):
-        return pa.concat_tables(blocks)
-    names = dict.fromkeys(name for block in blocks for name in block.column_names)
-    return table({name: _widen(name, [b.column(name) if name in b.column_names else pa.nulls(len(b)) for b in blocks]) for name in names})
-
-
-def _widen(name: str, pieces: list[Column]) -> Column:
-    kinds = {piece.type for piece in pieces}
-    if len(kinds) > 1:
-        if any(map(columns.special, kinds)):
-            return columns.to_arrow([value for piece in pieces for value in columns.to_list(piece)])
-        # What has no values has whatever type its maker guessed.
-        pieces = [pa.nulls(len(piece)) if piece.null_count == len(piece) else columns.decoded(piece) for piece in pieces]
-    try:
-        return pa.concat_tables([table({name: piece}) for piece in pieces], promote_options="permissive").column(0)
-    except pa.ArrowException as error:
-        raise ValueError(f"column {name!r} has types that do not go together: {' and '.join(sorted(map(str, kinds)))}") from error
+    return pa.concat_tables(unify.unified(blocks))
 
 
 def detached(block: Block) -> Block:
@@ -81,6 +78,30 @@ def detached(block: Block) -> Block:
     if not len(block) or not block.num_columns:
         return block
     return pa.Table.from_arrays([pa.concat_arrays(each.chunks) for each in block.columns], schema=block.schema)
+
+
+def for_storing(block: Block) -> Any:
+    """Returns what is pickled as the block with all its categories. The client's own pickling leaves out categories that no row has."""
+    return _WithCategories(block) if any(map(pa.types.is_dictionary, block.schema.types)) else block
+
+
+class _WithCategories:
+    def __init__(self, block: Block) -> None:
+        self._block = block
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        def pieces(values: Column) -> Any:
+            return [(chunk.indices, chunk.dictionary) for chunk in values.chunks] if pa.types.is_dictionary(values.type) else values
+
+        return _from_pieces, (self._block.schema, list(map(pieces, self._block.columns)))
+
+
+def _from_pieces(schema: pa.Schema, pieces: Sequence[Any]) -> Block:
+    def joined(kind: pa.DataType, chunks: Sequence[tuple[Column, Column]]) -> Column:
+        return pa.chunked_array([pa.DictionaryArray.from_arrays(*chunk, ordered=kind.ordered, safe=False) for chunk in chunks], kind)
+
+    values = [joined(kind, each) if pa.types.is_dictionary(kind) else each for kind, each in zip(schema.types, pieces, strict=True)]
+    return pa.Table.from_arrays(values, schema=schema)
 
 
 def even_bounds(total: int, count: int) -> list[int]:
@@ -125,14 +146,14 @@ def by_bytes(blocks: Iterable[Block], size: int) -> Iterator[Block]:
         held.append(block)
         held_bytes += block.nbytes
         if held_bytes >= size // 2:
-            joined, held, held_bytes = _compact(held), [], 0
+            joined, held, held_bytes = compact(held), [], 0
             yield from split_bytes(joined, size)
             del joined
         del block  # or it would stay in memory while the next is made
     if held:
-        yield _compact(held)
+        yield compact(held)
 
 
-def _compact(blocks: list[Block]) -> Block:
+def compact(blocks: list[Block]) -> Block:
     """Joins blocks; by a copy if they are many, since every chunk is pickled by itself."""
     return concat(blocks).combine_chunks() if len(blocks) > 4 else concat(blocks)

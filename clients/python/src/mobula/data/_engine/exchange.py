@@ -3,12 +3,15 @@
 An exchange has two halves. Tasks cut the input into shards, each for one partition; then a task for each partition joins its shards. Rows are
 partitioned by ranges of their keys, which a sample chooses, also where a hash would do: that needs no hash that agrees between types, and the
 results come out sorted.
+
+The keys decide which rows a shard or an output block has. If a function draws keys at random, a block that is reconstructed after the loss of
+a node has other rows than the lost one. So a task that reads the input of an exchange by keys gives a checksum of the keys as its `Layout`.
 """
 
 from __future__ import annotations
 
 import math
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
@@ -16,31 +19,38 @@ from itertools import pairwise
 from typing import TypeAlias
 
 from mobula.data._blocks import columns, tables
+from mobula.data._blocks.columns import Array
 from mobula.data._blocks.keys import Order
 from mobula.data._blocks.tables import Block
-from mobula.data._engine.parts import Cutter, Part, Work, common_schema, count_rows, gather
+from mobula.data._engine.parts import Part, Slicer, Work, common_schema, count_rows, gather, with_one_schema
 from mobula.data._engine.plan import Node, Producer, loading
+from mobula.data._engine.position import Layout, checksum
 from mobula.data._engine.run import Run
 from mobula.data._engine.stage import run_stage
 from mobula.data._engine.stats import StageStats
 from mobula.data._engine.task import Step
-from mobula.data._lazy import np
+from mobula.data._lazy import np, pa
 
 Assign: TypeAlias = Callable[[Block, int], Iterable[Block]]
 """Gives the rows of a block for each partition in turn. It is told the number of the block's first row in the input."""
 
+Deciding: TypeAlias = Callable[[Block], Block]
+"""Gives the columns of an input that must be the same when its blocks are reconstructed."""
+
 _PARTITION_BYTES = 32 << 20
 _SHARD_BYTES = 256 << 10
 _SAMPLES_PER_PARTITION = 100
+_ROW = "row"
 
 
 class Exchange:
     """The rows that a node holds during a run: for each of its inputs, the parts that have not moved on yet."""
 
-    def __init__(self, run: Run, node: Node) -> None:
+    def __init__(self, run: Run, node: Node, deciding: Sequence[Deciding] = ()) -> None:
         self._run, self._name = run, node.name
+        self._deciding: Sequence[Deciding | None] = deciding or [None] * len(node.inputs)  # of each input, until it is cut into shards
         self._stats = StageStats(f"{node.name}: input")
-        self.sides = [deque(self._holding(source.parts(run))) for source in node.inputs]
+        self.sides = [deque(with_one_schema(list(self._holding(source.parts(run))))) for source in node.inputs]
         self.empty = [tables.empty(common_schema(side)) for side in self.sides]
         self._stats.blocks, self._stats.rows = sum(map(len, self.sides)), sum(map(count_rows, self.sides))
         self._stats.output_bytes = self._stats.held_bytes
@@ -51,7 +61,7 @@ class Exchange:
     def _holding(self, parts: Iterable[Part]) -> Iterator[Part]:
         for part in parts:
             self._stats.hold(part.nbytes)
-            yield part
+            yield part.counted()
 
     def handed_on(self, parts: list[Part]) -> list[Part]:
         """Takes note that parts are held no more."""
@@ -62,70 +72,105 @@ class Exchange:
         """Returns into how many partitions the rows should go."""
         return max(1, min(self._stats.rows, max(least, math.ceil(self._stats.output_bytes / self._partition_bytes))))
 
-    def _bundles(self, parts: deque[Part]) -> Iterator[list[Part]]:
-        """Empties a queue, in portions of the size of a partition."""
-        bundle, size = [], 0
+    def _bundles(self, parts: deque[Part]) -> Iterator[tuple[list[Part], int]]:
+        """Empties a queue, in portions of the size of a partition. Yields each with the number of its first row."""
+        bundle, size, first_row = [], 0, 0
         while parts:
             if (part := parts.popleft()).rows:
                 bundle.append(part)
                 size += part.nbytes
             if bundle and (size >= self._partition_bytes or not parts):
-                yield bundle
-                bundle, size = [], 0
+                yield bundle, first_row
+                bundle, size, first_row = [], 0, first_row + count_rows(bundle)
 
-    def bounds(self, orders: Sequence[Order], partitions: int) -> Block:
-        """Returns the keys at which the second and each later partition begin."""
+    def bounds(self, orders: Sequence[Order], partitions: int) -> tuple[Block, Array | None]:
+        """Returns the keys at which the second and each later partition begin, and the number of the row that each key was taken from.
+
+        The numbers are None if no key fills more than an eighth of a partition, because dividing the rows of one key takes time.
+        """
         if partitions == 1 or not self._stats.rows:
-            return tables.table({})
+            return tables.table({}), None
         fraction = min(1.0, _SAMPLES_PER_PARTITION * partitions / self._stats.rows)
-        sides = zip(orders, self.sides, strict=True)
-        work = [[Work(partial(_sample, order, fraction, bundle))] for order, side in sides for bundle in self._bundles(side.copy())]
-        keys = gather(list(run_stage(self._run, f"{self._name}: sample", work, ())))
-        chosen = columns.to_arrow(np.arange(1, partitions) * len(keys) // partitions)
-        return keys.take(orders[0].indices(keys).take(chosen))
+        work = [
+            [Work(partial(_sample, order, fraction, bundle, first_row))]
+            for order, side in zip(orders, self.sides, strict=True)
+            for bundle, first_row in self._bundles(side.copy())
+        ]
+        sample = gather(list(run_stage(self._run, f"{self._name}: sample", work, ())))
+        ranks = columns.to_numpy(orders[0].indices(sample.drop_columns(_ROW)))
+        chosen = tables.take(sample, ranks[np.arange(1, partitions) * len(sample) // partitions])
+        is_skewed = _most_frequent(sample.drop_columns(_ROW)) > max(1, len(sample) // (partitions * 8))
+        return chosen.drop_columns(_ROW), columns.to_numpy(chosen.column(_ROW), writable=True) if is_skewed else None
 
-    def _cuts(self, parts: deque[Part], assign: Assign) -> Iterator[list[Work]]:
-        first_row = 0
-        for bundle in self._bundles(parts):
-            yield [Work(partial(_cut, assign, self.handed_on(bundle), first_row, self._run.block_bytes), near=bundle[0].ref)]
-            first_row += count_rows(bundle)
+    def _cuts(self, parts: deque[Part], assign: Assign, deciding: Deciding | None) -> Iterator[list[Work]]:
+        for bundle, first_row in self._bundles(parts):
+            yield [Work(partial(_cut, assign, deciding, self.handed_on(bundle), first_row, self._run.block_bytes), near=bundle[0].ref)]
 
     def scatter(self, assigns: Sequence[Assign], partitions: int) -> Iterator[list[list[Part]]]:
         """Yields for each partition the shards of each input."""
         shards: deque[list[list[Part]]] = deque([[] for _ in self.sides] for _ in range(partitions))
-        for at, (side, assign) in enumerate(zip(self.sides, assigns, strict=True)):
-            if partitions == 1:
-                shards[0][at] = list(side)
-                continue
-            for part in self._holding(run_stage(self._run, f"{self._name}: partition", self._cuts(side, assign), ())):
-                shards[part.partition][at].append(replace(part, partition=0))
+        if partitions == 1:
+            shards[0] = list(map(list, self.sides))
+        else:
+            for at, (side, assign, deciding) in enumerate(zip(self.sides, assigns, self._deciding, strict=True)):
+                for part in self._holding(run_stage(self._run, f"{self._name}: partition", self._cuts(side, assign, deciding), ())):
+                    shards[part.partition][at].append(replace(part, partition=0))
+            self._deciding = [None] * len(self.sides)  # the origin of a shard has the layout, and is verified when the shard is loaded
         while shards:
             yield [self.handed_on(parts) for parts in shards.popleft()]
 
     def finish(self, combine: Callable[..., Block], sides: Sequence[Sequence[Part]], rows: int | None = None, *, one_block: bool = False) -> Work:
         """Returns the work that calls a function with a partition's block of each input."""
-        return Work(partial(_finish, combine, sides, self.empty, None if one_block else self._run.block_bytes), rows)
+        return Work(partial(_finish, combine, self._deciding, sides, self.empty, None if one_block else self._run.block_bytes), rows)
 
 
-def _sample(order: Order, fraction: float, parts: Sequence[Part]) -> Iterator[Block]:
-    random = np.random.default_rng(0)
-    chosen = (columns.to_arrow(random.choice(part.rows, math.ceil(part.rows * fraction), replace=False)) for part in parts)
-    yield tables.concat([order.keys(part.load()).take(rows) for part, rows in zip(parts, chosen, strict=True)])
+def _most_frequent(keys: Block) -> int:
+    """Returns how often the most frequent key of a small sample occurs. Grouping with Arrow would import pandas into the driver."""
+    # Times are counted as integers, because Python's classes cannot hold all of them.
+    plain = (values.cast(f"int{values.type.bit_width}") if pa.types.is_temporal(values.type) else values for values in keys.columns)
+    return max(Counter(map(repr, zip(*map(columns.to_list, plain), strict=True))).values(), default=0)
 
 
-def _cut(assign: Assign, parts: Sequence[Part], first_row: int, block_bytes: int) -> Iterator[tuple[int, Block]]:
-    for partition, rows in enumerate(assign(gather(parts).combine_chunks(), first_row)):
+def _sample(order: Order, fraction: float, parts: Sequence[Part], first_row: int) -> Iterator[Block]:
+    """Yields the keys and the numbers of some rows, in the order of the rows."""
+    random, samples = np.random.default_rng(0), []
+    for part in parts:
+        rows = np.sort(random.choice(part.rows, math.ceil(part.rows * fraction), replace=False))
+        samples.append(order.keys(tables.take(tables.select(part.load(), order.names), rows)).append_column(_ROW, columns.to_arrow(rows + first_row)))
+        first_row += part.rows
+    yield tables.concat(samples)
+
+
+def _layouts(deciding: Sequence[Deciding | None], blocks: Sequence[Block]) -> list[Layout]:
+    return [Layout(checksum(select(block), 0)) for select, block in zip(deciding, blocks, strict=True) if select and len(block)]
+
+
+def _cut(assign: Assign, deciding: Deciding | None, parts: Sequence[Part], first_row: int, block_bytes: int) -> Iterator[Layout | tuple[int, Block]]:
+    block = gather(parts).combine_chunks()
+    yield from _layouts([deciding], [block])
+    for partition, rows in enumerate(assign(block, first_row)):
         for shard in filter(len, tables.split_bytes(rows, block_bytes)):
             yield partition, shard
 
 
-def _by_range(order: Order, bounds: Block, block: Block, first_row: int) -> Iterator[Block]:
-    return (block.take(columns.to_arrow(rows)) for rows in order.partition(block, bounds))
+def _by_range(order: Order, bounds: Block, places: Array | None, block: Block, first_row: int) -> Iterator[Block]:
+    return (tables.take(block, rows) for rows in order.partition(block, bounds, None if places is None else places - first_row))
 
 
-def _finish(combine: Callable[..., Block], sides: Sequence[Sequence[Part]], empty: Sequence[Block], block_bytes: int | None) -> list[Block]:
-    block = combine(*(gather(parts) if count_rows(parts) else blank for parts, blank in zip(sides, empty, strict=True)))
-    return [block] if block_bytes is None else tables.split_bytes(block, block_bytes)
+def _finish(
+    combine: Callable[..., Block],
+    deciding: Sequence[Deciding | None],
+    sides: Sequence[Sequence[Part]],
+    empty: Sequence[Block],
+    block_bytes: int | None,
+) -> list[Layout | Block]:
+    inputs = [gather(parts) if count_rows(parts) else blank for parts, blank in zip(sides, empty, strict=True)]
+    block = combine(*inputs)
+    return [*_layouts(deciding, inputs), *([block] if block_bytes is None else tables.split_bytes(block, block_bytes))]
+
+
+def _all_columns(block: Block) -> Block:
+    return block
 
 
 class ByKey(Producer):
@@ -135,6 +180,8 @@ class ByKey(Producer):
         partitions: the least number of partitions, by default so many that all CPUs have work. There are more if they would be large.
         exact: there are just that many, and each gives one block.
         bounds: the keys at which partitions begin, in place of sampled ones.
+        splits_keys: rows with the same keys may go to consecutive partitions, in their order. Then a frequent key makes no large partition.
+        has_states: each row stands for the rows of a group, so equal keys do not show that a reconstructed block has the same rows.
     """
 
     def __init__(
@@ -146,20 +193,25 @@ class ByKey(Producer):
         *,
         exact: bool = False,
         bounds: Block | None = None,
+        splits_keys: bool = False,
+        has_states: bool = False,
     ) -> None:
         self.name, self.inputs, self._orders = name, [node for node, _ in sources], [order for _, order in sources]
         self._combine, self._partitions, self._exact, self._bounds = combine, partitions, exact, bounds
+        self._splits_keys = splits_keys
+        self._deciding: list[Deciding] = [_all_columns if has_states else order.keys for order in self._orders]
 
     def offer(self, run: Run, steps: Sequence[Step]) -> Iterable[Work] | None:
         return None if any(step.batch_rows for step in steps) else self.work(run)  # how many rows a partition gives is not known
 
     def work(self, run: Run) -> Iterator[Work]:
-        exchange = Exchange(run, self)
+        exchange = Exchange(run, self, self._deciding)
         count = self._partitions or 2 * run.widest
         if not self._exact:
             count = exchange.partitions(count) if self._orders[0].names else 1
-        bounds = exchange.bounds(self._orders, count) if self._bounds is None else self._bounds
-        for sides in exchange.scatter([partial(_by_range, order, bounds) for order in self._orders], count):
+        bounds, places = exchange.bounds(self._orders, count) if self._bounds is None else (self._bounds, None)
+        places = places if self._splits_keys else None
+        for sides in exchange.scatter([partial(_by_range, order, bounds, places) for order in self._orders], count):
             if any(sides) or self._exact:
                 yield exchange.finish(self._combine, sides, one_block=self._exact)
 
@@ -177,6 +229,6 @@ class Repartition(Producer):
         exchange = Exchange(run, self)
         parts = exchange.sides[0]
         bounds = tables.even_bounds(count_rows(parts), self._blocks)
-        cutter = Cutter(parts.popleft() for _ in range(len(parts)))
+        slicer = Slicer(parts.popleft() for _ in range(len(parts)))
         for start, stop in pairwise(bounds):
-            yield loading(exchange.handed_on(cutter.take(stop - start))) if stop > start else Work(partial(list, exchange.empty), 0)
+            yield loading(exchange.handed_on(slicer.take(stop - start))) if stop > start else Work(partial(list, exchange.empty), 0)

@@ -2,25 +2,30 @@
 
 from __future__ import annotations
 
+import copy
 import inspect
 import threading
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
 from functools import partial
-from itertools import chain, islice
+from itertools import islice
 from typing import Any
 
-from mobula.data._blocks import columns, formats, tables
-from mobula.data._blocks.formats import BatchFormat
+from mobula.data._blocks import formats, roundtrip, tables
+from mobula.data._blocks.formats import Batch, BatchFormat
 from mobula.data._blocks.keys import Groups
+from mobula.data._blocks.roundtrip import RoundTrip
 from mobula.data._blocks.tables import Block
 from mobula.data._engine.compute import Compute, ComputeOptions
-from mobula.data._engine.task import Step, TaskContext
-from mobula.data._lazy import np
+from mobula.data._engine.task import Step, TaskContext, Unit
+from mobula.data._lazy import is_instance, np, pa
 
 _AWAITED_MAX = 16
 """How many calls of an async function a task has under way."""
 _ROWS_MAX = 8192
+_IMMUTABLE = frozenset({type(None), bool, int, float, str, bytes, Decimal, date, datetime, time, timedelta})
 
 _loops = threading.local()
 _constructing = threading.RLock()
@@ -58,23 +63,50 @@ class Function:
                 self._callable, self._construct = self._construct(), None
         return self._callable
 
-    def step(self, apply: Callable[..., Iterable[Block]], *args: object, batch_rows: int = 0, keeps_rows: bool = False) -> Step:
+    def step(self, apply: Callable[..., Iterable[Block]], *args: object, unit: Unit, batch_rows: int = 0, keeps_rows: bool = False) -> Step:
         """Returns the step that is ``apply(self, *args, blocks, context)``."""
-        return Step(self.name, partial(apply, self, *args), batch_rows, keeps_rows, prepare=self.prepare)
+        return Step(self.name, partial(apply, self, *args), batch_rows, keeps_rows, prepare=self.prepare, unit=unit)
 
     def results(self, inputs: Iterable[object]) -> Iterator[Any]:
-        """Yields what the function returns for each input."""
+        """Yields what the function returns for each input. The caller must copy a result before it asks for the next."""
         fn, args, kwargs = self.prepare(), self._args, self._kwargs
         results = (fn(each, *args, **kwargs) for each in inputs)  # not map(), which a StopIteration of the function would end in silence
-        is_async = any(inspect.iscoroutinefunction(each) or inspect.isasyncgenfunction(each) for each in (fn, type(fn).__call__))
-        return _awaited(results) if is_async else results
+        return awaited(results) if is_async(fn) else results
 
 
-def _awaited(calls: Iterator[Any]) -> Iterator[Any]:
+def is_async(fn: Callable[..., Any]) -> bool:
+    """Reports whether a function or a callable instance is a coroutine function or an async generator."""
+    return any(inspect.iscoroutinefunction(each) or inspect.isasyncgenfunction(each) for each in (fn, type(fn).__call__))
+
+
+def _snapshot(value: Any) -> Any:
+    """Returns a copy of a function's result, which the function may overwrite in its next call."""
+    kind = type(value)
+    if kind in _IMMUTABLE:
+        return value
+    if kind is dict:
+        return value.copy() if _IMMUTABLE.issuperset(map(type, value.values())) else {key: _snapshot(item) for key, item in value.items()}
+    if kind is list or kind is tuple:
+        return kind(value if _IMMUTABLE.issuperset(map(type, value)) else map(_snapshot, value))
+    if is_instance(value, "torch", "Tensor"):
+        return value.detach().clone()
+    if isinstance(value, np.ndarray) and value.dtype != object:
+        return value.copy()
+    if isinstance(value, np.generic | date | timedelta | Iterator | pa.Table | pa.Array | pa.ChunkedArray | pa.Scalar):
+        return value
+    try:
+        return copy.deepcopy(value)
+    except (TypeError, copy.Error):  # cloudpickle can serialize some objects that cannot be copied
+        return value
+
+
+def awaited(calls: Iterator[Any]) -> Iterator[Any]:
+    """Yields the results of coroutines or async generators in order, with several under way."""
     import asyncio
 
     async def finish(call: Any) -> Any:
-        return iter([item async for item in call]) if inspect.isasyncgen(call) else await call
+        # Other calls run before this result is read.
+        return iter([_snapshot(item) async for item in call]) if inspect.isasyncgen(call) else _snapshot(await call)
 
     if not hasattr(_loops, "loop"):  # it stays, since an instance may keep connections that belong to it
         _loops.loop = asyncio.new_event_loop()
@@ -93,30 +125,25 @@ def _awaited(calls: Iterator[Any]) -> Iterator[Any]:
             loop.run_until_complete(asyncio.gather(*pending, return_exceptions=True))
 
 
-def _blocks_of_batches(function: Function, batches: Iterable[object], lists: set[str]) -> Iterator[Block]:
-    for result in function.results(batches):
-        for batch in result if isinstance(result, Iterator) else [result]:
-            try:
-                block = formats.from_batch(batch, lists)
-            except ValueError as error:
-                raise ValueError(f"{function.name} returned what is no batch: {error}") from None
-            yield block
-
-
 def map_batches(
     function: Function, size: int | None, batch_format: BatchFormat, writable: bool, blocks: Iterable[Block], context: TaskContext
 ) -> Iterator[Block]:
     """Calls a function for each batch."""
-    lists: set[str] = set()
+    trips: deque[RoundTrip] = deque()  # of the calls under way
 
-    def noted(block: Block) -> Block:
-        lists.update(field.name for field in block.schema if columns.is_list(field.type))
-        return block
+    def begin(block: Block) -> Batch:
+        trips.append(RoundTrip(block, batch_format, writable=writable))
+        return trips[-1].batch
 
-    batches = map(partial(formats.to_batch, batch_format=batch_format, writable=writable), tables.by_rows(map(noted, blocks), size))
-    for block in _blocks_of_batches(function, batches, lists):
-        # A small block waits for others, and by then a function that fills the same array each time has overwritten it.
-        yield tables.detached(block) if block.nbytes < context.block_bytes // 2 else block
+    for result in function.results(map(begin, tables.by_rows(blocks, size))):
+        for batch in result if isinstance(result, Iterator) else [result]:
+            try:
+                block = trips[0].result(batch)
+            except ValueError as error:
+                raise ValueError(f"{function.name} returned what is no batch: {error}") from None
+            # A small block waits for others, and must not keep its input in the object store's memory meanwhile.
+            yield tables.detached(block) if block.nbytes < context.block_bytes // 2 else block
+        trips.popleft()
 
 
 def map_groups(
@@ -130,36 +157,41 @@ def map_groups(
 
 def map_rows(function: Function, flatten: bool, blocks: Iterable[Block], context: TaskContext) -> Iterator[Block]:
     """Calls a function for each row. It returns a row, or with ``flatten`` any number."""
-    results = function.results(chain.from_iterable(map(formats.to_rows, blocks)))
-    rows = _checked_rows(function.name, results, flatten)
     count = 1  # grows as far as the size of the rows allows
-    while some := list(islice(rows, count)):
-        block = formats.from_rows(some)
-        count = max(1, min(_ROWS_MAX, 16 * count, count * context.block_bytes // (4 * block.nbytes + 1)))
-        yield block
+    for given in blocks:
+        sources: list[int] = []
+        rows = _checked_rows(function.name, function.results(formats.to_rows(given)), flatten, sources)
+        while some := list(islice(rows, count)):
+            block = roundtrip.from_rows(some, given, sources)
+            sources.clear()
+            count = max(1, min(_ROWS_MAX, 16 * count, count * context.block_bytes // (4 * block.nbytes + 1)))
+            yield block
 
 
-def _checked_rows(name: str, results: Iterable[Any], flatten: bool) -> Iterator[Mapping[str, Any]]:
-    for result in results:
+def _checked_rows(name: str, results: Iterable[Any], flatten: bool, sources: list[int]) -> Iterator[Mapping[str, Any]]:
+    """Yields a copy of each row in the results, and appends the number of its input row to ``sources``."""
+    for source, result in enumerate(results):
         if flatten and (isinstance(result, Mapping) or not isinstance(result, Iterable)):
             raise ValueError(f"{name} must return a list of rows, not {type(result).__name__}")
         for row in result if flatten else (result,):
             if type(row) is not dict and not isinstance(row, Mapping):
                 raise ValueError(f'{name} must give rows as dicts, such as {{"result": value}}, not {type(row).__name__}')
-            yield dict(row)  # a generator may change one dict and yield it again
+            sources.append(source)
+            yield dict(row) if _IMMUTABLE.issuperset(map(type, row.values())) else _snapshot(dict(row))
 
 
 def filter_rows(function: Function, blocks: Iterable[Block], context: TaskContext) -> Iterator[Block]:
     """Keeps the rows for which a function is true."""
     for block in blocks:
         kept = [at for at, keep in enumerate(function.results(formats.to_rows(block))) if keep]
-        yield block.take(columns.to_arrow(np.array(kept, np.int64)))
+        yield tables.take(block, np.array(kept, np.int64))
 
 
 def add_column(function: Function, name: str, batch_format: BatchFormat, blocks: Iterable[Block], context: TaskContext) -> Iterator[Block]:
     """Adds what a function returns for each batch as a column: a value for each row, or one for all."""
     for block in filter(len, blocks):
-        (values,) = function.results([formats.to_batch(block, batch_format)])
+        trip = RoundTrip(block, batch_format)
+        (values,) = function.results([trip.batch])
         if values is None or np.isscalar(values):
             values = [values] * len(block)
-        yield tables.with_column(block, name, formats.from_batch({name: values}).column(0))
+        yield tables.with_column(block, name, trip.result({name: values}).column(0))

@@ -2,50 +2,110 @@
 
 from __future__ import annotations
 
+import logging
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
+from typing import Any
 
 import mobula
-from mobula.data._blocks import tables
+from mobula.data._blocks import tables, unify
 from mobula.data._blocks.tables import Block
+from mobula.data._engine.position import Layout, Origin
+from mobula.data._errors import RecomputationError
 from mobula.data._lazy import pa
+from mobula.exceptions import ObjectLostError
+
+logger = logging.getLogger("mobula.data")
+
+_NOT_RECONSTRUCTED = (
+    "It was a block of a dataset, and could not be computed again. One cause is a function that gives other rows, or other keys for a sort, a group "
+    "or a join, when it runs again. Run the dataset again; if it was materialized, call materialize() again."
+)
 
 
 @dataclass(frozen=True, slots=True)
 class Part:
-    """Rows of a stored block: all of them if ``start`` is None. Within an exchange, ``partition`` says where they go."""
+    """Rows of a stored block: all of them if ``start`` is None. Within an exchange, ``partition`` says where they go.
 
-    ref: mobula.ObjectRef[Block]
+    Attributes:
+        origin: what input a task computed the block from. Then ``ref`` holds an Output, and otherwise the block itself.
+        stored_rows: how many rows a reconstructed block must have, once the run relies on that number.
+        is_converted: the block is stored with another schema, and gets ``schema`` when it is loaded.
+        null_columns: those without values, whose types do not count when schemas are unified.
+    """
+
+    ref: mobula.ObjectRef[Any]
     rows: int
     nbytes: int
     schema: pa.Schema
     start: int | None = None
     partition: int = 0
+    origin: Origin | None = None
+    stored_rows: int | None = None
+    is_converted: bool = False
+    null_columns: tuple[str, ...] = ()
 
     @classmethod
     def put(cls, block: Block) -> Part:
         """Stores a block."""
-        return cls(mobula.put(block), len(block), block.nbytes, block.schema)
+        return cls(mobula.put(tables.for_storing(block)), len(block), block.nbytes, block.schema, null_columns=tables.null_columns(block))
+
+    @property
+    def is_plain(self) -> bool:
+        """Whether ``ref`` holds just the rows, as a table."""
+        return self.start is None and self.origin is None and not self.is_converted
+
+    @property
+    def block_schema(self) -> unify.BlockSchema:
+        """What is known of the types of the rows."""
+        return unify.BlockSchema(self.schema, self.null_columns)
 
     def load(self) -> Block:
         """Returns the rows, which stay in the object store's memory as long as they are used."""
-        block = mobula.get(self.ref)
-        return block if self.start is None else block.slice(self.start, self.rows)
+        try:
+            block = mobula.get(self.ref)
+        except ObjectLostError as error:
+            if self.origin is not None:  # the runtime does not pass on the error of a task that reconstructs a block
+                error.add_note(_NOT_RECONSTRUCTED)
+            raise
+        if self.origin is not None:
+            origin, block = block
+            if origin != self.origin or (self.stored_rows is not None and len(block) != self.stored_rows):
+                raise RecomputationError(
+                    "a block was lost with its node, and a function gave other rows when it ran again, or other keys for a sort, a group or a join. "
+                    "The run stops, because rows would be lost or repeated. Run the dataset again; if it was materialized, call materialize() again"
+                )
+        if self.start is not None:
+            block = block.slice(self.start, self.rows)
+        return unify.conform(block, self.schema) if self.is_converted else block
+
+    def with_schema(self, schema: pa.Schema) -> Part:
+        """Returns the same rows with a schema that holds them."""
+        return self if schema == self.schema else replace(self, schema=schema, is_converted=True)
+
+    def counted(self) -> Part:
+        """Returns the part for a node that relies on its number of rows."""
+        return self if self.origin is None or self.stored_rows is not None else replace(self, stored_rows=self.rows)
 
     def slice(self, start: int, stop: int) -> Part:
         """Returns some of the rows."""
-        rows = stop - start
-        return self if rows == self.rows else replace(self, rows=rows, nbytes=self.nbytes * rows // self.rows, start=(self.start or 0) + start)
+        rows, whole = stop - start, self.counted()
+        return whole if rows == self.rows else replace(whole, rows=rows, nbytes=self.nbytes * rows // self.rows, start=(self.start or 0) + start)
 
 
 @dataclass(frozen=True, slots=True)
 class Work:
-    """What makes blocks when a task calls it. ``rows`` is how many it will make, if that is known; it is best run where ``near`` lies."""
+    """What makes blocks when a task calls it. ``rows`` is how many it will make, if that is known; it is best run where ``near`` lies.
+
+    If it is not ``repeatable``, a second call may make other rows, and a task that resumes verifies the rows that it skips.
+    ``make`` may give a `Layout` before its blocks.
+    """
 
     make: Callable[[], Iterable[Block]]
     rows: int | None = None
-    near: mobula.ObjectRef[Block] | None = None
+    near: mobula.ObjectRef[Any] | None = None
+    repeatable: bool = True
 
 
 def gather(parts: Sequence[Part]) -> Block:
@@ -53,9 +113,10 @@ def gather(parts: Sequence[Part]) -> Block:
     return parts[0].load() if len(parts) == 1 else tables.concat([tables.detached(part.load()) for part in parts])
 
 
-def gathered(parts: Sequence[Part]) -> list[Block]:
-    """Is `gather` as the function of a Work."""
-    return [gather(parts)]
+def gathered(parts: Sequence[Part]) -> list[Layout | Block]:
+    """Is `gather` as the function of a Work. A reconstructed block of another length has other rows at the same positions."""
+    block = gather(parts)
+    return [Layout(len(block)), block]
 
 
 def count_rows(parts: Iterable[Part]) -> int:
@@ -63,16 +124,58 @@ def count_rows(parts: Iterable[Part]) -> int:
     return sum(part.rows for part in parts)
 
 
+def _unified(parts: Sequence[Part]) -> pa.Schema | None:
+    """Returns the schema that holds the rows of all parts, or None if their types conflict."""
+    parts = [part for part in parts if part.rows] or parts
+    if all(part.schema == parts[0].schema for part in parts):
+        return parts[0].schema if parts else None
+    try:
+        return unify.merged([part.block_schema for part in parts]).schema
+    except ValueError:
+        return None
+
+
 def common_schema(parts: Sequence[Part]) -> pa.Schema | None:
     """Returns a schema that holds the rows of all parts, else that of the first; None if they have no columns."""
-    schemas = [part.schema for part in parts if part.rows] or [part.schema for part in parts if len(part.schema)]
-    try:
-        return pa.unify_schemas(schemas, promote_options="permissive") if schemas else None
-    except pa.ArrowException:
-        return schemas[0]
+    parts = [part for part in parts if part.rows] or [part for part in parts if len(part.schema)]
+    return (_unified(parts) or parts[0].schema) if parts else None
 
 
-class Cutter:
+def with_one_schema(parts: Sequence[Part]) -> list[Part]:
+    """Returns parts that all have the same schema when they are loaded. Parts whose types conflict stay as they are."""
+    schema = _unified(parts)
+    return [part.with_schema(schema) for part in parts] if schema else list(parts)
+
+
+def with_schema_so_far(parts: Iterable[Part]) -> Iterator[Part]:
+    """Yields each part with the schema that holds it and all earlier parts, unless their types conflict. Warns once if that schema grows."""
+    so_far: unify.BlockSchema | None = None
+    has_warned = False
+    for part in filter(lambda part: part.rows, parts):
+        earlier = so_far or part.block_schema
+        try:
+            so_far = unify.merged([earlier, part.block_schema])
+        except ValueError:
+            yield part
+            continue
+        if not has_warned and so_far.schema != earlier.schema and (change := _widening(earlier, so_far.schema)):
+            has_warned = True
+            logger.warning("%s. Have the function return the same columns and types for all rows, or call materialize() first", change)
+        yield part.with_schema(so_far.schema)
+
+
+def _widening(earlier: unify.BlockSchema, schema: pa.Schema) -> str | None:
+    """Says how rows with an earlier schema would differ with a wider one, if they would."""
+    known = earlier.known_types()
+    for field in schema:
+        if field.name not in earlier.schema.names:
+            return f"the rows so far had no column {field.name!r}, which later rows have"
+        if known.get(field.name, field.type) != field.type:
+            return f"column {field.name!r} was {known[field.name]} in the rows so far, and is {field.type} in later rows"
+    return None
+
+
+class Slicer:
     """Hands out the rows of parts in portions, and pulls no more parts than that takes."""
 
     def __init__(self, parts: Iterable[Part]) -> None:
@@ -87,6 +190,6 @@ class Cutter:
                 self._rest.append(part.slice(rows, part.rows))
                 part = part.slice(0, rows)
             if part.rows:
-                taken.append(part)
+                taken.append(part.counted())
                 rows -= part.rows
         return taken

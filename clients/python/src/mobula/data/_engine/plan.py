@@ -6,22 +6,23 @@ from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
 from itertools import count
 
-from mobula.data._blocks import tables
+from mobula.data._blocks import unify
 from mobula.data._blocks.tables import Block
 from mobula.data._engine.compute import DEFAULT, Compute
-from mobula.data._engine.parts import Cutter, Part, Work, common_schema, count_rows, gather, gathered
+from mobula.data._engine.parts import Part, Slicer, Work, common_schema, count_rows, gather, gathered, with_one_schema
 from mobula.data._engine.run import Run
 from mobula.data._engine.stage import run_stage
-from mobula.data._engine.task import Step, TaskContext
+from mobula.data._engine.task import Step, first_rows
 from mobula.data._lazy import pa
 
 
 class Node:
-    """An operator with its inputs."""
+    """An operator with its inputs. It ``varies`` if it is meant to give other rows, or another order, in each run."""
 
     name: str
     inputs: Sequence[Node] = ()
     compute: Compute = DEFAULT
+    varies = False
 
     def parts(self, run: Run) -> Iterator[Part]:
         """Yields the node's blocks, stored."""
@@ -30,6 +31,9 @@ class Node:
     def offer(self, run: Run, steps: Sequence[Step]) -> Iterable[Work] | None:
         """Returns the node's work for the tasks that will apply some steps to it, or None if its blocks are better stored first."""
         return None
+
+    def prepare(self, run: Run) -> None:
+        """Finds the schema, if a source can do that before it gives rows."""
 
     def rows(self) -> int | None:
         """Returns the number of rows, if it is known without a run."""
@@ -80,8 +84,12 @@ def loading(parts: Sequence[Part]) -> Work:
     return Work(partial(gathered, parts), count_rows(parts), parts[0].ref if parts else None)
 
 
-def bundled(work: Iterable[Work], rows: int) -> Iterator[list[Work]]:
-    """Yields work in portions of at least so many rows, as far as their number is known."""
+def bundled(work: Iterable[Work], rows: int) -> Iterable[list[Work]]:
+    """Returns work in portions of at least so many rows, as far as their number is known. A list gives a list, which tells the number of tasks."""
+    return list(_bundles(work, rows)) if isinstance(work, list) else _bundles(work, rows)
+
+
+def _bundles(work: Iterable[Work], rows: int) -> Iterator[list[Work]]:
     bundle, bundle_rows = [], 0
     for each in work:
         bundle.append(each)
@@ -99,7 +107,7 @@ class Stored(Node):
     name = "Blocks"
 
     def __init__(self, stored: Sequence[Part]) -> None:
-        self.stored = stored
+        self.stored = with_one_schema([part.counted() for part in stored])
 
     def parts(self, run: Run) -> Iterator[Part]:
         return iter(self.stored)
@@ -122,7 +130,8 @@ class Map(Node):
         source, name = self.inputs[0], self.name
         work = source.offer(run, self.steps) if self.whole or (self.compute == source.compute and not self.compute.pool) else None
         if work is None:
-            work = (loading([part]) for part in source.parts(run))
+            loads = (loading([part]) for part in source.parts(run))
+            work = list(loads) if isinstance(source, Stored) else loads
         else:
             name = f"{source.name}->{name}".removesuffix("->")
         return run_stage(run, name, bundled(work, max(step.batch_rows for step in self.steps)), self.steps, self.compute)
@@ -136,14 +145,6 @@ class Map(Node):
         return Map(self.inputs[0], [*self.steps[:at], first_rows(rows), *self.steps[at:]], self.compute, whole=self.whole)
 
 
-def _resize(blocks: Iterable[Block], context: TaskContext) -> Iterator[Block]:
-    return tables.by_bytes(blocks, context.block_bytes)
-
-
-RESIZE = Step("", _resize, keeps_rows=True, light=True)
-"""Follows a step whose blocks may have any size."""
-
-
 def then(node: Node, steps: Sequence[Step], compute: Compute = DEFAULT) -> Map:
     """Returns the node that applies steps after another: in the same tasks, unless they need other resources or more rows."""
     if isinstance(node, Map):
@@ -153,19 +154,6 @@ def then(node: Node, steps: Sequence[Step], compute: Compute = DEFAULT) -> Map:
         if (rides_along or alike) and has_rows:
             return Map(node.inputs[0], [*node.steps, *steps], node.compute, whole=node.whole)
     return Map(node, steps, compute)
-
-
-def first_rows(rows: int) -> Step:
-    """Returns the step that ends a task when it has given so many rows."""
-    return Step("", partial(_first_rows, rows), light=True)
-
-
-def _first_rows(rows: int, blocks: Iterable[Block], context: TaskContext) -> Iterator[Block]:
-    for block in blocks:
-        yield block.slice(0, min(rows, len(block)))
-        rows -= len(block)
-        if rows <= 0:
-            return
 
 
 class Limit(Node):
@@ -179,7 +167,7 @@ class Limit(Node):
         parts, missing = self.inputs[0].parts(run), self._limit
         while (part := next(parts, None)) and part.rows < missing:
             missing -= part.rows
-            yield part
+            yield part.counted()
         del parts  # which ends the stages before this one
         if part:
             yield part.slice(0, missing)
@@ -205,7 +193,18 @@ class Union(Node):
 
     def parts(self, run: Run) -> Iterator[Part]:
         for source in self.inputs:
-            yield from source.parts(run)
+            source.prepare(run)
+        schema = self.schema()
+        for source in self.inputs:
+            for part in source.parts(run):
+                yield part.with_schema(schema) if schema and unify.holds(schema, part.schema) else part
+
+    def schema(self) -> pa.Schema | None:
+        schemas = [source.schema() for source in self.inputs]
+        try:
+            return None if any(schema is None for schema in schemas) else unify.common_schema(schemas)
+        except ValueError:  # the rows can still be read one block at a time
+            return None
 
 
 class Zip(Producer):
@@ -217,14 +216,14 @@ class Zip(Producer):
         self.inputs = left, right
 
     def work(self, run: Run) -> Iterator[Work]:
-        right, rows = Cutter(self.inputs[1].parts(run)), 0
+        right, rows = Slicer(self.inputs[1].parts(run)), 0
         for part in self.inputs[0].parts(run):
             others = right.take(part.rows)
             rows += count_rows(others)
             if count_rows(others) < part.rows:
                 raise ValueError(f"zip needs datasets of one length, but the second ends after {rows} rows")
             if part.rows:
-                yield Work(partial(_zip, part, others), part.rows, part.ref)
+                yield Work(partial(_zip, part.counted(), others), part.rows, part.ref)
         if right.take(1):
             raise ValueError(f"zip needs datasets of one length, but the first ends after {rows} rows")
 
@@ -237,13 +236,13 @@ def _zip(left: Part, right: Sequence[Part]) -> Iterator[Block]:
     yield block
 
 
-class Recut(Producer):
+class Rebatch(Producer):
     """The same rows in blocks of a given length."""
 
     def __init__(self, source: Node, block_rows: int) -> None:
         self.name, self.inputs, self._block_rows = f"Repartition({block_rows} rows)", (source,), block_rows
 
     def work(self, run: Run) -> Iterator[Work]:
-        cutter = Cutter(self.inputs[0].parts(run))
-        while parts := cutter.take(self._block_rows):
+        slicer = Slicer(self.inputs[0].parts(run))
+        while parts := slicer.take(self._block_rows):
             yield loading(parts)

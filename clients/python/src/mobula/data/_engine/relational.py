@@ -9,12 +9,13 @@ from functools import partial
 from typing import Literal, TypeAlias
 
 from mobula.data._blocks import columns, tables
-from mobula.data._blocks.keys import Groups, Order
+from mobula.data._blocks.columns import Column
+from mobula.data._blocks.keys import AnyOrder, Groups, Order, distinct, normalized
 from mobula.data._blocks.tables import Block
 from mobula.data._engine.exchange import ByKey
-from mobula.data._engine.plan import RESIZE, Node, then
-from mobula.data._engine.task import Step, TaskContext
-from mobula.data._lazy import np, pa, pc
+from mobula.data._engine.plan import Node, then
+from mobula.data._engine.task import RESIZE, Step, TaskContext
+from mobula.data._lazy import np, pa
 from mobula.data.aggregate import Aggregation
 
 JoinType: TypeAlias = Literal["inner", "left_outer", "right_outer", "full_outer", "left_semi", "right_semi", "left_anti", "right_anti"]
@@ -28,8 +29,22 @@ def aggregated(source: Node, keys: Sequence[str], aggregations: Sequence[Aggrega
     inputs = [each.inputs() for each in aggregations]
     if None not in inputs:
         source = source.narrowed([*keys, *(name for names in inputs for name in names or ())])
-    states = then(source, [Step("Aggregate", partial(_states, keys, aggregations), light=None not in inputs), RESIZE])
-    return ByKey("Merge", [(states, Order(keys))], partial(_results, keys, aggregations), partitions or 1)
+    states = then(source, [Step("Aggregate", partial(_states, keys, aggregations), light=None not in inputs, unit="any"), RESIZE])
+    return ByKey("Merge", [(states, Order(keys))], partial(_results, keys, aggregations), partitions or 1, has_states=bool(keys))
+
+
+def distinct_values(source: Node, name: str) -> Node:
+    """Returns the node with one row for each value of a column. The rows are sorted, unless the values have no order."""
+    firsts = then(source.narrowed([name]), [Step.each("Unique", partial(_distinct, name)), RESIZE])
+    return ByKey("Merge", [(firsts, AnyOrder([name]))], partial(_sorted_distinct, name), 1)
+
+
+def _distinct(name: str, block: Block) -> Block:
+    return tables.table({name: distinct(columns.decoded(tables.column(block, name)))})
+
+
+def _sorted_distinct(name: str, block: Block) -> Block:
+    return AnyOrder([name]).sort(_distinct(name, block)) if len(block) else block
 
 
 def _states(keys: Sequence[str], aggregations: Sequence[Aggregation], blocks: Iterable[Block], context: TaskContext) -> Iterator[Block]:
@@ -73,7 +88,7 @@ class Join:
         left, right = left.take(pairs["left"]), right.take(pairs["right"])
         if self.how == "full_outer":
             for own, other in zip(self.left.names, self.right.names, strict=True):
-                left = tables.with_column(left, own, pc.coalesce(left[own], right[other]))
+                left = tables.with_column(left, own, _coalesced(left[own], right[other]))
         if self.how == "right_outer":
             left = left.drop_columns(self.left.names)
         else:
@@ -90,10 +105,18 @@ class Join:
     def _pairs(self, left: Block, right: Block) -> Block:
         keys = tables.concat([self.left.keys(left), self.right.keys(right)])  # which gives both sides the same types
         keys = keys.cast(pa.schema(field.with_type(pa.int8()) if pa.types.is_null(field.type) else field for field in keys.schema))
+        keys = tables.table({name: normalized(keys[name]) for name in keys.column_names})
         lefts = keys.slice(0, len(left)).append_column("left", columns.to_arrow(np.arange(len(left))))
         rights = keys.slice(len(left)).append_column("right", columns.to_arrow(np.arange(len(right))))
         pairs = lefts.join(rights, keys.column_names, join_type=self.how.replace("_", " "), use_threads=False)
-        return pairs.sort_by([(side, "ascending") for side in ("left", "right") if side in pairs.column_names])
+        # With the keys first, the order does not depend on where the partitions begin.
+        return pairs.sort_by([(name, "ascending") for name in (*keys.column_names, "left", "right") if name in pairs.column_names])
+
+
+def _coalesced(first: Column, second: Column) -> Column:
+    """Returns the first column's values, and the second's where those are null."""
+    both = tables.concat([tables.table({"key": first}), tables.table({"key": second})]).column(0)
+    return columns.take(both, np.arange(len(first)) + len(first) * columns.to_numpy(first.is_null()))
 
 
 def _with_keys(block: Block, order: Order) -> Block:

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 import mobula
 from mobula._session.process import process, session
 from mobula.data._engine.compute import Compute, TaskPoolStrategy
+from mobula.data._engine.progress import INTERVAL_S, ProgressBar
 from mobula.data._engine.stats import RunStats
 from mobula.data._engine.task import Step
 from mobula.data._engine.workers import Pool, Tasks, Workers
@@ -49,6 +50,7 @@ class Run:
         self._began = time.monotonic()
         self._errors = 0
         self._warned = False
+        self._bar = ProgressBar.on(sys.stderr) if context.enable_progress_bars else None
         self.stages: list[Stage] = []
         self._nodes: list[dict[str, float]] = [node["Resources"] for node in mobula.nodes() if node["Alive"]]
         self._total = {name: sum(node.get(name, 0) for node in self._nodes) for name in {name for node in self._nodes for name in node}}
@@ -124,19 +126,37 @@ class Run:
     def wait(self, waiting: Stage, also: list[Any]) -> None:
         """Waits until a task of any stage has something that its stage would take, or one of some refs is ready, and has it taken."""
         awaited = [stream for stage in self.stages for stream in stage.awaited()] + also
-        if not mobula.wait(awaited, timeout=_PATIENCE_S)[0] and not self._warned:
+        if not self._arrives(awaited) and not self._warned:
             self._warned = True
+            self.erase_progress()
             free = {name: amount for name, amount in mobula.available_resources().items() if name in ("CPU", *waiting.needs)}
             message = "%s has given nothing for %.0f s: it is slow, or waits for resources (it asks for %s; free are %s)"
             logger.warning(message, waiting.stats.name, _PATIENCE_S, waiting.needs or "a CPU", free or "none")
         for stage in self.stages:
             stage.collect()
 
+    def _arrives(self, awaited: list[Any]) -> bool:
+        """Reports whether one of some refs or streams becomes ready within the run's patience, and shows the progress meanwhile."""
+        if self._bar is None:
+            return bool(mobula.wait(awaited, timeout=_PATIENCE_S)[0])
+        for _ in range(round(_PATIENCE_S / INTERVAL_S)):
+            running = {id(stage.stats) for stage in self.stages}
+            self._bar.draw([stats for stats in self.stats.stages if id(stats) in running])
+            if mobula.wait(awaited, timeout=INTERVAL_S)[0]:
+                return True
+        return False
+
+    def erase_progress(self) -> None:
+        """Removes the progress bar until the run waits again, so that the program can print."""
+        if self._bar is not None:
+            self._bar.erase()
+
     def tolerates(self, name: str, error: Exception) -> bool:
         """Counts the error of a task, and reports whether the run goes on without the rest of its rows."""
         self._errors += 1
         if 0 <= self._context.max_errored_blocks < self._errors:
             return False
+        self.erase_progress()
         logger.warning("a task of %s failed, and its rows are left out: %s", name, error)
         return True
 
@@ -148,6 +168,7 @@ class Run:
 
     def close(self) -> None:
         """Ends all stages."""
+        self.erase_progress()
         while self.stages:
             self.stages[-1].close()
         for stage in self.stats.stages:

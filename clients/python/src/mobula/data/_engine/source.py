@@ -12,17 +12,27 @@ from mobula.data._blocks.tables import Block
 from mobula.data._engine.compute import Compute
 from mobula.data._engine.exchange import Repartition
 from mobula.data._engine.parts import Part, Work
-from mobula.data._engine.plan import RESIZE, Node, bundled, first_rows
+from mobula.data._engine.plan import Node, bundled
 from mobula.data._engine.run import Run
 from mobula.data._engine.stage import run_stage
-from mobula.data._engine.task import Step
+from mobula.data._engine.task import RESIZE, Step, first_rows
 from mobula.data._lazy import pa
 
 
 class Source:
-    """Where rows come from."""
+    """Where rows come from.
+
+    Attributes:
+        repeatable: each piece gives the same rows in the same order whenever it is read.
+        varies: the pieces come in another order in each run.
+    """
 
     name: str
+    repeatable = True
+    varies = False
+
+    def prepare(self, run: Run, compute: Compute) -> None:
+        """Is called in each run before `pieces`. It may run a stage of its own."""
 
     def pieces(self, tasks: int, block_bytes: int) -> list[tuple[Work, int]]:
         """Returns the smallest pieces that can be read by themselves, each with an estimate of its bytes. ``tasks`` is how many are wanted."""
@@ -50,6 +60,10 @@ class Read(Node):
 
     def __init__(self, source: Source, compute: Compute, blocks: int | None = None, limit: int | None = None) -> None:
         self.name, self.source, self.compute, self._blocks, self._limit = source.name, source, compute, blocks, limit
+        self.varies = source.varies
+
+    def prepare(self, run: Run) -> None:
+        self.source.prepare(run, self.compute)
 
     def _wanted(self, run: Run) -> int:
         return self._blocks or 2 * run.widest
@@ -62,9 +76,10 @@ class Read(Node):
             bounds = _bounds_by_size([max(1, size) for _, size in pieces], self._wanted(run), 2 * run.block_bytes)
         # A task that gives few rows is not to read a whole block first.
         block_bytes = run.block_bytes if self._limit is None else None
-        return [_joined([work for work, _ in pieces[start:stop]], block_bytes) for start, stop in pairwise(bounds) if stop > start]
+        return [_joined([work for work, _ in pieces[a:b]], block_bytes, self.source.repeatable) for a, b in pairwise(bounds) if b > a]
 
     def offer(self, run: Run, steps: Sequence[Step]) -> list[Work] | None:
+        self.prepare(run)
         work = self._work(run, self.source.pieces(self._wanted(run), run.block_bytes))
         # The program's functions are worth all CPUs, even if there is one file.
         enough = self._blocks or (1 if all(step.light for step in steps) else run.width(self.compute))
@@ -72,6 +87,7 @@ class Read(Node):
         return work if len(work) >= enough and fills_batches else None
 
     def parts(self, run: Run) -> Iterator[Part]:
+        self.prepare(run)
         pieces = self.source.pieces(self._wanted(run), run.block_bytes)
         work = self._work(run, pieces)
         if self._blocks and len(work) < self._blocks and self._limit is None:
@@ -109,9 +125,9 @@ def _bounds_by_size(sizes: Sequence[int], tasks: int, task_bytes: int) -> list[i
     return [*bounds, len(sizes)]
 
 
-def _joined(work: Sequence[Work], block_bytes: int | None) -> Work:
+def _joined(work: Sequence[Work], block_bytes: int | None, repeatable: bool) -> Work:
     rows = [each.rows for each in work if each.rows is not None]
-    return Work(partial(_read, work, block_bytes), sum(rows) if len(rows) == len(work) else None)
+    return Work(partial(_read, work, block_bytes), sum(rows) if len(rows) == len(work) else None, repeatable=repeatable)
 
 
 def _read(work: Sequence[Work], block_bytes: int | None) -> Iterable[Block]:

@@ -3,33 +3,43 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Iterable, Iterator, Sequence, Sized
+from dataclasses import dataclass
 
 import mobula
-from mobula.data._blocks.tables import Block
 from mobula.data._engine.compute import DEFAULT, Compute
 from mobula.data._engine.parts import Part, Work
+from mobula.data._engine.position import Position
 from mobula.data._engine.run import Run
 from mobula.data._engine.stats import StageStats
-from mobula.data._engine.task import Label, Step, TaskContext
+from mobula.data._engine.stream import Label, Receiver
+from mobula.data._engine.task import Step, TaskContext, choose
 from mobula.data._engine.workers import Stream
 from mobula.exceptions import RayTaskError
 
 _AHEAD_OF_READER, _AHEAD_OF_STRAGGLER = 1.5, 32
 """How many tasks a stage has, in multiples of those that run at a time, while its first one has a block for the reader and while it has none."""
+_HELD_BACK_BYTES_MAX = 128 << 20
+"""How much output of one segment a stage holds back until the segment ends. With a small budget it is half of the budget."""
 
 
 @dataclass(slots=True)
 class _Task:
+    work: Sequence[Work]
+    context: TaskContext
+    receiver: Receiver
     has_ended: bool = False
-    unlabelled: mobula.ObjectRef[Block] | None = None
-    parts: deque[Part] = field(default_factory=deque)
+    is_resuming: bool = False  # it was started again, and its new stream has given nothing yet
+
+    @property
+    def parts(self) -> deque[Part]:
+        return self.receiver.parts
 
 
 def run_stage(run: Run, name: str, work: Iterable[Sequence[Work]], steps: Sequence[Step], compute: Compute = DEFAULT) -> Iterator[Part]:
     """Runs a task for each portion of work, and yields their blocks in the order of the work."""
     stage = Stage(run, name, steps, compute)
+    stage.stats.tasks_planned = len(work) if isinstance(work, Sized) else None
     try:
         yield from stage.parts(iter(work))
     except (Exception, KeyboardInterrupt):
@@ -48,7 +58,8 @@ class Stage:
         self._run = run
         self._tasks: deque[_Task] = deque()  # in order, until all their parts are handed on
         self._running: dict[Stream, _Task] = {}  # those that have not ended
-        # A task that pauses lends its CPU but keeps a GPU, say, for which a task of the next stage may wait.
+        self._choices: dict[str, str] = {}
+        # A task that pauses releases its CPU but keeps a GPU, say, for which a task of the next stage may wait.
         self._may_pause = bool(compute.pool) or self.needs.keys() <= {"CPU"}
         self._workers = run.workers(name, steps, compute)
         run.stages.append(self)
@@ -66,8 +77,9 @@ class Stage:
                 exhausted = following is None
             elif wants_task and following is not None and self._workers.has_room():
                 context = TaskContext(self.stats.tasks, self._run.block_bytes)
-                self._tasks.append(_Task())
-                self._running[self._workers.start(following, context)] = self._tasks[-1]
+                receiver = Receiver(self.stats.name, min(_HELD_BACK_BYTES_MAX, self._run.stats.budget_bytes // 2))
+                self._tasks.append(_Task(following, context, receiver))
+                self._running[self._workers.start(following, context, Position())] = self._tasks[-1]
                 self.stats.tasks += 1
                 following = None
             elif self._tasks and self._tasks[0].parts:
@@ -88,7 +100,9 @@ class Stage:
         return len(self._tasks) < ahead * self._workers.width and self._within_share()
 
     def _takes_from(self, task: _Task) -> bool:
-        return (task is self._tasks[0] and not task.parts) or not self._may_pause or self._within_share()
+        first = self._tasks[0]
+        # A task that resumes may be queued at an actor behind later tasks, which therefore must not pause.
+        return (not first.parts and (task is first or first.is_resuming)) or not self._may_pause or self._within_share()
 
     def awaited(self) -> list[Stream]:
         """Returns the streams whose next item the stage would take."""
@@ -99,7 +113,7 @@ class Stage:
         awaited = self.awaited()
         for stream in mobula.wait(awaited, num_returns=len(awaited), timeout=0)[0]:
             task = self._running[stream]
-            while stream._ready() and self._takes_from(task):
+            while stream in self._running and stream._ready() and self._takes_from(task):
                 try:
                     self._take(task, stream)
                 except RayTaskError as error:
@@ -109,24 +123,40 @@ class Stage:
             self._tasks.popleft()
 
     def _take(self, task: _Task, stream: Stream) -> None:
-        ref = next(stream, None)
-        block, task.unlabelled = task.unlabelled, None
+        ref, receiver = next(stream, None), task.receiver
         if ref is None or ref is stream._generator_ref:
-            task.has_ended = True
             del self._running[stream]
             self._workers.ended(stream)
+            if ref is None and not receiver.is_complete:  # a retry gave fewer items than the stream already had
+                self._resume(task)
+                return
+            task.has_ended, task.work, task.is_resuming = True, (), False
+            self.stats.tasks_ended += 1
+            receiver.release()
             if ref is not None:
                 mobula.get(ref)  # which raises the task's error
-        elif block is None:
-            task.unlabelled = ref
-        else:
-            label: Label = mobula.get(ref)
-            task.parts.append(Part(block, label.rows, label.nbytes, label.schema, partition=label.partition))
-            self.stats.blocks += 1
-            self.stats.rows += label.rows
-            self.stats.output_bytes += label.nbytes
-            self.stats.cpu_s += label.cpu_s
-            self.stats.hold(label.nbytes)
+            return
+        task.is_resuming = False
+        if label := receiver.receive(ref):
+            self._record(label)
+        elif receiver.is_broken:
+            del self._running[stream]
+            self._workers.abandon(stream)
+            self._resume(task)
+
+    def _record(self, label: Label) -> None:
+        self.stats.blocks += 1
+        self.stats.rows += label.rows
+        self.stats.output_bytes += label.nbytes
+        self.stats.cpu_s += label.cpu_s
+        self.stats.hold(label.nbytes)
+        for subject, choice in label.choices.items():
+            choose(self._choices, subject, choice)
+
+    def _resume(self, task: _Task) -> None:
+        self.stats.hold(-task.receiver.held_bytes())
+        task.is_resuming = True
+        self._running[self._workers.start(task.work, task.context, task.receiver.resume())] = task
 
     def close(self, *, at_once: bool = False) -> None:
         """Ends the stage's tasks and actors, and drops its blocks."""

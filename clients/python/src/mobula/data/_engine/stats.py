@@ -11,6 +11,8 @@ class StageStats:
 
     name: str
     tasks: int = 0
+    tasks_ended: int = 0
+    tasks_planned: int | None = None
     blocks: int = 0
     rows: int = 0
     output_bytes: int = 0

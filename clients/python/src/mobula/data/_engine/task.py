@@ -1,29 +1,42 @@
-"""What the workers of a stage run."""
+"""The steps that a task applies, and what they know of the task."""
 
 from __future__ import annotations
 
-import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
-from itertools import chain
-from typing import Any, NamedTuple
+from typing import Literal, TypeAlias
 
+from mobula.data._blocks import tables
 from mobula.data._blocks.tables import Block
-from mobula.data._lazy import pa
+
+Unit: TypeAlias = Literal["any", "row", "block", "task"]
+"""What a step must see at once: nothing in particular, a row, a block or a batch, or all blocks of its task."""
 
 
 @dataclass(frozen=True, slots=True)
 class TaskContext:
-    """What a task knows of itself. All of it is the same when the task runs again, so that it gives the same blocks.
+    """What a task knows of itself. Its number stays the same when it runs again.
 
     Attributes:
         task_idx: its number among the tasks of its stage.
         block_bytes: the size of the blocks that it should give.
+        choices: what its steps have decided by the types in their blocks. The run fails if two blocks lead to different choices.
     """
 
     task_idx: int
     block_bytes: int
+    choices: dict[str, str] = field(default_factory=dict, compare=False, repr=False)
+
+
+def choose(choices: dict[str, str], subject: str, choice: str) -> None:
+    """Records a choice. Raises TypeError if another block has led to a different one."""
+    if choices.setdefault(subject, choice) != choice:
+        first, second = sorted([choices[subject], choice])
+        raise TypeError(
+            f"{subject} has {first} in some blocks and {second} in others, so its result would depend on how the rows are cut into blocks. "
+            "Cast the column to one type, or call materialize() before this operator"
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,6 +49,9 @@ class Step:
         keeps_rows: it gives one row for each, so a limit after it can as well stand before it.
         light: it runs none of the program's code, and is not worth a task of its own.
         prepare: is called when an actor starts.
+        unit: unless it is "task", a task calls ``apply`` once for each segment of its input.
+        resizes: it joins and cuts blocks to the size that the context asks for.
+        rows_max: the task ends when this step has given so many rows.
     """
 
     name: str
@@ -44,54 +60,36 @@ class Step:
     keeps_rows: bool = False
     light: bool = False
     prepare: Callable[[], object] | None = field(default=None, repr=False)
+    unit: Unit = "task"
+    resizes: bool = False
+    rows_max: int | None = None
 
     @classmethod
     def each(cls, name: str, function: Callable[[Block], Block], *, keeps_rows: bool = False, light: bool = True) -> Step:
         """Returns the step that calls a function for each block."""
-        return cls(name, partial(_each, function), keeps_rows=keeps_rows, light=light)
+        return cls(name, partial(_each, function), keeps_rows=keeps_rows, light=light, unit="any")
 
 
 def _each(function: Callable[[Block], Block], blocks: Iterable[Block], context: TaskContext) -> Iterator[Block]:
     return map(function, filter(lambda block: len(block) or block.num_columns, blocks))
 
 
-class Label(NamedTuple):
-    """What follows each block in the stream of a task."""
-
-    rows: int
-    nbytes: int
-    schema: pa.Schema
-    partition: int
-    cpu_s: float
+def _resize(blocks: Iterable[Block], context: TaskContext) -> Iterator[Block]:
+    return tables.by_bytes(blocks, context.block_bytes)
 
 
-def run_steps(steps: Sequence[Step], makers: Sequence[Callable[[], Iterable[Block]]], context: TaskContext, near: Block = None) -> Iterator[Any]:
-    """Yields a block, its label, the next block, and so on. ``near`` is an argument only so that the task runs where that block lies."""
-    began = time.process_time()
-    blocks: Iterable[Block] = chain.from_iterable(make() for make in makers)
-    for step in steps:
-        blocks = step.apply(blocks, context)
-    for output in blocks:
-        partition, block = output if isinstance(output, tuple) else (0, output)  # an exchange says where each block goes
-        yield block
-        now = time.process_time()
-        yield Label(len(block), block.nbytes, block.schema, partition, now - began)
-        began = now
-        del output, block  # or they would stay in memory while the next is made
+RESIZE = Step("", _resize, keeps_rows=True, light=True, unit="any", resizes=True)
+"""Follows a step whose blocks may have any size."""
 
 
-class MapWorker:
-    """An actor of a pool. It keeps the steps, and with them the instance of the program's class."""
+def first_rows(rows: int) -> Step:
+    """Returns the step that ends a task when it has given so many rows."""
+    return Step("", partial(_first_rows, rows), light=True, unit="any", rows_max=rows)
 
-    def __init__(self, steps: Sequence[Step]) -> None:
-        self._steps = steps
 
-    def prepare(self) -> None:
-        """Makes the instance. This is not done by the constructor, so that the program gets its own exception and not a dead actor's."""
-        for step in self._steps:
-            if step.prepare:
-                step.prepare()
-
-    def run(self, makers: Sequence[Callable[[], Iterable[Block]]], context: TaskContext) -> Iterator[Any]:
-        """Is `run_steps`."""
-        yield from run_steps(self._steps, makers, context)
+def _first_rows(rows: int, blocks: Iterable[Block], context: TaskContext) -> Iterator[Block]:
+    for block in blocks:
+        yield block.slice(0, min(rows, len(block)))
+        rows -= len(block)
+        if rows <= 0:
+            return

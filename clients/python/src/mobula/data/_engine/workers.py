@@ -12,12 +12,14 @@ from typing import Any, Protocol, TypeAlias
 import mobula
 from mobula.data._engine.compute import ActorPoolStrategy
 from mobula.data._engine.parts import Work
-from mobula.data._engine.task import MapWorker, Step, TaskContext, run_steps
+from mobula.data._engine.position import Position
+from mobula.data._engine.stream import ITEMS_PER_BLOCK, MapWorker, run_steps
+from mobula.data._engine.task import Step, TaskContext
 from mobula.exceptions import RayError
 
 Stream: TypeAlias = mobula.ObjectRefGenerator[Any]
 
-_AHEAD = {"_generator_backpressure_num_objects": 4}  # two blocks with their labels
+_AHEAD = {"_generator_backpressure_num_objects": 2 * ITEMS_PER_BLOCK}
 _GRACE_S = 2.0
 _ACTOR_DEFAULTS = {"num_cpus": 0, "max_restarts": 3, "max_task_retries": 3, "scheduling_strategy": "SPREAD"}
 
@@ -31,8 +33,12 @@ class Workers(Protocol):
         """Reports whether a task can be started now. It is asked only when there is work for one."""
         ...
 
-    def start(self, work: Sequence[Work], context: TaskContext) -> Stream:
-        """Starts a task."""
+    def start(self, work: Sequence[Work], context: TaskContext, position: Position) -> Stream:
+        """Starts a task at a position in its input."""
+        ...
+
+    def abandon(self, stream: Stream) -> None:
+        """Stops a task whose stream is not read any further."""
         ...
 
     def ended(self, stream: Stream) -> None:
@@ -72,10 +78,15 @@ class Tasks:
     def has_room(self) -> bool:
         return len(self._running) < self.width
 
-    def start(self, work: Sequence[Work], context: TaskContext) -> Stream:
-        stream: Stream = self._function.remote(self._steps, [each.make for each in work], context, work[0].near)
+    def start(self, work: Sequence[Work], context: TaskContext, position: Position) -> Stream:
+        stream: Stream = self._function.remote(self._steps, work, context, position, work[0].near)
         self._running.add(stream)
         return stream
+
+    def abandon(self, stream: Stream) -> None:
+        self.ended(stream)
+        _silence([stream._generator_ref])
+        mobula.cancel(stream, force=True)
 
     def ended(self, stream: Stream) -> None:
         self._running.remove(stream)
@@ -114,6 +125,7 @@ class _Member:
     handle: Any
     preparing: mobula.ObjectRef[None] | None
     running: set[Stream] = field(default_factory=set)
+    has_abandoned_call: bool = False
 
 
 class Pool:
@@ -148,11 +160,18 @@ class Pool:
         depth = 1 if self.awaited() else self._depth  # work is not queued at one actor while another is on its way
         return any(len(member.running) < depth for member in self._ready())
 
-    def start(self, work: Sequence[Work], context: TaskContext) -> Stream:
+    def start(self, work: Sequence[Work], context: TaskContext, position: Position) -> Stream:
         member = min(self._ready(), key=lambda member: len(member.running))
-        stream: Stream = member.handle.run.options(**_AHEAD).remote([each.make for each in work], context)
+        stream: Stream = member.handle.run.options(**_AHEAD).remote(work, context, position)
         member.running.add(stream)
         return stream
+
+    def abandon(self, stream: Stream) -> None:
+        for member in self._members:
+            member.has_abandoned_call |= stream in member.running
+        self.ended(stream)
+        _silence([stream._generator_ref])
+        mobula.cancel(stream)
 
     def ended(self, stream: Stream) -> None:
         for member in self._members:
@@ -166,5 +185,5 @@ class Pool:
         while self._members:
             member = self._members.pop()
             _silence(stream._generator_ref for stream in member.running)
-            if at_once or member.running or member.preparing is not None:
+            if at_once or member.running or member.has_abandoned_call or member.preparing is not None:
                 mobula.kill(member.handle)  # the others end in good order when their handles are dropped

@@ -1,143 +1,229 @@
-"""Reading CSV. Arrow parses; what the program has not said of the layout is taken from the file's first lines."""
+"""Reading CSV. Arrow parses the rows. What the program has not said about the layout is taken from the first lines of each file."""
 
 from __future__ import annotations
 
+import codecs
 import copy
+import io
 import re
-import warnings
-from collections.abc import Iterator
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, replace
+from functools import partial
 from typing import Any
 
+from mobula.data._blocks import tables, unify
 from mobula.data._blocks.tables import Block
-from mobula.data._io import csv_layout
+from mobula.data._io import csv_layout, csv_types
+from mobula.data._io.csv_records import Grammar, Records
+from mobula.data._io.csv_types import ANY, FLOAT, CsvFindings, Examiner, Fits
 from mobula.data._io.files import Opener
-from mobula.data._io.text import CHUNK, encoding_of, open_text, wrong_encoding
+from mobula.data._io.text import CHUNK, decoded, open_utf8, wrong_encoding
 from mobula.data._lazy import pa
 
-_HEAD, _HEAD_LINES = 64 << 10, 200
-_WHOLE_BYTES = 16 << 20
-"""A file up to this size is parsed at once, so that all its values have a say in the types. In a larger one, the first chunk decides."""
-_ROW_BYTES_MAX = 1 << 30
-_MISFIT = re.compile(r"In CSV column #(\d+): (?:Row #\d+: )?CSV conversion error to (.+?): invalid value '(.*)'", re.DOTALL)
+_HEAD_BYTES, _HEAD_LINES = 64 << 10, 200
+_ROW_NUMBER = re.compile(r"Row #(\d+): ")
+_COLUMN_NUMBER = re.compile(r"In CSV column #(\d+): ")
 
 
 @dataclass(frozen=True, slots=True)
 class CsvFormat:
-    """What the program has said: Arrow's three kinds of options, and short forms of two."""
+    """The options of the program: the three kinds of Arrow, and short forms of three of their fields.
 
-    read_options: Any
-    parse_options: Any
-    convert_options: Any
-    delimiter: str | None
-    encoding: str | None
+    Arrow's options do not show whether a field was set, so a delimiter or a decimal mark that has Arrow's default counts as not given.
+    """
 
-    def __call__(self, open_file: Opener) -> Iterator[Block]:
-        return _CsvFile(self, open_file).blocks()
+    read_options: Any = None
+    parse_options: Any = None
+    convert_options: Any = None
+    delimiter: str | None = None
+    encoding: str | None = None
+    decimal_point: str | None = None
 
+    def no_findings(self) -> CsvFindings:
+        """Returns the findings for no rows."""
+        given = self.convert_options
+        return CsvFindings({}, False) if given is None else CsvFindings(dict(given.column_types), given.auto_dict_encode)
 
-def _skip_blank(row: Any) -> str:
-    return "error" if row.text.strip(" \t\x1a,;") else "skip"
+    def chunks(self, open_file: Opener, *, is_first_pass: bool, warns: bool) -> Iterator[_CsvChunk]:
+        """Yields the rows of a file in chunks. A file that has only a header gives one chunk without rows."""
+        read = self.read_options
+        with open_utf8(open_file, self.encoding or (read and read.encoding)) as read_text:
+            records = Records(read_text)
+            file = _CsvFile(self, records, open_file.file.path, warns)
+            if not file.names:
+                return
+            yield _CsvChunk(file, b"", records.lines)
+            if is_first_pass and not file.needs_first_pass():
+                return
+            lines, last = records.lines, b""
+            while data := records.rows(file.grammar, read.block_size if read else CHUNK):
+                yield _CsvChunk(file, data, lines)
+                lines, last = records.lines, last if data.isspace() else data
+            if warns:
+                csv_layout.warn_of_totals(last, file.parse.delimiter, open_file.file.path)
 
 
 class _CsvFile:
-    """The reading of one file."""
+    """The layout of one file. The constructor takes everything above the first row of data from the records.
 
-    def __init__(self, given: CsvFormat, open_file: Opener) -> None:
+    Attributes:
+        names: the names of all columns; none if the file is empty.
+        wanted: the names of the columns to read.
+        may_have_decimal_commas: whether the values decide which decimal mark the file has.
+    """
+
+    def __init__(self, given: CsvFormat, records: Records, path: str, warns: bool) -> None:
         from pyarrow import csv
 
-        self._open = open_file
-        self._ending = b""  # Arrow does not read a file of one line that lacks its end
-        self._read = copy.copy(given.read_options) or csv.ReadOptions(block_size=CHUNK)
-        self._parse = copy.copy(given.parse_options) or csv.ParseOptions()
-        self._convert = copy.copy(given.convert_options) or csv.ConvertOptions()
-        self._declared = set(self._convert.column_types)
-        self._read.use_threads, self._parse.newlines_in_values = False, True
-        self._read.encoding = encoding_of(open_file, given.encoding or self._read.encoding).removesuffix("-sig")
-        with open_text(open_file, self._read.encoding) as text:
-            for _ in range(self._read.skip_rows):
-                text.readline()
-            lines = text.readlines(_HEAD)[:_HEAD_LINES]
-        self._is_empty = len(lines) < _HEAD_LINES and not "".join(lines).strip()
-        if given.delimiter or given.parse_options is None:
-            self._parse.delimiter = given.delimiter or csv_layout.delimiter(lines)
-        rows = csv_layout.records(lines, self._parse.delimiter)
-        if rows and not (self._read.skip_rows or self._read.column_names or self._read.autogenerate_column_names):
-            at = csv_layout.header(rows)
-            if at and not csv_layout.is_set_apart(rows, at):
-                remedy = "delimiter= and read_options=pyarrow.csv.ReadOptions(column_names=..., skip_rows=...) say otherwise"
-                warnings.warn(f"read_csv takes {rows[at].cells} for the header, and leaves out {rows[0].cells} above it: {remedy}", stacklevel=1)
-            rows = rows[at:]
-            self._read.skip_rows = rows[0].line
-        if given.convert_options is None and self._parse.delimiter == ";" and csv_layout.has_decimal_commas(rows):
-            self._convert.decimal_point = ","
-        self._names = self._read.column_names or (rows[0].cells if rows else [])
-        if self._read.autogenerate_column_names:
-            self._names = [f"f{at}" for at in range(len(self._names))]
-        long = {name: pa.string() for at, name in enumerate(self._names) if csv_layout.has_long_ids(rows, at)}
-        self._convert.column_types = {**long, **self._convert.column_types}
+        read = given.read_options or csv.ReadOptions()
+        self.parse = copy.copy(given.parse_options) or csv.ParseOptions()
+        self.convert = copy.copy(given.convert_options) or csv.ConvertOptions()
+        self.convert.decimal_point = given.decimal_point or self.convert.decimal_point
+        for _ in range(read.skip_rows):
+            records.line()
+        head = records.peek(_HEAD_BYTES)
+        lines = io.StringIO(head.decode(errors="replace"), newline=None).readlines()[:_HEAD_LINES]
+        has_header = not (read.column_names or read.autogenerate_column_names)
+        hints = csv_layout.Hints(
+            path,
+            len(read.column_names),
+            may_have_titles=has_header and not read.skip_rows,
+            warns=warns,
+            quote=self.parse.quote_char or None,
+            escape=self.parse.escape_char or None,
+            may_mean_comma=given.parse_options is not None,
+        )
+        if given.delimiter or self.parse.delimiter == ",":
+            self.parse.delimiter = given.delimiter or csv_layout.delimiter(lines, hints)
+        self.parse.newlines_in_values = True
+        self.grammar = Grammar(self.parse)
+        self.may_have_decimal_commas = given.decimal_point is None and self.convert.decimal_point == "." and self.parse.delimiter == ";"
+        for _ in range(csv_layout.lines_to_skip(lines, self.parse.delimiter, hints)):
+            records.line()
+        self.names = csv_layout.distinct(read.column_names or self._first_row(records, is_header=has_header))
+        self.wanted: list[str] = self.convert.include_columns or self.names
+        if self.names and not self.convert.include_missing_columns:
+            tables.check_columns(self.names, self.wanted)
+        for _ in range(read.skip_rows_after_names):
+            records.row(self.grammar)
 
-    def blocks(self) -> Iterator[Block]:
-        """Yields the rows. When other options turn out to be needed, it parses the file again and leaves out the rows that it gave."""
-        given = 0
-        while not self._is_empty:
-            seen = 0
-            try:
-                for block in self._parsed():
-                    seen += len(block)
-                    if seen > given or not seen:
-                        yield self._checked(block.slice(len(block) - (seen - given)))
-                        given = seen
-                return
-            except pa.ArrowInvalid as error:
-                self._adapt(str(error))
-            except UnicodeDecodeError as error:
-                raise wrong_encoding("it", error.encoding) from None
+    def needs_first_pass(self) -> bool:
+        """Reports whether the values decide the type of a column, or the decimal mark of a column whose type is given."""
+        declared = self.convert.column_types
+        return any(name not in declared or (self.may_have_decimal_commas and _has_fractions(declared[name])) for name in self.wanted)
 
-    def _parsed(self) -> Iterator[Block]:
+    def _first_row(self, records: Records, *, is_header: bool) -> list[str]:
+        """Returns the cells of the header, or as many generated names as the first row has cells."""
         from pyarrow import csv
 
-        with self._open() as stream:
-            head = stream.read(_WHOLE_BYTES)
-        if len(head) < _WHOLE_BYTES:
-            yield csv.read_csv(pa.BufferReader(head + self._ending), self._read, self._parse, self._convert)
-            return
-        del head
-        # Arrow's reader owns the stream: it may still be reading ahead when this generator is closed.
-        for batch in csv.open_csv(self._open(), self._read, self._parse, self._convert):
-            yield pa.Table.from_batches([batch])
+        blank = b" \t\r\n\x1a" if is_header else b" \t\r\n\x1a".replace(self.parse.delimiter.encode(), b"")
+        while (row := records.row(self.grammar, keep=True)) and not row.strip(blank):
+            records.row(self.grammar)
+        if not row:
+            return []
+        decoded(row)
+        options = csv.ReadOptions(use_threads=False, block_size=len(row) + 1)
+        names: list[str] = csv.read_csv(pa.BufferReader(records.row(self.grammar) if is_header else row), options, self.parse).column_names
+        return names if is_header else [f"f{at}" for at in range(len(names))]
 
-    def _adapt(self, error: str) -> None:
-        """Changes the options so that an error does not come again, or raises it with its remedy. Each change can be made only a few times."""
-        if misfit := _MISFIT.match(error):
-            self._widen(self._names[int(misfit[1])], misfit[2], misfit[3], error)
-        elif "Empty CSV" in error and not self._ending:
-            self._ending = "\n".encode(self._read.encoding)[len("".encode(self._read.encoding)) :]
-        elif "straddl" in error and self._read.block_size < _ROW_BYTES_MAX:
-            self._read.block_size = min(8 * self._read.block_size, _ROW_BYTES_MAX)
-        elif "Expected" in error and self._parse.invalid_row_handler is None:
-            self._parse.invalid_row_handler = _skip_blank
-        elif "Expected" in error:
-            remedy = 'parse_options=pyarrow.csv.ParseOptions(invalid_row_handler=lambda row: "skip") leaves out such rows'
-            raise ValueError(f"{error}\nThe delimiter was {self._parse.delimiter!r} and the header {self._names}; {remedy}")
-        else:
-            raise wrong_encoding(f"a value ({error})", "utf-8") if "invalid UTF8" in error else ValueError(error)
 
-    def _widen(self, name: str, kind: str, value: str, error: str) -> None:
-        """Widens a column that seemed to be empty, or to have whole numbers only. The rows that were given are right for those types too."""
+def _has_fractions(kind: pa.DataType) -> bool:
+    return bool(pa.types.is_floating(kind) or pa.types.is_decimal(kind))
+
+
+@dataclass(frozen=True, slots=True)
+class _CsvChunk:
+    """Whole rows of a file, and the number of lines above them."""
+
+    file: _CsvFile
+    data: bytes
+    lines_above: int
+
+    def examine(self, known: CsvFindings) -> CsvFindings:
+        """Returns the findings for the rows. Columns that are known to be text are not converted."""
+        found = replace(known, fits=dict.fromkeys(self.file.wanted, ANY))
+        if self.data and self.file.may_have_decimal_commas:
+            cells = self._without_declared_texts(known)
+            found = replace(
+                found,
+                has_commas=known.has_commas or csv_types.has_decimal_comma(cells),
+                has_points=known.has_points or csv_types.has_decimal_point(cells),
+            )
+        names = [name for name in self.file.wanted if name not in known.declared and known.fits.get(name, ANY)]
+        if not self.data or not names:
+            return found
+        fits = self._fits(names, self.file.convert.decimal_point)
+        if self.file.may_have_decimal_commas and (others := [name for name in names if fits[name] in (Fits.TEXT, FLOAT)]):
+            with_commas = self._fits(others, ",")
+            fits |= {name: (fits[name] & Fits.POINT_FLOAT) | (with_commas[name] & Fits.COMMA_FLOAT) for name in others}
+        return replace(found, fits={**found.fits, **fits})
+
+    def _without_declared_texts(self, known: CsvFindings) -> bytes:
+        """Returns the rows without the columns that the program has declared as text. A code such as 10.20 does not show the decimal mark."""
         from pyarrow import csv
 
-        line = '"{}"\n'.format(value.replace('"', '""')).encode()
-        options = csv.ReadOptions(column_names=[name]), None, csv.ConvertOptions(decimal_point=self._convert.decimal_point)
-        needed = csv.read_csv(pa.BufferReader(line), *options).schema.types[0]
-        widens = kind == "null" or (kind == "int64" and needed == pa.float64())
-        if name in self._declared or not widens or self._convert.column_types.get(name) == needed:
-            remedy = f"convert_options=pyarrow.csv.ConvertOptions(column_types={{{name!r}: pyarrow.string()}})"
-            raise ValueError(f"{error}\nGive the type of column {name!r}, as in {remedy}")
-        self._convert.column_types = {**self._convert.column_types, name: needed}
+        others = [name for name in self.file.names if known.declared.get(name) not in (pa.string(), pa.large_string())]
+        if len(others) == len(self.file.names):
+            return self.data
+        rows = io.BytesIO()
+        if others:
+            cells = self._convert(lambda row: "skip", others, column_types=dict.fromkeys(others, pa.string()), check_utf8=False)
+            csv.write_csv(cells, rows, csv.WriteOptions(include_header=False, delimiter=";"))
+        return rows.getvalue()
 
-    def _checked(self, block: Block) -> Block:
-        for field in block.schema:
-            if pa.types.is_binary(field.type) and field.name not in self._declared:
-                raise wrong_encoding(f"column {field.name!r}", "utf-8")
-        return block.rename_columns(csv_layout.distinct(block.column_names))
+    def _fits(self, names: list[str], decimal_point: str) -> dict[str, Fits]:
+        # The program's handler of invalid rows is called in the second pass only, and that pass reports the rows that it does not skip.
+        convert = partial(self._convert, lambda row: "skip", decimal_point=decimal_point, auto_dict_encode=False)
+        return Examiner(self.data, self.file.grammar.quote, convert, names, self.file.convert).fits()
+
+    def parse(self, findings: CsvFindings) -> Block:
+        """Returns the rows with the schema of the findings."""
+        schema = findings.schema()
+        if unknown := [name for name in self.file.wanted if name not in findings.fits]:
+            raise ValueError(f"it has a column {unknown[0]!r} that it did not have in the first run of the dataset: call read_csv again")
+        if not self.data:
+            return tables.empty(schema)
+        has_commas = self.file.may_have_decimal_commas and findings.uses_decimal_commas
+        try:
+            table = self._convert(
+                self._handle_invalid_row, self.file.wanted, column_types=schema, decimal_point="," if has_commas else self.file.convert.decimal_point
+            )
+        except pa.ArrowInvalid as error:
+            raise self._explained(str(error)) from None
+        return unify.conform(table, schema)
+
+    def _convert(self, on_invalid_row: Callable[[Any], str], names: list[str], **changes: object) -> Block:
+        from pyarrow import csv
+
+        parse, convert = copy.copy(self.file.parse), copy.copy(self.file.convert)
+        parse.invalid_row_handler = on_invalid_row
+        for name, value in {"include_columns": names, **changes}.items():
+            setattr(convert, name, value)
+        # Arrow drops a byte order mark at the start of what it reads. In a later row those bytes are part of a value.
+        data = codecs.BOM_UTF8 + self.data if self.data.startswith(codecs.BOM_UTF8) else self.data
+        read = csv.ReadOptions(use_threads=False, block_size=len(data) + 1, column_names=self.file.names)
+        return csv.read_csv(pa.BufferReader(data), read, parse, convert)
+
+    def _handle_invalid_row(self, row: Any) -> str:
+        if handler := self.file.parse.invalid_row_handler:
+            return str(handler(row._replace(number=self.lines_above + row.number)))
+        return "error" if row.text.strip(" \t\x1a,;" + self.file.parse.delimiter) else "skip"
+
+    def _explained(self, error: str) -> ValueError:
+        """Returns an error of Arrow with the line in the file and the remedy."""
+        column, where = _COLUMN_NUMBER.match(error), ""
+        if row := _ROW_NUMBER.search(error):
+            where = f"line {self.lines_above + self.file.grammar.lines_before(self.data, int(row[1])) + 1}: "
+        cause = _ROW_NUMBER.sub("", _COLUMN_NUMBER.sub("", error.removeprefix("CSV parse error: "), 1), 1)
+        if column is None:
+            return ValueError(
+                f"{where}{cause}\nThe delimiter was {self.file.parse.delimiter!r} and the header {self.file.names}. delimiter= sets another, and "
+                'parse_options=pyarrow.csv.ParseOptions(invalid_row_handler=lambda row: "skip") leaves out such rows'
+            )
+        name = self.file.names[int(column[1])]
+        if "invalid UTF8" in cause:
+            return wrong_encoding(f"{where}column {name!r}", "utf-8")
+        remedy = f"convert_options=pyarrow.csv.ConvertOptions(column_types={{{name!r}: pyarrow.string()}})"
+        if _has_fractions(self.file.convert.column_types.get(name, pa.null())):
+            remedy += '. If the decimal mark is the cause, give decimal_point="," or decimal_point="."'
+        return ValueError(f"{where}{cause}\nGive a type that fits all values of column {name!r}, as in {remedy}")

@@ -5,19 +5,22 @@ from __future__ import annotations
 import copy
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
-from typing import Unpack
+from typing import TYPE_CHECKING, Unpack
 
-from mobula.data._arguments import check_known
+from mobula.data._arguments import check_known, refuse_hooks
 from mobula.data._blocks import formats, tables
 from mobula.data._blocks.formats import Batch, Row
 from mobula.data._blocks.tables import Block
 from mobula.data._engine.compute import ComputeOptions
 from mobula.data._io.encoders import Append
 from mobula.data._io.files import FileOptions, Files, FileSource, Opener, ReadOptions
-from mobula.data._io.paths import Path, Paths
-from mobula.data._io.sink import FileSink, WriteOptions
+from mobula.data._io.paths import File, Path, Paths
+from mobula.data._io.sink import FileSink, WriteOptions, one_row_per_file
 from mobula.data._lazy import pa
 from mobula.data.datasource import BlockAccessor, BlockMetadata, Datasource, ReadTask
+
+if TYPE_CHECKING:
+    from pyarrow.fs import FileSystem
 
 
 class FileBasedDatasource(Datasource):
@@ -25,14 +28,21 @@ class FileBasedDatasource(Datasource):
 
     def __init__(self, paths: Paths, **options: Unpack[FileOptions]) -> None:
         check_known(type(self).__name__, options, FileOptions.__annotations__.keys() - ReadOptions.__annotations__.keys())
+        refuse_hooks(self, "resolve_compression")
         self._found_files = Files(paths, options)
+        if self._found_files.is_node_local:
+            self.supports_distributed_reads = False
+
+    def _open_input_source(self, filesystem: FileSystem, path: str, **open_args: object) -> pa.NativeFile:
+        """Opens a file for `_read_stream`. By default it is a stream, which is decompressed."""
+        return Opener(File(filesystem, path, 0), open_args)()
 
     def _read_stream(self, f: pa.NativeFile, path: str) -> Iterable[Batch]:
         """Yields the rows of an open file, as batches of any format."""
         raise NotImplementedError
 
     def _decode_file(self, open_file: Opener) -> Iterator[Block]:
-        with open_file() as stream:
+        with self._open_input_source(open_file.file.filesystem, open_file.file.path, **open_file.stream_args) as stream:
             yield from map(formats.from_batch, self._read_stream(stream, open_file.file.path))
 
     def get_read_tasks(self, parallelism: int) -> list[ReadTask]:
@@ -47,6 +57,7 @@ class BlockBasedFileDatasink(FileSink):
 
     def __init__(self, path: Path, *, file_format: str = "bin", **options: Unpack[WriteOptions]) -> None:
         check_known(type(self).__name__, options, WriteOptions.__annotations__.keys() - ComputeOptions.__annotations__.keys())
+        refuse_hooks(self, "open_output_stream", "write_block")
         super().__init__(path, file_format, self._encode_file, options)
 
     def write_block_to_file(self, block: BlockAccessor, file: pa.NativeFile) -> None:
@@ -64,8 +75,7 @@ class RowBasedFileDatasink(BlockBasedFileDatasink):
     """The base of a writer of one file for each row: define `write_row_to_file`."""
 
     def __init__(self, path: Path, *, file_format: str = "bin", **options: Unpack[WriteOptions]) -> None:
-        options["max_rows_per_file"] = 1
-        super().__init__(path, file_format=file_format, **options)
+        super().__init__(path, file_format=file_format, **one_row_per_file(options))
 
     def write_row_to_file(self, row: Row, file: pa.NativeFile) -> None:
         """Writes one file."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import random
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -15,6 +16,7 @@ from mobula.data._engine.compute import ComputeOptions
 from mobula.data._engine.parts import Work
 from mobula.data._engine.source import Source
 from mobula.data._io.paths import COMPRESSIONS, File, Partitioning, Paths, find, has_extension
+from mobula.data._io.placement import is_node_local
 from mobula.data._lazy import pa
 
 if TYPE_CHECKING:
@@ -90,6 +92,7 @@ class Files:
     """The files of a source, which are looked for once. ``extensions`` and ``hive`` are the format's defaults."""
 
     def __init__(self, paths: Paths, options: FileOptions, extensions: Sequence[str] | None = None, *, hive: bool = False) -> None:
+        paths = paths if isinstance(paths, str | os.PathLike) else list(paths)
         extensions = options.get("file_extensions", extensions)
         extensions = [extensions] if isinstance(extensions, str) else extensions
         self.found = find(paths, options.get("filesystem"), extensions, options.get("ignore_missing_paths", False))
@@ -109,6 +112,12 @@ class Files:
             raise ValueError(f'shuffle must be "files", a FileShuffleConfig or None, not {shuffle!r}')
         self._shuffle = FileShuffleConfig() if isinstance(shuffle, str) else shuffle
         self._runs = 0
+        self.is_node_local = is_node_local(paths)
+
+    @property
+    def order_varies(self) -> bool:
+        """Whether each run reads the files in another order."""
+        return self._shuffle is not None and (self._shuffle.seed is None or self._shuffle.reseed_after_execution)
 
     def in_order(self) -> list[File]:
         """Returns the files in the order of a new run."""
@@ -122,6 +131,15 @@ class Files:
         """Returns the columns that a file's path gives."""
         values = self._partitioning.parse(file.path) if self._partitioning else {}
         return {**values, "path": file.path} if self._include_paths else values
+
+    def with_constant_fields(self, schema: pa.Schema) -> pa.Schema:
+        """Returns a schema with the columns that the path of any file gives."""
+        types = dict(zip(schema.names, schema.types, strict=True))
+        for file in self.found:
+            for name, value in self.constants(file).items():
+                if name not in types or pa.types.is_null(types[name]):
+                    types[name] = pa.repeat(value, 0).type
+        return pa.schema({**types, "path": pa.string()} if self._include_paths else types)
 
 
 def with_constants(block: Block, constants: Mapping[str, object]) -> Block:
@@ -137,9 +155,10 @@ class FileSource(Source):
 
     def __init__(self, name: str, files: Files, decode: Decoder, *, rows_per_file: int | None = None, growth: int = 1) -> None:
         self.name, self._files, self._decode, self._rows_per_file, self._growth = name, files, decode, rows_per_file, growth
+        self.varies = files.order_varies
 
     def pieces(self, tasks: int, block_bytes: int) -> list[tuple[Work, int]]:
-        read = partial(_read, self._decode, self._files.stream_args)
+        read = partial(_read, self._decode, self._files.stream_args, self._files.with_constant_fields(pa.schema([])))
         return [(Work(partial(read, f, self._files.constants(f)), self._rows_per_file), f.size * self._growth) for f in self._files.in_order()]
 
     def rows(self) -> int | None:
@@ -149,7 +168,9 @@ class FileSource(Source):
         return [file.path for file in self._files.found]
 
 
-def _read(decode: Decoder, stream_args: Mapping[str, object], file: File, constants: Mapping[str, object]) -> Iterator[Block]:
+def _read(decode: Decoder, stream_args: Mapping[str, object], fields: pa.Schema, file: File, constants: Mapping[str, object]) -> Iterator[Block]:
+    # A column that only the folders of other files give is null.
+    values = {field.name: pa.nulls(1, field.type)[0] if constants.get(field.name) is None else constants[field.name] for field in fields}
     with reading(file.path):
         for block in decode(Opener(file, stream_args)):
-            yield with_constants(block, constants)
+            yield with_constants(block, values)

@@ -1,106 +1,191 @@
-"""Reading and writing JSON."""
+"""Reading JSON. Arrow converts all typed values. Python parses only what Arrow cannot, and the columns that have values of mixed types."""
 
 from __future__ import annotations
 
-import base64
-import datetime
-import decimal
 import json
-import math
 import re
-import uuid
-from collections.abc import Iterator
+from collections.abc import Callable, Collection, Iterator
+from dataclasses import dataclass, replace
+from functools import cached_property
 from typing import Any
 
-from mobula.data._blocks import formats, tables
+from mobula.data._blocks import columns, tables
 from mobula.data._blocks.tables import Block
+from mobula.data._blocks.unify import FLOAT_EXACT_MAX
+from mobula.data._io import json_types
 from mobula.data._io.files import Opener
-from mobula.data._io.text import CHUNK, open_text
-from mobula.data._lazy import np, pa
+from mobula.data._io.json_types import JsonFindings
+from mobula.data._io.text import CHUNK, count_lines, decoded, open_utf8
+from mobula.data._lazy import pa
 
 _NOT_SPACE = re.compile(r"\S")
-_LONG_INTEGER = re.compile(rb"[:,\[] ?-?\d{19}")
+_FIRST_LINE = re.compile(rb"\s*+(\{[^\r\n]*+)")
+_BETWEEN_VALUES = re.compile(rb"[\r\n][ \t]*+[{\[]")
+_ARROW_BYTES_MAX = (1 << 31) - 64
 
 
-def read_json(encoding: str | None, lines: bool, parse_options: Any, open_file: Opener) -> Iterator[Block]:
-    """Yields the rows of a file. One with an object on each line is read in chunks; any other at once."""
-    with open_text(open_file, encoding) as text:
-        line = 0
-        while chunk := text.read(4 * CHUNK) + text.readline():
-            if line == 0 and not lines and not _begins_with_row(chunk):
-                rows = list(_rows(chunk + text.read(), 0))
-                yield formats.from_rows(rows) if parse_options is None else _parse_lines("\n".join(map(json.dumps, rows)), 0, parse_options)
-            else:
-                yield _parse_lines(chunk, line, parse_options)
-            line += chunk.count("\n")
+@dataclass(frozen=True, slots=True)
+class JsonFormat:
+    """The options of the program."""
+
+    encoding: str | None = None
+    read_options: Any = None
+    parse_options: Any = None
+
+    def no_findings(self) -> JsonFindings:
+        """Returns the findings for no rows."""
+        schema = self.parse_options and self.parse_options.explicit_schema
+        return JsonFindings({field.name: field.type for field in schema or ()})
+
+    @property
+    def on_other_fields(self) -> str:
+        """What happens to a field that the program has not declared: "infer", "ignore" or "error"."""
+        return "infer" if self.parse_options is None else str(self.parse_options.unexpected_field_behavior)
+
+    @property
+    def _has_rows_of_several_lines(self) -> bool:
+        return self.parse_options is not None and bool(self.parse_options.newlines_in_values)
+
+    def chunks(self, open_file: Opener, *, is_first_pass: bool, warns: bool) -> Iterator[_JsonChunk]:
+        """Yields the rows of a file in chunks. An array is one chunk."""
+        if is_first_pass and self.on_other_fields != "infer":
+            return
+        with open_utf8(open_file, self.encoding) as read:
+            lines_above, infers_times = 0, None
+            for data in _cut(read, self.read_options.block_size if self.read_options else 4 * CHUNK):
+                if infers_times is None:
+                    infers_times = _begins_with_row(data) or (self._has_rows_of_several_lines and data.lstrip().startswith(b"{"))
+                yield _JsonChunk(self.on_other_fields, data, lines_above, infers_times)
+                lines_above += count_lines(data)
 
 
-def _begins_with_row(text: str) -> bool:
+def _cut(read: Callable[[int], bytes], size: int) -> Iterator[bytes]:
+    """Yields a text in pieces of at least so many bytes. A closing and an opening bracket without a comma occur only at the top level."""
+    held, searched = bytearray(), size
+    while more := read(max(size + 4096 - len(held), len(held) - size, 4096)):
+        held += more
+        while between := _BETWEEN_VALUES.search(held, searched):
+            at, searched = between.start(), between.end()
+            if held[max(0, at - 4096) : at].rstrip().endswith((b"}", b"]")):
+                yield bytes(held[:at])
+                held, searched = held[at:], size
+    if held and not held.isspace():
+        yield bytes(held)
+
+
+def _begins_with_row(data: bytes) -> bool:
     try:
-        return isinstance(json.loads(text.lstrip().partition("\n")[0]), dict)
-    except json.JSONDecodeError:
+        return (line := _FIRST_LINE.match(data)) is not None and isinstance(json.loads(line[1]), dict)
+    except ValueError:
         return False
 
 
-def _parse_lines(text: str, line: int, parse_options: Any) -> Block:
+@dataclass(frozen=True)
+class _JsonChunk:
+    """Whole values of a file. Only in JSON Lines can a text be a time, which ``infers_times`` says."""
+
+    on_other_fields: str
+    data: bytes
+    lines_above: int
+    infers_times: bool
+
+    def examine(self, known: JsonFindings) -> JsonFindings:
+        """Returns the findings for the rows."""
+        if self.on_other_fields != "infer":
+            return known
+        try:
+            found = self._types(self.data, known)
+        except pa.ArrowInvalid:
+            found = {name: self._column_type(name) for name in {name: None for row in self._rows for name in row} if name not in known.declared}
+        if not self.infers_times:
+            found = {name: json_types.replaced(kind, pa.timestamp("s"), pa.string()) for name, kind in found.items()}
+        return replace(known, found=found)
+
+    def _types(self, data: bytes, known: JsonFindings) -> dict[str, pa.DataType]:
+        # Only the types and the leaves are used: without a schema, Arrow misplaces the items of a list that begins with null.
+        parsed = _parse(data, pa.schema([]), "infer")
+        return {
+            name: json_types.marked_type(values, self._has_long_integer, (name,)) for name, values in parsed.items() if name not in known.declared
+        }
+
+    def _column_type(self, name: str) -> pa.DataType:
+        try:
+            return self._types(self._encoded({name}), JsonFindings({}))[name]
+        except pa.ArrowInvalid:
+            return json_types.mixed()
+
+    def _has_long_integer(self, path: tuple[str, ...]) -> bool:
+        return any(isinstance(value, int) and abs(value) > FLOAT_EXACT_MAX for value in json_types.values_at(self._rows, path))
+
+    def parse(self, findings: JsonFindings) -> Block:
+        """Returns the rows with the schema of the findings."""
+        schema = findings.schema()
+        objects = [name for name, kind in findings.found.items() if kind == json_types.mixed()]
+        typed = pa.schema([field for field in schema if field.name not in objects])
+        # A field that the first pass has not seen shows that the file has changed.
+        on_other_fields = "ignore" if self.on_other_fields == "ignore" else "error"
+        try:
+            parsed = None if objects else _parse(self.data, typed, on_other_fields)
+        except pa.ArrowInvalid:
+            parsed = None
+        if parsed is None:
+            names = {name for row in self._rows for name in row}.difference(objects)
+            try:
+                parsed = _parse(self._encoded(names), typed, on_other_fields) if self._rows else {}
+            except pa.ArrowInvalid as error:
+                raise ValueError(f"the rows from line {self.lines_above + 1} on do not fit the schema of the dataset: {error}") from None
+            parsed |= {name: columns.pickled([row.get(name) for row in self._rows]) for name in objects}
+        if not parsed or (objects and not self._rows):
+            return tables.empty(schema)
+        return tables.table({name: _valid(parsed[name]) for name in schema.names})
+
+    def _encoded(self, names: Collection[str]) -> bytes:
+        """Returns some columns of the rows as an array that Arrow can parse."""
+        return json.dumps([{name: value for name, value in row.items() if name in names} for row in self._rows]).encode()
+
+    @cached_property
+    def _rows(self) -> list[dict[str, Any]]:
+        text, decoder, at, rows = decoded(self.data), json.JSONDecoder(), 0, []
+        while start := _NOT_SPACE.search(text, at):
+            try:
+                value, at = decoder.raw_decode(text, start.start())
+            except json.JSONDecodeError as error:
+                near = text[max(0, error.pos - 20) : error.pos + 20]
+                raise ValueError(f"line {self.lines_above + error.lineno}, column {error.colno} is no JSON ({error.msg}): {near!r}") from None
+            for row in value if isinstance(value, list) else [value]:
+                if not isinstance(row, dict | None):
+                    line = self.lines_above + text.count("\n", 0, start.start()) + 1
+                    raise ValueError(f"line {line}: rows must be JSON objects, not {json.dumps(row)[:40]}")
+                rows.append(row or {})
+        return rows
+
+
+def _parse(data: bytes, schema: pa.Schema, on_other_fields: str) -> dict[str, columns.Column]:
+    """Returns the columns of objects, or of one array of objects. Raises ArrowInvalid for any other text."""
     from pyarrow import json as arrow_json
 
-    if not text or text.isspace():
-        return tables.table({})
-    data = text.encode()
+    if len(data) > _ARROW_BYTES_MAX:
+        raise ValueError("it has a JSON value of more than 2 GiB: save it with one object on each line")
+    if not data.isascii():
+        decoded(data)  # Arrow does not check the encoding.
+    first = data[:4096].lstrip()[:1]
+    if first not in (b"{", b"["):
+        raise pa.ArrowInvalid("the text does not begin with an object or an array")
+    if first == b"[":  # Arrow parses only objects, so the array becomes a field.
+        data, schema = b'{"rows":%b}' % data, pa.schema({"rows": pa.list_(pa.struct(schema))})
+    read = arrow_json.ReadOptions(use_threads=False, block_size=len(data) + 1)
+    table = arrow_json.read_json(pa.BufferReader(data), read, arrow_json.ParseOptions(schema, True, on_other_fields))
+    if first == b"{":
+        return {name: columns.whole(values) for name, values in zip(table.column_names, table.columns, strict=True)}
+    if table.shape != (1, 1):
+        raise pa.ArrowInvalid("the text is more than one array")
+    rows = columns.whole(table.column(0)).values
+    return {field.name: rows.field(at) for at, field in enumerate(rows.type)}
+
+
+def _valid(values: columns.Column) -> columns.Column:
     try:
-        if parse_options is not None or not _LONG_INTEGER.search(data):  # of which Arrow may make a float
-            options = arrow_json.ReadOptions(use_threads=False, block_size=len(data) + 1)
-            return arrow_json.read_json(pa.BufferReader(data), options, parse_options)
+        values.validate()
     except pa.ArrowInvalid:
-        if parse_options is not None:
-            raise
-    return formats.from_rows(list(_rows(text, line)))  # which takes values of mixed types, and knows the line of an error
-
-
-def _rows(text: str, line: int) -> Iterator[dict[str, Any]]:
-    decoder, at = json.JSONDecoder(), 0
-    while start := _NOT_SPACE.search(text, at):
-        try:
-            value, at = decoder.raw_decode(text, start.start())
-        except json.JSONDecodeError as error:
-            near = text[max(0, error.pos - 20) : error.pos + 20]
-            raise ValueError(f"line {line + error.lineno}, column {error.colno} is no JSON ({error.msg}): {near!r}") from None
-        for row in value if isinstance(value, list) else [value]:
-            if not isinstance(row, dict):
-                raise ValueError(f"rows must be JSON objects, not {json.dumps(row)[:40]}")
-            yield row
-
-
-def to_lines(block: Block, force_ascii: bool) -> bytes:
-    """Returns one line for each row. Times are written as in ISO 8601, bytes in Base64, and numbers that JSON lacks as null."""
-    encoder = json.JSONEncoder(ensure_ascii=force_ascii, allow_nan=False, separators=(",", ":"), default=_plain)
-    lines = []
-    for row in formats.to_rows(block):
-        try:
-            lines.append(encoder.encode(row))
-        except ValueError:
-            lines.append(encoder.encode(_finite(row)))
-    return "\n".join([*lines, ""]).encode()
-
-
-def _plain(value: object) -> object:
-    if isinstance(value, np.ndarray | np.generic):
-        return _finite(value.tolist())
-    if isinstance(value, datetime.date | datetime.time):
-        return value.isoformat()
-    if isinstance(value, datetime.timedelta):
-        return value.total_seconds()
-    if isinstance(value, bytes):
-        return base64.b64encode(value).decode()
-    if isinstance(value, decimal.Decimal | uuid.UUID):
-        return str(value)
-    raise TypeError(f"JSON has no form for a {type(value).__name__}")
-
-
-def _finite(value: object) -> object:
-    if isinstance(value, dict):
-        return {key: _finite(item) for key, item in value.items()}
-    if isinstance(value, list | tuple):
-        return list(map(_finite, value))
-    return None if isinstance(value, float) and not math.isfinite(value) else value
+        return json_types.repaired(values)
+    return values

@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, NamedTuple
 
-from mobula.data._blocks import columns, tables
+from mobula.data._blocks import columns, tables, unify
 from mobula.data._blocks.tables import Block
 from mobula.data._engine.parts import Work
 from mobula.data._engine.source import Source
@@ -49,20 +49,14 @@ class _Reader:
         import pyarrow.parquet as pq
 
         needed = self.names if self.condition is None else self.schema.names
+        schema = pa.schema(map(self.schema.field, needed))
         with reading(file.path), file.filesystem.open_input_file(file.path) as stream:
             reader = pq.ParquetFile(stream, buffer_size=1 << 20, pre_buffer=file.filesystem.type_name != "local")
             present = reader.schema_arrow.names
             for batch in reader.iter_batches(batch_rows, groups, [name for name in present if name in needed] or present[:1], use_threads=False):
                 block = with_constants(_with_tensors(pa.Table.from_batches([batch])), constants)
-                block = tables.table({name: self._column(block, self.schema.field(name)) for name in needed})
+                block = unify.conform(block, schema)
                 yield block if self.condition is None else block.filter(self.condition).select(self.names)
-
-    @staticmethod
-    def _column(block: Block, field: pa.Field) -> columns.Column:
-        if field.name not in block.schema.names:
-            return columns.nulls(len(block), field.type)
-        values = block.column(field.name)
-        return values if values.type == field.type or columns.special(values.type) else values.cast(field.type)
 
 
 def _with_tensors(block: Block) -> Block:
@@ -84,7 +78,7 @@ class ParquetSource(Source):
     def __init__(self, files: Files, names: Sequence[str] | None, condition: object, schema: pa.Schema | None) -> None:
         import mobula.data._blocks.extensions  # noqa: F401  # for Arrow to know ragged tensors
 
-        self._files = files
+        self._files, self.varies = files, files.order_varies
         with ThreadPoolExecutor(_FOOTERS_AT_ONCE) as threads:
             footers = dict(zip(self.paths(), threads.map(_footer, files.found), strict=True))
         self._groups = {path: footer.groups for path, footer in footers.items()}
@@ -95,12 +89,16 @@ class ParquetSource(Source):
         self._reader = _Reader(common, names or common.names, condition)
 
     def _common_schema(self, schemas: Mapping[str, pa.Schema]) -> pa.Schema:
-        types: dict[str, pa.DataType] = {}
+        found: dict[str, list[tuple[File, pa.DataType]]] = {}
         for file in self._files.found:
             for field in with_constants(_with_tensors(pa.Table.from_batches([], schemas[file.path])), self._files.constants(file)).schema:
-                known = types.setdefault(field.name, field.type)
-                if known != field.type and not (columns.special(known) and columns.special(field.type)):
-                    types[field.name] = _wider(known, field, file.path)
+                found.setdefault(field.name, []).append((file, field.type))
+        types = {}
+        for name, kinds in found.items():
+            try:
+                types[name] = _common_type(name, kinds)
+            except ValueError:  # The type of a column without values is a guess of its writer.
+                types[name] = _common_type(name, [each for each in kinds if _has_values(each[0], name)] or kinds[:1])
         return pa.schema(types)
 
     def pieces(self, tasks: int, block_bytes: int) -> list[tuple[Work, int]]:
@@ -134,9 +132,24 @@ class ParquetSource(Source):
         return [file.path for file in self._files.found]
 
 
-def _wider(known: pa.DataType, field: pa.Field, path: str) -> pa.DataType:
-    kinds = [kind.value_type if pa.types.is_dictionary(kind) else kind for kind in (known, field.type)]
-    try:
-        return pa.unify_schemas([pa.schema({field.name: kind}) for kind in kinds], promote_options="permissive").types[0]
-    except pa.ArrowException:
-        raise ValueError(f"column {field.name!r} is {field.type} in {path}, but {known} in the files before it: give a schema") from None
+def _has_values(file: File, name: str) -> bool:
+    """Reports whether a column of a file may have a value, by the statistics in its footer."""
+    import pyarrow.parquet as pq
+
+    with reading(file.path), file.filesystem.open_input_file(file.path) as stream:
+        footer = pq.ParquetFile(stream).metadata
+    leaves = [at for at in range(footer.num_columns) if footer.schema.column(at).path == name]
+    chunks = [footer.row_group(group).column(at) for group in range(footer.num_row_groups) for at in leaves]
+    return not leaves or any(chunk.num_values and (not chunk.is_stats_set or chunk.statistics.null_count != chunk.num_values) for chunk in chunks)
+
+
+def _common_type(name: str, kinds: Sequence[tuple[File, pa.DataType]]) -> pa.DataType:
+    """Returns the type of a column for its types in files. Raises ValueError, which names a file, if there is none."""
+    known = pa.schema([])
+    for file, kind in kinds:
+        if known.types != [kind]:
+            try:
+                known = unify.common_schema([known, pa.schema({name: kind})])
+            except ValueError:
+                raise ValueError(f"column {name!r} is {kind} in {file.path}, but {known.types[0]} in the files before it: give a schema") from None
+    return known.types[0]

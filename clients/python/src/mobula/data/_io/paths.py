@@ -111,6 +111,8 @@ class Partitioning:
         folders, names = path.split("/")[:-1], self.field_names or ()
         if self.style == "hive":
             texts = {unquote(name): unquote(text) for name, text in (folder.split("=") for folder in folders if folder.count("=") == 1)}
+            if names and texts and not texts.keys() >= set(filter(None, names)):
+                raise ValueError(f"{path} has folders for {list(texts)}, but the field_names are {list(names)}")
         elif len(folders) < len(names) or (self.base_dir and len(folders) > len(names)):
             raise ValueError(f"{path} is not in one folder for each of {list(names)}")
         else:

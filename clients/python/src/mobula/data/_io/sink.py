@@ -9,27 +9,33 @@ from __future__ import annotations
 import contextlib
 import enum
 import itertools
+import logging
 import os
 import posixpath
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING, Literal
 from urllib.parse import quote
 
 from mobula.data._arguments import check_count
-from mobula.data._blocks import formats, tables
+from mobula.data._blocks import formats, tables, unify
 from mobula.data._blocks.keys import Groups
 from mobula.data._blocks.tables import Block
 from mobula.data._engine.compute import ComputeOptions
+from mobula.data._engine.parts import Work
 from mobula.data._engine.task import TaskContext
-from mobula.data._io.encoders import Append, Encoder
+from mobula.data._io.encoders import Append, Decoder, Encoder, with_schema
 from mobula.data._io.paths import COMPRESSIONS, NULL_FOLDER, Path, files_below, resolve
+from mobula.data._io.placement import is_node_local
 from mobula.data._lazy import pa
 from mobula.data.datasource import Datasink, WriteResult
 
 if TYPE_CHECKING:
     from pyarrow.fs import FileSystem
+
+logger = logging.getLogger("mobula.data")
 
 _OPEN_FILES_MAX = 64
 _UNFINISHED = ".writing-"
@@ -66,6 +72,28 @@ class WriteOptions(ComputeOptions, total=False):
     arrow_open_stream_args: Mapping[str, object] | None
 
 
+def one_row_per_file(options: WriteOptions) -> WriteOptions:
+    """Returns the options for a format whose files have one row each."""
+    if options.get("max_rows_per_file") not in (None, 1):
+        raise ValueError("this writer makes one file for each row, so max_rows_per_file must be 1 or left out")
+    return {**options, "max_rows_per_file": 1}
+
+
+def _differs(own: pa.Schema, common: pa.Schema) -> bool:
+    """Reports whether a block changes when it gets the common schema. Tensors of another shape stay as they are."""
+    return not unify.conform(tables.empty(own), common).schema.equals(own)
+
+
+def _check_folder_names(name: str, blocks: Iterable[unify.BlockSchema]) -> None:
+    """Raises ValueError if a column has types that write equal values differently, such as 1 and 1.0."""
+    kinds = {kind.value_type if pa.types.is_dictionary(kind) else kind for block in blocks if (kind := block.known_types().get(name)) is not None}
+    if len(kinds) > 1 and not all(map(pa.types.is_integer, kinds)) and not kinds <= {pa.string(), pa.large_string(), pa.string_view()}:
+        raise ValueError(
+            f"column {name!r} of partition_cols has the types {' and '.join(sorted(map(str, kinds)))}, so the names of its folders would depend on "
+            "how the rows are cut into blocks. Cast the column to one type, or call materialize() before the write"
+        )
+
+
 @dataclass(slots=True)
 class _OpenFile:
     closer: contextlib.ExitStack
@@ -75,11 +103,24 @@ class _OpenFile:
 
 
 class FileSink(Datasink[list[str]]):
-    """A folder to write to. Each task returns the paths of its files within the folder; their order is that of the rows."""
+    """A folder to write to. Each task returns the paths of its files within the folder; their order is that of the rows.
 
-    def __init__(self, path: Path, extension: str, encoder: Encoder, options: WriteOptions, partition_by: Sequence[str] = ()) -> None:
+    With a ``schema``, every block is converted to it. Without one, a task starts a new file when the schema of its blocks changes.
+    If the format has a ``decoder``, files that lack a column or have a narrower type than other files are rewritten before the write completes.
+    """
+
+    def __init__(
+        self,
+        path: Path,
+        extension: str,
+        encoder: Encoder,
+        options: WriteOptions,
+        partition_by: Sequence[str] = (),
+        schema: pa.Schema | None = None,
+        decoder: Decoder | None = None,
+    ) -> None:
         self._filesystem, self._folder = resolve(path, options.get("filesystem"))
-        self._encoder, self._partition_by = encoder, partition_by
+        self._encoder, self._decoder, self._partition_by, self._schema = encoder, decoder, partition_by, schema
         self._mode, self._create = SaveMode(options.get("mode", "append")), options.get("try_create_dir", True)
         self._rows_min, self._rows_max = options.get("min_rows_per_file", options.get("num_rows_per_file")), options.get("max_rows_per_file")
         check_count("min_rows_per_file", self._rows_min)
@@ -87,6 +128,8 @@ class FileSink(Datasink[list[str]]):
         self._stream_args = options.get("arrow_open_stream_args") or {}
         self._extension = extension + COMPRESSIONS.get(str(self._stream_args.get("compression")), "")
         self._is_local = self._filesystem.type_name == "local"
+        if is_node_local(path):
+            self.supports_distributed_writes = False
         self._id = self._target = ""  # of the write that has begun: how its files' names start, and where tasks put them
 
     def get_name(self) -> str:
@@ -134,6 +177,8 @@ class FileSink(Datasink[list[str]]):
         return names
 
     def _partitions(self, block: Block) -> Iterator[tuple[str, Block]]:
+        if self._schema is not None:
+            block = with_schema(self._schema, self._partition_by, block)
         if not self._partition_by:
             yield "", block
             return
@@ -151,6 +196,40 @@ class FileSink(Datasink[list[str]]):
             self._filesystem.create_dir(posixpath.dirname(path))
         stream = closer.enter_context(self._filesystem.open_output_stream(path, **self._stream_args))
         return _OpenFile(closer, closer.enter_context(self._encoder(stream, first)), first.schema)
+
+    def rewrites(self, tasks: Sequence[tuple[Sequence[str], Sequence[unify.BlockSchema]]]) -> list[Work]:
+        """Returns the work that gives all files one schema. Each task is given as its files and the schemas of its blocks.
+
+        Raises ValueError if the types of a column conflict, or if they would give a value several folders.
+        """
+        blocks = [block for _, own in tasks for block in own]
+        if all(block.schema == blocks[0].schema for block in blocks):
+            return []
+        for name in self._partition_by:
+            if self._schema is None or name not in self._schema.names:
+                _check_folder_names(name, blocks)
+        if self._decoder is None or self._schema is not None:
+            if self._extension.startswith("csv") and len({tuple(block.schema.names) for block in blocks}) > 1:
+                logger.warning(
+                    "the files in %s have different headers, because the rows have different columns: materialize() gives all one", self._folder
+                )
+            return []
+        schema = unify.merged(blocks).schema
+        in_files = pa.schema(field for field in schema if field.name not in self._partition_by)
+        stale = [name for names, own in tasks if any(_differs(block.schema, schema) for block in own) for name in names]
+        return [Work(partial(self._rewrite, self._decoder, name, in_files)) for name in stale]
+
+    def _rewrite(self, decoder: Decoder, name: str, schema: pa.Schema) -> list[Block]:
+        """Replaces a file by one with another schema. A retry finds either the old file or the new one."""
+        with self._filesystem.open_input_file(f"{self._target}/{name}") as source, contextlib.ExitStack() as closer:
+            blocks = decoder(source)
+            first = next(blocks)
+            tables.check_columns(schema.names, first.column_names)  # an option of the writer may have renamed them
+            file = self._open(f"{name}.new", unify.conform(first, schema), closer)
+            for block in itertools.chain([first], blocks):
+                file.append(unify.conform(block, schema))
+        self._filesystem.move(f"{self._target}/{name}.new", f"{self._target}/{name}")
+        return []
 
     def on_write_complete(self, write_result: WriteResult[list[str]]) -> None:
         if self._is_local:

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import codecs
 import io
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 from mobula.data._blocks import tables
 from mobula.data._blocks.tables import Block
 from mobula.data._io.files import Opener
-from mobula.data._lazy import pa
+from mobula.data._lazy import pa, pc
 
 CHUNK = 1 << 20
 """How much text is parsed at a time."""
@@ -34,7 +34,7 @@ def encoding_of(open_file: Opener, given: str | None) -> str:
     for magic, what in _NOT_TEXT.items():
         if head.startswith(magic):
             raise ValueError(f"it is {what}")
-    given = codecs.lookup(given or "utf-8").name
+    given = codecs.lookup(given or "utf-8").name.removesuffix("-sig")
     if given == "utf-8" and b"\0\0" in (head[:4:2], head[1:4:2]):
         given = "utf-16-le" if head[0] else "utf-16-be"
     return next((encoding for mark, encoding in _MARKS.items() if head.startswith(mark)), given)
@@ -46,13 +46,50 @@ def wrong_encoding(where: str, encoding: str) -> ValueError:
 
 
 @contextmanager
-def open_text(open_file: Opener, encoding: str | None) -> Iterator[io.TextIOWrapper]:
-    """Opens a file as text, in which all kinds of line ends are newlines."""
+def _decoding() -> Iterator[None]:
     try:
-        with open_file() as stream:
-            yield io.TextIOWrapper(stream, encoding_of(open_file, encoding))
+        yield
     except UnicodeDecodeError as error:
         raise wrong_encoding(repr(error.object[max(0, error.start - 12) : error.end + 12]), error.encoding) from None
+
+
+@contextmanager
+def open_text(open_file: Opener, encoding: str | None) -> Iterator[io.TextIOWrapper]:
+    """Opens a file as text, in which all kinds of line ends are newlines."""
+    with _decoding(), open_file() as stream:
+        yield io.TextIOWrapper(stream, encoding_of(open_file, encoding))
+
+
+@contextmanager
+def open_utf8(open_file: Opener, encoding: str | None) -> Iterator[Callable[[int], bytes]]:
+    """Opens a text file, and gives a function that reads about so many bytes of it as UTF-8. The function returns nothing at the end."""
+    encoding = encoding_of(open_file, encoding)
+    with _decoding(), open_file() as stream:
+        if encoding == "utf-8-sig":
+            stream.read(len(codecs.BOM_UTF8))
+        if encoding in ("utf-8", "utf-8-sig"):
+            yield stream.read
+        else:
+            text = io.TextIOWrapper(stream, encoding, newline="")
+            yield lambda size: text.read(size).encode()
+
+
+def decoded(data: bytes) -> str:
+    """Returns the text of UTF-8. Raises ValueError, which names the remedy, for other bytes."""
+    with _decoding():
+        return data.decode()
+
+
+def has_match(data: bytes, pattern: str) -> bool:
+    """Searches bytes with a regular expression of Arrow, which is several times faster on a long text than one of Python."""
+    offsets = pa.py_buffer((0).to_bytes(8, "little") + len(data).to_bytes(8, "little"))
+    text = pa.Array.from_buffers(pa.large_binary(), 1, [None, offsets, pa.py_buffer(data)])
+    return bool(pc.match_substring_regex(text, pattern)[0].as_py())
+
+
+def count_lines(data: bytes) -> int:
+    """Returns the number of line ends in a text."""
+    return data.count(b"\n") or data.count(b"\r")
 
 
 def read_lines(encoding: str | None, drop_empty: bool, open_file: Opener) -> Iterator[Block]:

@@ -7,13 +7,13 @@ import pickle
 from collections.abc import Sequence
 from typing import Any, Self, Unpack
 
-import cloudpickle
-
+from mobula import _cloudpickle
 from mobula.data._arguments import column_names
 from mobula.data._blocks import columns as arrays
 from mobula.data._blocks import formats, tables
 from mobula.data._blocks.columns import Array, Column
 from mobula.data._blocks.formats import Batch
+from mobula.data._blocks.roundtrip import RoundTrip
 from mobula.data._blocks.tables import Block
 from mobula.data._dataset import Dataset
 from mobula.data._engine.compute import ComputeOptions
@@ -52,7 +52,8 @@ class Preprocessor:
             return frozen._transform_arrow(block)
 
         transform.__name__ = type(self).__name__
-        return ds.map_batches(transform, batch_size=batch_size, batch_format="pyarrow", **options)
+        chosen = {**self._get_transform_config(), **options, **({} if batch_size is None else {"batch_size": batch_size})}
+        return ds.map_batches(transform, batch_format="pyarrow", **chosen)
 
     def fit_transform(self, ds: Dataset) -> Dataset:
         """Is `fit` and `transform`."""
@@ -69,13 +70,22 @@ class Preprocessor:
 
     def serialize(self) -> str:
         """Returns the preprocessor, with what it has learnt, as a pickle in Base64."""
-        return base64.b64encode(cloudpickle.dumps(self)).decode()
+        return base64.b64encode(_cloudpickle.dumps(self)).decode()
 
     @staticmethod
     def deserialize(serialized: str) -> Preprocessor:
         """Reads what `serialize` gave. Like every pickle, that can run code."""
         preprocessor: Preprocessor = pickle.loads(base64.b64decode(serialized))
         return preprocessor
+
+    @classmethod
+    def preferred_batch_format(cls) -> str:
+        """Returns "pandas" or "numpy": the format whose method is called if a subclass defines both."""
+        return "pandas"
+
+    def _get_transform_config(self) -> dict[str, Any]:
+        """Returns defaults for the options of `transform`."""
+        return {}
 
     def _check_fitted(self) -> None:
         if self._is_fittable and not (self._fitted or getattr(self, "stats_", None)):
@@ -85,10 +95,11 @@ class Preprocessor:
         raise NotImplementedError(f"{type(self).__name__} must define _fit, or set _is_fittable = False")
 
     def _transform_arrow(self, block: Block) -> Block:
-        if transform := getattr(self, "_transform_pandas", None):
-            return formats.from_batch(transform(formats.to_frame(block)))
-        if transform := getattr(self, "_transform_numpy", None):
-            return formats.from_batch(transform(formats.to_batch(block, "numpy")))
+        preferred = self.preferred_batch_format()
+        for batch_format in ("numpy", "pandas") if preferred == "numpy" else ("pandas", "numpy"):
+            if transform := getattr(self, f"_transform_{batch_format}", None):
+                trip = RoundTrip(block, batch_format)
+                return trip.result(transform(trip.batch))
         raise NotImplementedError(f"{type(self).__name__} must define _transform_pandas, _transform_numpy or _transform_arrow")
 
     def __repr__(self) -> str:

@@ -1,0 +1,66 @@
+"""Positions in the input of a task, which say what input a block was computed from."""
+
+from __future__ import annotations
+
+import zlib
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from mobula.data._blocks import tables
+from mobula.data._blocks.tables import Block
+from mobula.data._lazy import pa
+
+
+class Position(NamedTuple):
+    """How far a task has come. Two attempts of a task that reach equal positions can continue each other.
+
+    Attributes:
+        input_rows: all output for this many input rows has been given.
+        input_checksum: of the input that was read, if its source may give other rows when it is read again, and of each `Layout` in it.
+        output_rows: how many rows were given for those input rows, if the task has a row limit.
+        partial_checksum: of the output that was given beyond those input rows, or None if there is none.
+    """
+
+    input_rows: int = 0
+    input_checksum: int = 0
+    output_rows: int = 0
+    partial_checksum: int | None = None
+
+    @property
+    def resumable(self) -> bool:
+        """Whether a new task can start here."""
+        return self.partial_checksum is None
+
+
+class Origin(NamedTuple):
+    """The positions of a task before and after it gave a block."""
+
+    start: Position
+    stop: Position
+
+
+class Output(NamedTuple):
+    """A block as a task stores it. Lineage reconstruction may store another block under the same ref, which the origin reveals."""
+
+    origin: Origin
+    block: Block
+
+
+@dataclass(frozen=True, slots=True)
+class Layout:
+    """A checksum of what decides which rows stand where in the next blocks of a task's input, such as the keys that they were sorted by.
+
+    Those blocks come from stored blocks, which lineage reconstruction may replace. Attempts with different layouts cannot continue each other.
+    """
+
+    checksum: int
+
+
+def checksum(block: Block, previous: int) -> int:
+    """Extends a checksum by the rows of a block."""
+    for batch in tables.detached(block).to_batches():
+        sink = pa.BufferOutputStream()
+        with pa.ipc.new_stream(sink, batch.schema) as writer:
+            writer.write_batch(batch)
+        previous = zlib.crc32(sink.getvalue(), previous)
+    return previous

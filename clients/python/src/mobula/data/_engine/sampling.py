@@ -1,0 +1,147 @@
+"""The nodes of a plan that draw lots.
+
+The lot of a row depends only on the seed and the row's number. So a seed gives the same rows in the same order however they are cut into blocks,
+on any cluster. Without a seed, each run draws one.
+"""
+
+from __future__ import annotations
+
+import enum
+import os
+from collections.abc import Iterator
+from dataclasses import dataclass
+from functools import partial
+from typing import TypeAlias
+
+from mobula.data._arguments import check_count
+from mobula.data._blocks import columns, tables
+from mobula.data._blocks.columns import Array
+from mobula.data._blocks.tables import Block
+from mobula.data._engine.exchange import Exchange
+from mobula.data._engine.parts import Part, Work, count_rows
+from mobula.data._engine.plan import Node, Producer
+from mobula.data._engine.run import Run
+from mobula.data._lazy import np
+
+_LOT = "lot of the shuffle"
+
+
+@dataclass(frozen=True, slots=True)
+class RandomSeedConfig:
+    """The seed of a random operator.
+
+    Attributes:
+        seed: without one, each run is different.
+        reseed_after_execution: each run, such as an epoch, gets another seed. The sequence of seeds is the same each time the program runs.
+    """
+
+    seed: int | None = None
+    reseed_after_execution: bool = True
+
+    def __post_init__(self) -> None:
+        check_count("seed", self.seed, 0)
+
+
+Seed: TypeAlias = int | RandomSeedConfig | None
+"""A plain number is the seed of every run."""
+
+
+class Purpose(enum.IntEnum):
+    """What numbers are drawn for. With the same seed, the numbers for different purposes are independent."""
+
+    LOTS = 0
+    COLUMN = 1
+    SPLIT = 2
+
+
+class Seeds:
+    """The seeds of the runs of an operator. They ``vary`` unless each run gets the same."""
+
+    def __init__(self, seed: Seed, purpose: Purpose = Purpose.LOTS) -> None:
+        config = seed if isinstance(seed, RandomSeedConfig) else RandomSeedConfig(seed, reseed_after_execution=False)
+        self._seed, self._purpose, self._runs = config.seed, purpose, 0
+        self.vary = config.seed is None or config.reseed_after_execution
+
+    def draw(self) -> int:
+        """Returns the seed of a new run."""
+        if self._seed is None:
+            return int.from_bytes(os.urandom(16))
+        run, self._runs = self._runs, self._runs + self.vary
+        return int(self._seed) + (run << 128) + (self._purpose << 192)
+
+
+def lots(seed: int, first_row: int, rows: int) -> Array:
+    """Returns a number from 0 to below 1 for each row."""
+    return np.random.Generator(np.random.PCG64(seed).advance(first_row)).random(rows)
+
+
+class _Random(Node):
+    def __init__(self, source: Node, seed: Seed) -> None:
+        self.inputs, self._seeds = (source,), Seeds(seed)
+        self.varies = self._seeds.vary
+
+
+class Sample(_Random, Producer):
+    """The rows whose lot is below a fraction."""
+
+    def __init__(self, source: Node, seed: Seed, fraction: float) -> None:
+        super().__init__(source, seed)
+        self.name, self._fraction = f"RandomSample({fraction:g})", fraction
+
+    def work(self, run: Run) -> Iterator[Work]:
+        seed, first_row = self._seeds.draw(), 0
+        for part in self.inputs[0].parts(run):
+            # To count here what the task will keep lets the next stage fill its batches.
+            rows = len(_chosen(seed, self._fraction, first_row, part.rows))
+            yield Work(partial(_sampled, seed, self._fraction, first_row, part.counted()), rows, part.ref)
+            first_row += part.rows
+
+
+def _chosen(seed: int, fraction: float, first_row: int, rows: int) -> Array:
+    return np.flatnonzero(lots(seed, first_row, rows) < fraction)
+
+
+def _sampled(seed: int, fraction: float, first_row: int, part: Part) -> Iterator[Block]:
+    yield tables.take(part.load(), _chosen(seed, fraction, first_row, part.rows))
+
+
+class Shuffle(_Random, Producer):
+    """The rows in the order of their lots."""
+
+    name = "RandomShuffle"
+
+    def rows(self) -> int | None:
+        return self.inputs[0].rows()
+
+    def work(self, run: Run) -> Iterator[Work]:
+        exchange, seed = Exchange(run, self), self._seeds.draw()
+        count = exchange.partitions(min(len(exchange.sides[0]), 2 * run.widest))
+        for sides in exchange.scatter([partial(_by_lot, seed, count)], count):
+            yield exchange.finish(partial(_in_order_of_lots, seed), sides, count_rows(sides[0]))
+
+
+def _by_lot(seed: int, partitions: int, block: Block, first_row: int) -> Iterator[Block]:
+    drawn = lots(seed, first_row, len(block))
+    block = block.append_column(_LOT, columns.to_arrow(drawn))
+    places = (drawn * partitions).astype(np.min_scalar_type(partitions))  # which NumPy sorts by counting
+    for rows in np.split(np.argsort(places, kind="stable"), np.cumsum(np.bincount(places))[:-1]):
+        yield tables.take(block, rows)
+
+
+def _in_order_of_lots(seed: int, block: Block) -> Block:
+    if _LOT in block.column_names:
+        drawn, block = columns.to_numpy(block.column(_LOT)), block.drop_columns(_LOT)
+    else:  # the only partition, which was not cut
+        drawn = lots(seed, 0, len(block))
+    return tables.take(block, np.argsort(drawn))
+
+
+class ShuffleBlocks(_Random):
+    """The blocks in random order."""
+
+    name = "RandomizeBlockOrder"
+
+    def parts(self, run: Run) -> Iterator[Part]:
+        parts = list(Exchange(run, self).sides[0])
+        for at in np.argsort(lots(self._seeds.draw(), 0, len(parts))):
+            yield parts[at]

@@ -1,0 +1,151 @@
+"""Applies the steps of a task so that a retry can resume at a position in the task's input.
+
+A function may give other rows, or rows of another size, each time it runs. So the number of a block does not say which input it came from.
+
+A task therefore passes its input through the steps in segments. At the end of a segment no step holds a row back, and the task's position is
+the number of input rows so far. A segment ends when some step has given half a block. Its length is a power of two, so that a function whose
+output varies a little is usually cut at the same rows.
+
+A segment can give more than one block. The positions between these blocks are not resumable, unless each input row gives one output row.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from functools import partial
+from itertools import chain
+
+from mobula.data._blocks import tables
+from mobula.data._blocks.tables import Block
+from mobula.data._engine.parts import Work
+from mobula.data._engine.position import Layout, Origin, Output, Position, checksum
+from mobula.data._engine.task import Step, TaskContext, first_rows
+from mobula.data._errors import RecomputationError
+
+_ROWS_MIN = 16
+"""The shortest segment of a function of rows. An async function has this many calls under way."""
+
+
+class _Input:
+    """The input of a task, from a position on.
+
+    Attributes:
+        rows: how many rows were taken or skipped.
+        checksum: of the layouts of the rows that were read, and of the blocks themselves if they are verified.
+        partition: where an exchange sends the latest block.
+    """
+
+    def __init__(self, work: Sequence[Work], start: Position) -> None:
+        self.verified = not all(each.repeatable for each in work)
+        self.rows = self.checksum = self.partition = 0
+        self.exhausted = False
+        self._blocks = chain.from_iterable(each.make() for each in work)
+        self._rest: Block | None = None
+        self._layouts: list[Layout] = []  # they count once a row follows, so that the checksum depends only on the position
+        while self.rows < start.input_rows and not self.exhausted:
+            self.take(start.input_rows - self.rows)
+        if (self.rows, self.checksum) != (start.input_rows, start.input_checksum):
+            raise RecomputationError(
+                "a task failed, and its source gave other rows when it was read again, so the task cannot resume without losing or repeating rows. "
+                "Run the dataset again. Have the source give its rows in a fixed order (in SQL, with ORDER BY), and draw no keys or rows at random"
+            )
+
+    def take(self, rows_max: int | None) -> Block | None:
+        """Returns the next block or its first rows, or None at the end."""
+        block, self._rest = self._rest, None
+        if block is None and (block := self._read()) is None:
+            self.exhausted = True
+            return None
+        if rows_max is not None and len(block) > rows_max:
+            block, self._rest = block.slice(0, rows_max), block.slice(rows_max)
+        self.rows += len(block)
+        return block
+
+    def _read(self) -> Block | None:
+        while isinstance(block := next(self._blocks, None), Layout):
+            self._layouts.append(block)
+        if isinstance(block, tuple):
+            self.partition, block = block
+        if block is not None and len(block):
+            while self._layouts:
+                self.checksum = hash((self.checksum, self._layouts.pop().checksum)) % 2**32
+            if self.verified:
+                self.checksum = checksum(block, self.checksum)
+        return block
+
+
+class Segments:
+    """One attempt of a task. ``position`` is where the attempt stands after the blocks that it has given."""
+
+    def __init__(self, steps: Sequence[Step], work: Sequence[Work], context: TaskContext, start: Position) -> None:
+        self.position = start
+        self._steps, self._context, self._input = steps, context, _Input(work, start)
+        units = [step.unit for step in steps]
+        self._is_one_segment = "task" in units
+        self._row_for_row = all(step.keeps_rows and step.unit in ("any", "row") for step in steps) and not self._input.verified
+        first = next((step for step in steps if step.unit != "any"), None)
+        self._rows_min = None if first is None else _ROWS_MIN if first.unit == "row" else first.batch_rows or None
+        self._limit = min((step.rows_max for step in steps if step.rows_max is not None), default=None)
+        # Without a step that resizes, each input block stays one block.
+        self._block_bytes = context.block_bytes if any(step.resizes for step in steps) else 0
+        self._produced: list[int] = []  # bytes that each step has given in the current segment
+
+    def outputs(self) -> Iterator[tuple[Output, int]]:
+        """Yields each block with its partition."""
+        held: list[Block] = []
+        held_bytes, rows = 0, self.position.output_rows
+        reached: Position | None = None  # the position after the held blocks, if a segment ends there
+        # With a limit of 0 the first segment still runs, and gives a block that shows the columns.
+        while not self._input.exhausted and (self._limit is None or rows < self._limit or not self._input.rows):
+            for block in self._segment(rows):
+                size = block.nbytes
+                if held and held_bytes + size >= self._block_bytes * 3 // 2:
+                    yield self._give(held, reached)
+                    held_bytes = 0
+                held.append(block)
+                held_bytes, rows, reached = held_bytes + size, rows + len(block), None
+                del block  # or it would stay in memory while the next is made
+            reached = Position(self._input.rows, self._input.checksum, 0 if self._limit is None else rows)
+            if held and held_bytes >= self._block_bytes // 2:
+                yield self._give(held, reached)
+                held_bytes = 0
+        if held:
+            yield self._give(held, reached)
+
+    def _segment(self, rows_given: int) -> Iterable[Block]:
+        self._produced = [0] * len(self._steps)
+        blocks: Iterable[Block] = self._feed()
+        for at, step in enumerate(self._steps):
+            apply = step.apply if step.rows_max is None else first_rows(step.rows_max - rows_given).apply
+            blocks = apply(blocks, self._context)
+            if not step.resizes:
+                blocks = map(partial(self._measure, at), blocks)
+        return blocks
+
+    def _measure(self, at: int, block: Block) -> Block:
+        self._produced[at] += block.nbytes
+        return block
+
+    def _feed(self) -> Iterator[Block]:
+        """Yields the input of one segment."""
+        first, length = self._input.rows, None if self._is_one_segment else self._rows_min
+        while (block := self._input.take(None if length is None else first + length - self._input.rows)) is not None:
+            yield block
+            del block
+            if self._is_one_segment or (length is not None and self._input.rows < first + length):
+                continue
+            if max(self._produced, default=0) >= self._block_bytes // 2:
+                return
+            if length is not None:
+                length *= 2
+
+    def _give(self, held: list[Block], stop: Position | None) -> tuple[Output, int]:
+        """Empties a list of blocks into one."""
+        block, start = tables.compact(held), self.position
+        held.clear()
+        if stop is None and self._row_for_row:
+            stop = Position(start.input_rows + len(block), self._input.checksum)
+        elif stop is None:
+            stop = start._replace(partial_checksum=checksum(block, start.partial_checksum or 0))
+        self.position = stop
+        return Output(Origin(start, stop), block), self._input.partition

@@ -1,0 +1,159 @@
+"""The stream between a task and its stage: what the task sends, and how the stage checks it.
+
+For each block the task sends a label, the block, and the label again. Then it sends its final position.
+
+When a worker dies, the runtime runs the task again and skips as many items as the stream already has. The stage cannot see where one attempt
+ends and the next begins. It accepts a block only if both labels agree and the block starts where the previous block stopped. Otherwise it
+abandons the stream and starts a new task at the last resumable position.
+"""
+
+from __future__ import annotations
+
+import time
+from collections import deque
+from collections.abc import Iterator, Sequence
+from typing import Any, NamedTuple
+
+import mobula
+from mobula.data._blocks import tables
+from mobula.data._engine.parts import Part, Work
+from mobula.data._engine.position import Origin, Position
+from mobula.data._engine.segments import Segments
+from mobula.data._engine.task import Step, TaskContext
+from mobula.data._errors import RecomputationError
+from mobula.data._lazy import pa
+
+ITEMS_PER_BLOCK = 3
+
+_RESUMES_MAX = 8
+"""How often a task resumes at the same position. Each time follows a retry by the runtime, which has its own limit."""
+
+
+class Label(NamedTuple):
+    """What the stage knows of a block without fetching it. ``choices`` are those of the task's context."""
+
+    origin: Origin
+    rows: int
+    nbytes: int
+    schema: pa.Schema
+    null_columns: tuple[str, ...]
+    partition: int
+    cpu_s: float
+    choices: dict[str, str]
+
+    def matches(self, other: Label) -> bool:
+        """Reports whether two labels, which may come from different attempts, describe interchangeable blocks."""
+        return (self.origin, self.rows, self.schema, self.null_columns) == (other.origin, other.rows, other.schema, other.null_columns)
+
+
+def run_steps(steps: Sequence[Step], work: Sequence[Work], context: TaskContext, start: Position, near: object = None) -> Iterator[Any]:
+    """Yields the items of a task's stream. ``near`` is an argument only so that the task runs where that block is stored."""
+    began = time.process_time()
+    segments = Segments(steps, work, context, start)
+    for output, partition in segments.outputs():
+        now, block = time.process_time(), output.block
+        label = Label(output.origin, len(block), block.nbytes, block.schema, tables.null_columns(block), partition, now - began, context.choices)
+        yield label
+        yield output._replace(block=tables.for_storing(block))
+        yield label
+        began = now
+        del output, block  # or they would stay in memory while the next is made
+    yield segments.position
+
+
+class MapWorker:
+    """An actor of a pool. It keeps the steps, and with them the instance of the program's class."""
+
+    def __init__(self, steps: Sequence[Step]) -> None:
+        self._steps = steps
+
+    def prepare(self) -> None:
+        """Makes the instance. This is not done by the constructor, so that the program gets its own exception and not a dead actor's."""
+        for step in self._steps:
+            if step.prepare:
+                step.prepare()
+
+    def run(self, work: Sequence[Work], context: TaskContext, start: Position) -> Iterator[Any]:
+        """Is `run_steps`."""
+        yield from run_steps(self._steps, work, context, start)
+
+
+class Receiver:
+    """Turns the items of a task's streams into parts in which each input row counts exactly once.
+
+    Parts after the last resumable position are held back, because a retry replaces them. If they exceed ``held_bytes_max`` they are handed on
+    all the same, and a retry must then give the same rows again.
+
+    Attributes:
+        parts: those that can be handed on, in order.
+        is_complete: the task has given all its blocks.
+        is_broken: the stream does not continue the accepted blocks, so the task must `resume`.
+    """
+
+    def __init__(self, name: str, held_bytes_max: int) -> None:
+        self.parts: deque[Part] = deque()
+        self.is_complete = self.is_broken = False
+        self._name, self._held_bytes_max = name, held_bytes_max
+        self._position = self._resumable = Position()
+        self._held: list[Part] = []
+        self._overflowed = False  # parts after the resumable position were handed on
+        self._resumes = 0
+        self._label: Label | None = None
+        self._block: mobula.ObjectRef[Any] | None = None
+
+    def receive(self, ref: mobula.ObjectRef[Any]) -> Label | None:
+        """Takes the next item of the stream. Returns the label of the block that the item completes, if any."""
+        if self.is_complete:  # the worker died after its last item, and the task ran again
+            return None
+        if self._label is not None and self._block is None:
+            self._block = ref
+            return None
+        item: Label | Position = mobula.get(ref)
+        label, block, self._label, self._block = self._label, self._block, None, None
+        if isinstance(item, Position):
+            self.is_complete = item == self._position and label is None
+            self.is_broken = not self.is_complete
+            if self.is_complete:
+                self.release()
+        elif item.origin.start != self._position or (label is not None and not label.matches(item)):
+            self.is_broken = True
+        elif block is None:
+            self._label = item
+        else:
+            part = Part(block, item.rows, item.nbytes, item.schema, partition=item.partition, origin=item.origin, null_columns=item.null_columns)
+            self._accept(part, item.origin.stop)
+            return item
+        return None
+
+    def _accept(self, part: Part, stop: Position) -> None:
+        self._held.append(part)
+        self._position = stop
+        if stop.resumable:
+            self._resumable, self._overflowed, self._resumes = stop, False, 0
+            self.release()
+        elif self._overflowed or self.held_bytes() > self._held_bytes_max:
+            self._overflowed = True
+            self.release()
+
+    def held_bytes(self) -> int:
+        """Returns the size of the parts that are held back."""
+        return sum(part.nbytes for part in self._held)
+
+    def release(self) -> None:
+        """Lets the parts that are held back be handed on."""
+        self.parts.extend(self._held)
+        self._held.clear()
+
+    def resume(self) -> Position:
+        """Drops the parts that are held back, and returns where a new task must start. Raises RuntimeError if there is no such position."""
+        if self._overflowed:
+            raise RecomputationError(
+                f"a task of {self._name} failed after it had given more than {self._held_bytes_max / (1 << 20):.1f} MiB for one batch, and its retry "
+                "gave other rows. The run stops, because rows would be lost or repeated. Use a smaller batch_size, or make the function deterministic"
+            )
+        self._resumes += 1
+        if self._resumes > _RESUMES_MAX:
+            raise RuntimeError(f"a task of {self._name} failed {self._resumes} times at input row {self._resumable.input_rows} of the task")
+        self._held.clear()
+        self._position, self._label, self._block, self.is_broken = self._resumable, None, None, False
+        return self._position

@@ -1,0 +1,188 @@
+"""One schema for all the files of a format that does not store its types, such as CSV or JSON.
+
+A first pass over the files collects findings about their values, and the findings give the schema. The second pass converts every chunk to
+that schema. Merging findings is associative, so the schema does not depend on where files and chunks begin.
+"""
+
+from __future__ import annotations
+
+import math
+import warnings
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from functools import partial, reduce
+from itertools import pairwise
+from typing import Generic, Protocol, Self, TypeVar
+
+from mobula.data._blocks import columns, tables, unify
+from mobula.data._blocks.tables import Block
+from mobula.data._engine.compute import Compute
+from mobula.data._engine.parts import Work
+from mobula.data._engine.run import Run
+from mobula.data._engine.source import Source
+from mobula.data._engine.stage import run_stage
+from mobula.data._io.files import Files, Opener, reading
+from mobula.data._io.paths import File
+from mobula.data._lazy import pa
+
+_LOCAL_BYTES_MAX, _LOCAL_FILES_MAX = 4 << 20, 16
+"""Up to these sizes the program makes the first pass itself, which is faster than a task."""
+
+
+class Findings(Protocol):
+    """What the values of some rows show about the types of their columns."""
+
+    def merged(self, later: Self) -> Self:
+        """Returns the findings for these rows and the later rows together."""
+        ...
+
+    def doubts(self) -> list[str]:
+        """Returns a warning for each type that is a guess."""
+        ...
+
+    def schema(self) -> pa.Schema:
+        """Returns the narrowest schema that holds all the rows."""
+        ...
+
+
+F = TypeVar("F", bound=Findings)
+
+
+class Chunk(Protocol[F]):
+    """Whole rows of a file, as text."""
+
+    @property
+    def data(self) -> bytes:
+        """The text, in UTF-8."""
+        ...
+
+    def examine(self, known: F) -> F:
+        """Returns the findings for the rows. It may skip the work that cannot change what is ``known``."""
+        ...
+
+    def parse(self, findings: F) -> Block:
+        """Returns the rows with the schema of the findings."""
+        ...
+
+
+class Format(Protocol[F]):
+    """A format, with the options of the program."""
+
+    def no_findings(self) -> F:
+        """Returns the findings for no rows."""
+        ...
+
+    def chunks(self, open_file: Opener, *, is_first_pass: bool, warns: bool) -> Iterator[Chunk[F]]:
+        """Yields the chunks of a file. The first pass leaves out those whose types are all given. ``warns`` asks for warnings about guesses."""
+        ...
+
+
+@dataclass(frozen=True, slots=True)
+class Inferred(Generic[F]):
+    """The result of the first pass. ``is_complete`` is false if the pass has not seen all rows."""
+
+    findings: F
+    is_complete: bool = True
+
+    def merged(self, later: Inferred[F]) -> Inferred[F]:
+        """Returns the result for the files of both."""
+        return Inferred(self.findings.merged(later.findings), self.is_complete and later.is_complete)
+
+
+def infer(file_format: Format[F], files: Sequence[Opener], bytes_max: float = math.inf) -> Inferred[F]:
+    """Makes the first pass over files, until it has seen so many bytes. The second pass reports a bad file, when it comes to that file."""
+    findings, is_complete = file_format.no_findings(), True
+    for open_file in files:
+        try:
+            for chunk in file_format.chunks(open_file, is_first_pass=True, warns=True):
+                if bytes_max <= 0:
+                    return Inferred(findings, False)
+                findings = findings.merged(chunk.examine(findings))
+                bytes_max -= len(chunk.data)
+        except (ValueError, OSError, EOFError, pa.ArrowException):
+            is_complete = False
+    return Inferred(findings, is_complete)
+
+
+def read(file_format: Format[F], inferred: Inferred[F], open_file: Opener) -> Iterator[Block]:
+    """Makes the second pass over a file. Raises ValueError for rows that the first pass has not seen and that need another schema."""
+    findings, schema = inferred.findings, inferred.findings.schema()
+    for chunk in file_format.chunks(open_file, is_first_pass=False, warns=not inferred.is_complete):
+        if not inferred.is_complete:
+            findings = findings.merged(chunk.examine(findings))
+            _check_unchanged(schema, findings.schema())
+        yield chunk.parse(findings)
+
+
+def _check_unchanged(schema: pa.Schema, needed: pa.Schema) -> None:
+    for field in needed:
+        if field.name not in schema.names or schema.field(field.name).type != field.type:
+            before = f"is {schema.field(field.name).type}" if field.name in schema.names else "is missing"
+            raise ValueError(
+                f"column {field.name!r} needs the type {field.type}, but {before} in the rows that gave the schema: "
+                "raise infer_bytes, leave it out, or give the type of the column"
+            )
+
+
+class InferredSource(Source, Generic[F]):
+    """Files whose schema is inferred in the first run and then kept."""
+
+    def __init__(self, name: str, files: Files, file_format: Format[F], infer_bytes: int | None) -> None:
+        self.name, self._files, self._format, self._infer_bytes = name, files, file_format, infer_bytes
+        self.varies = files.order_varies
+        self._inferred: Inferred[F] | None = None
+        self._schema: pa.Schema | None = None
+
+    def prepare(self, run: Run, compute: Compute) -> None:
+        if self._inferred is None or not (self._inferred.is_complete or self._infer_bytes):  # A file that was bad may be readable now.
+            inferred = self._infer(run, compute)
+            for doubt in inferred.findings.doubts():
+                warnings.warn(doubt, stacklevel=1)
+            self._inferred, self._schema = inferred, self._files.with_constant_fields(inferred.findings.schema())
+
+    def _infer(self, run: Run, compute: Compute) -> Inferred[F]:
+        files = [self._opener(file) for file in self._files.found]
+        if len(files) <= _LOCAL_FILES_MAX and sum(file.size for file in self._files.found) <= _LOCAL_BYTES_MAX:
+            inferred = infer(self._format, files, self._infer_bytes or math.inf)
+            if inferred.is_complete or self._infer_bytes:  # Otherwise a file may be one that only the workers can open.
+                return inferred
+        bounds = tables.even_bounds(len(files), 1 if self._infer_bytes else min(len(files), 4 * run.widest))
+        work = [[Work(partial(_infer_task, self._format, files[start:stop], self._infer_bytes or math.inf))] for start, stop in pairwise(bounds)]
+        parts = run_stage(run, f"{self.name}: infer types", work, (), compute)
+        results: list[Inferred[F]] = [columns.to_list(part.load().column(0))[0] for part in parts]
+        return reduce(Inferred.merged, results, Inferred(self._format.no_findings(), len(results) == len(work)))
+
+    def _opener(self, file: File) -> Opener:
+        return Opener(file, self._files.stream_args)
+
+    def pieces(self, tasks: int, block_bytes: int) -> list[tuple[Work, int]]:
+        assert self._inferred is not None and self._schema is not None  # A run calls prepare first.
+        read_file = partial(_read_task, self._format, self._inferred, self._schema)
+        return [(Work(partial(read_file, self._opener(file), self._files.constants(file))), file.size) for file in self._files.in_order()]
+
+    def schema(self) -> pa.Schema | None:
+        return self._schema if self._inferred and self._inferred.is_complete and self._schema else None
+
+    def paths(self) -> list[str]:
+        return [file.path for file in self._files.found]
+
+
+def _infer_task(file_format: Format[F], files: Sequence[Opener], bytes_max: float) -> Iterator[Block]:
+    yield tables.table({"inferred": columns.pickled([infer(file_format, files, bytes_max)])})
+
+
+def _read_task(
+    file_format: Format[F], inferred: Inferred[F], schema: pa.Schema, open_file: Opener, constants: Mapping[str, object]
+) -> Iterator[Block]:
+    with reading(open_file.file.path):
+        for block in read(file_format, inferred, open_file):
+            for name, value in constants.items():
+                block = tables.with_column(block, name, _filled(block, name, value, schema.field(name).type))
+            yield unify.conform(block, schema)
+
+
+def _filled(block: Block, name: str, value: object, kind: pa.DataType) -> columns.Column:
+    """Returns a column that a path gives. Where the file has a value in a column of that name, that value is kept."""
+    if name == "path" or name not in block.column_names or block[name].null_count == len(block):
+        return unify.convert(name, pa.repeat(value, len(block)), kind)
+    return block[name].fill_null(unify.convert(name, pa.repeat(value, 1), kind)[0]) if block[name].null_count else block[name]

@@ -1,0 +1,75 @@
+"""A function returns other columns or types for some rows. What the program gets does not depend on how the rows are cut into blocks."""
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.parquet as pq
+import pytest
+
+import mobula
+from mobula import data
+
+pytestmark = pytest.mark.usefixtures("node")
+
+ROWS = [{"n": 1, "text": None}, {"n": 2, "text": "b"}, {"text": "c", "n": 2.5, "note": "rare"}, {"n": 4}]
+UNIFIED = pa.table({"n": [1.0, 2.0, 2.5, 4.0], "text": [None, "b", "c", None], "note": [None, None, "rare", None]})
+each_cut = pytest.mark.parametrize("blocks", [1, 2, 4])
+
+
+def returned(rows, blocks):
+    return data.from_items(range(len(rows)), override_num_blocks=blocks).map(lambda row: rows[row["item"]])
+
+
+@each_cut
+def test_rows_that_are_taken_have_one_schema(blocks):
+    dataset = returned(ROWS, blocks)
+    assert repr(dataset.take_all()) == repr(dataset.take(4)) == repr(dataset.take_all(4)) == repr(UNIFIED.to_pylist())
+    assert pa.concat_tables(mobula.get(dataset.to_arrow_refs())) == UNIFIED
+
+
+@each_cut
+def test_an_iteration_keeps_the_columns_and_types_that_it_has_begun_with(blocks, caplog):
+    dataset, expected = returned([{"n": 0.5, "note": "a"}, {"n": 1}, {"note": None, "n": 2}, {"n": 3}], blocks), [0.5, 1.0, 2.0, 3.0]
+    assert repr(list(dataset.iter_rows())) == repr([{"n": n, "note": "a" if n < 1 else None} for n in expected])
+    assert [(list(batch), batch["n"].dtype) for batch in dataset.iter_batches(batch_size=1)] == [(["n", "note"], "float64")] * 4
+    assert "materialize()" not in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("later", "words"), [({"n": 0.5}, "'n' was int64 in the rows so far, and is double"), ({"n": 2, "note": "a"}, "had no column 'note'")]
+)
+def test_an_iteration_warns_once_when_later_rows_need_a_wider_schema(later, words, caplog):
+    rows = [{"n": None}, {"n": 1}, later, {**later, "more": 1}]
+    assert [row["n"] for row in returned(rows, 4).iter_rows()] == [row["n"] for row in rows]
+    assert words in caplog.text and caplog.text.count("materialize()") == 1
+
+
+@each_cut
+def test_all_parquet_files_of_a_write_have_one_schema(blocks, tmp_path):
+    returned(ROWS, blocks).write_parquet(tmp_path / "flat")
+    assert pa.concat_tables(map(pq.read_table, sorted((tmp_path / "flat").iterdir()))) == UNIFIED
+    returned([{**row, "half": at // 2} for at, row in enumerate(ROWS)], blocks).write_parquet(tmp_path / "cut", partition_cols=["half"])
+    assert pa.concat_tables(pq.ParquetFile(file).read() for file in sorted(tmp_path.glob("cut/*/*"))) == UNIFIED
+
+
+@pytest.mark.parametrize(
+    ("second", "partition_cols", "words"), [("a", None, "'v' has types that do not go together"), (1.0, ["v"], "'v' of partition_cols has the types")]
+)
+def test_a_write_whose_blocks_cannot_have_one_schema_fails_and_adds_nothing(second, partition_cols, words, tmp_path):
+    with pytest.raises(ValueError, match=words):
+        returned([{"n": 0, "v": 1}, {"n": 1, "v": second}], 2).write_parquet(tmp_path, partition_cols=partition_cols)
+    assert not list(tmp_path.iterdir())
+
+
+def test_files_with_tensors_of_different_shapes_are_written(tmp_path):
+    returned([{"n": 1, "image": np.ones((1, 2))}, {"n": 0.5, "image": np.ones((2, 2))}, {"n": 1, "image": np.ones((3, 2))}], 3).write_parquet(
+        tmp_path
+    )
+    assert [pq.read_schema(file).types for file in sorted(tmp_path.iterdir())] == [
+        [pa.float64(), pa.fixed_shape_tensor(pa.float64(), (rows, 2))] for rows in (1, 2, 3)
+    ]
+
+
+def test_csv_files_with_different_headers_are_reported(tmp_path, caplog):
+    returned(ROWS, 4).write_csv(tmp_path)
+    assert "have different headers" in caplog.text
+    assert data.read_csv(tmp_path).select_columns("n").take_all() == UNIFIED.select(["n"]).to_pylist()
