@@ -17,6 +17,7 @@ from __future__ import annotations
 import importlib
 from typing import TYPE_CHECKING
 
+from mobula._options import unsupported
 from mobula.rl._callbacks import RLlibCallback
 from mobula.rl._registry import algorithm_class, register_env, register_model
 from mobula.rl._specs import DefaultModelConfig, FlattenObservations, MeanStdFilter, MultiRLModuleSpec, PolicySpec, RLModuleSpec
@@ -70,4 +71,6 @@ def __getattr__(name: str) -> object:
                 return getattr(importlib.import_module(f"{__name__}.{module}"), name)
             except ModuleNotFoundError as e:
                 raise ModuleNotFoundError(f"mobula.rl needs {e.name}: pip install 'mobula[rl]'", name=e.name) from e
+    if name[:1].isupper():  # A class of RLlib that this library lacks, such as another algorithm.
+        raise unsupported(f"{__name__}.{name}", "its algorithms are PPO, DQN, A3C and ES", error=AttributeError)
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

@@ -2,35 +2,46 @@
 
 from __future__ import annotations
 
+import contextlib
+import copy
 import logging
-import os
 import time
 from collections.abc import Collection, Mapping
+from dataclasses import replace
 from pathlib import Path
-from typing import Any, ClassVar
+from typing import TYPE_CHECKING, Any, ClassVar
 
 import numpy as np
 
-from mobula.air import PlacementGroupFactory
+from mobula._annotations import read_signature
+from mobula._options import unsupported
+from mobula.air import Checkpoint, PlacementGroupFactory
 from mobula.air._storage import StrPath
-from mobula.rl import _files
+from mobula.rl import _files, _scopes
 from mobula.rl._callbacks import Hooks
 from mobula.rl._config import AlgorithmConfig
 from mobula.rl._learner import Learner, limited_threads
-from mobula.rl._metrics import MetricsLogger, Report, Tally, means
+from mobula.rl._metrics import MetricsAggregator, MetricsLogger, Report, means
 from mobula.rl._models.blueprint import Blueprint
 from mobula.rl._models.module import RLModule
 from mobula.rl._models.policy import Policy
-from mobula.rl._policies import blueprint_of, config_of
-from mobula.rl._registry import algorithm_class
-from mobula.rl._rollouts.actor import seed_globals
+from mobula.rl._policies import blueprint_of, check_overrides, config_of, with_overrides
+from mobula.rl._registry import ALGORITHMS, algorithm_class
 from mobula.rl._rollouts.envs import creator_of
+from mobula.rl._rollouts.generators import get_globals, seed_globals, set_globals
 from mobula.rl._rollouts.group import EnvRunnerGroup, check_room, runner_resources
 from mobula.rl._rollouts.runner import EnvRunner, Rollout, make_envs
 from mobula.rl._rollouts.trajectory import Trajectory
-from mobula.rl._settings import whole
+from mobula.rl._settings import attribute_or_advice, refuse_hooks, whole
 from mobula.rl._types import DEFAULT_POLICY_ID, Action, Array, EnvCreator, MultiAgentDict, Observation, PolicyID, ResultDict, Settings, State
 from mobula.tune._trainable import Trainable
+
+# Methods that RLlib calls on subclasses, and Mobula does not.
+_UNCALLED = ("get_default_policy_class", "execution_plan", "validate_config", "validate_env", "before_init", "after_init", "_init")
+_UNCALLED_OF_CONFIG = (
+    "get_default_learner_class", "get_default_rl_module_spec", "get_rl_module_spec", "get_multi_rl_module_spec", "get_rollout_fragment_length",
+    "build_env_to_module_connector", "build_module_to_env_connector", "build_learner_connector", "build_learner", "build_learner_group",
+)  # fmt: skip
 
 
 class Algorithm(Trainable):
@@ -38,9 +49,19 @@ class Algorithm(Trainable):
 
     config_class: ClassVar[type[AlgorithmConfig]] = AlgorithmConfig
     learner_class: ClassVar[type[Learner[Any]]] = Learner
+    _per_policy: ClassVar[frozenset[str]] = _scopes.LEARNING | _scopes.POLICY | _scopes.REPLAY | _scopes.UNREAD
+    """The settings that may differ between policies."""
+    _given_config: AlgorithmConfig | None = None
 
-    def __init__(self, config: AlgorithmConfig | Settings | None = None, env: str | EnvCreator | None = None) -> None:
+    def __init__(self, config: AlgorithmConfig | Settings | None = None, env: str | EnvCreator | None = None, **others: object) -> None:
+        if others:
+            raise unsupported(f"the argument {min(others)} of {type(self).__name__}", error=TypeError)
+        if isinstance(config, AlgorithmConfig):
+            self._given_config = config.copy()
         super().__init__({**dict(config or {}), **({} if env is None else {"env": env})})
+
+    if not TYPE_CHECKING:
+        __getattr__ = attribute_or_advice
 
     @classmethod
     def get_default_config(cls) -> AlgorithmConfig:
@@ -60,14 +81,19 @@ class Algorithm(Trainable):
 
     def setup(self, config: Settings) -> None:
         """Checks the settings, and makes an environment and the policies."""
-        own = self.config = self.get_default_config().update_from_dict(config)
+        own = self.get_default_config()
+        if self._given_config is not None and type(own) in type(self._given_config).__mro__[1:]:
+            own = self._given_config.copy()  # of the user's subclass, with its own settings and methods
+        self.config = own = _scopes.detached(own.update_from_dict(config))
+        refuse_hooks(type(self), _UNCALLED)
+        refuse_hooks(type(own), _UNCALLED_OF_CONFIG)
         own.validate()
         logging.getLogger("mobula.rl").setLevel(own.log_level)
         self._rng = np.random.default_rng(own.seed)
         if own.seed is not None:
             seed_globals(self._rng)
         self._hooks = Hooks(own.callbacks_class, own.callback_functions)
-        self._tally = Tally(own.metrics_num_episodes_for_smoothing)
+        self._aggregator = MetricsAggregator(own.metrics_num_episodes_for_smoothing)
         self.metrics = MetricsLogger()
         self.env_creator = creator_of(own.env)
         envs = None if own.env is None else make_envs(own, self.env_creator, 0, 1 if own.num_env_runners else own.num_envs_per_env_runner)
@@ -78,12 +104,40 @@ class Algorithm(Trainable):
         self.env_runner_group = self.workers = EnvRunnerGroup(own, self.env_creator, self._policies, self._rng, envs)
         evaluation = _for_evaluation(own)
         evaluation.validate()
-        self.eval_env_runner_group = EnvRunnerGroup(evaluation, creator_of(evaluation.env), self._policies, self._rng)
+        rng = self._rng if evaluation.seed == own.seed else np.random.default_rng(evaluation.seed)
+        self.eval_env_runner_group = EnvRunnerGroup(evaluation, creator_of(evaluation.env), self._policies, rng)
+        self._evaluation_logger = MetricsLogger()
+        self._latest_evaluation: ResultDict | None = None
+        self._tracker = _scopes.ChangeTracker(own)
+        self._checked = False
         self._announce("on_algorithm_init")
 
     def _blueprint(self, config: Any) -> Blueprint:
         """Returns what a policy is made from, given its own settings."""
         return blueprint_of(config, "actor_critic")
+
+    def _check_training(self) -> None:
+        """Raises ValueError for what training would ignore. This is not checked earlier, so that every checkpoint still opens."""
+        check_overrides(self.config, self._per_policy | _scopes.added_by_user(self.config))
+        for learner in self._learners.values():
+            if learner.policy.blueprint.model_class is not None:
+                from mobula.rl._models.torch_network import check_trainable
+
+                check_trainable(learner.policy.model)
+
+    def _apply_changes(self) -> None:
+        """Passes on what the program has changed in ``config``. Raises ValueError for a change that cannot take effect."""
+        changes = self._tracker.take(self.config)
+        evaluation = _for_evaluation(self.config) if changes else self.config
+        self.env_runner_group.reconfigure(changes)
+        self.eval_env_runner_group.reconfigure({setting: evaluation[setting] for setting in changes})
+        if not changes:
+            return
+        for name, learner in self._learners.items():
+            own = with_overrides(name, self.config)
+            learner.reconfigure({setting: own[setting] for setting in changes}, self._aggregator.steps)
+        for policy in self._policies.values():
+            policy.blueprint = replace(policy.blueprint, explore=self.config.explore)
 
     def training_step(self) -> None:
         """Plays and learns once. An iteration repeats it until it has its minimum of steps and of seconds."""
@@ -94,26 +148,35 @@ class Algorithm(Trainable):
         group = self.env_runner_group
         rollouts = group.each(_sample, [(steps, overlap)] * group.size)
         for rollout in rollouts:
-            self._tally.add(rollout.report)
+            self._aggregator.add(rollout.report)
         return [trajectory for rollout in rollouts for trajectory in rollout.trajectories]
 
     def step(self) -> ResultDict:
         """Does an iteration. Programs call ``train``."""
         config: AlgorithmConfig = self.config
+        self._apply_changes()
+        if not self._checked:
+            self._check_training()
+            self._checked = True
         if config.evaluation_interval and config.evaluation_num_env_runners and not self.iteration:
             check_room([config, self.eval_env_runner_group.config])
-        steps = self._tally.steps + max(1, config.min_sample_timesteps_per_iteration)
+        steps = self._aggregator.steps + max(1, config.min_sample_timesteps_per_iteration)
         until = time.monotonic() + (config.min_time_s_per_iteration or 0)
         with limited_threads(1 if config.num_cpus_for_main_process == "auto" else max(1, int(config.num_cpus_for_main_process))):
-            while self._tally.steps < steps or time.monotonic() < until:
+            while self._aggregator.steps < steps or time.monotonic() < until:
                 self.training_step()
-        result = self._tally.result()
+        result = self._aggregator.result()
         figures = result["learners"] = {name: means(learner.figures) for name, learner in self._learners.items()}
         for learner in self._learners.values():
             learner.figures.clear()
-        result["info"] = {"learner": {name: {"learner_stats": dict(own)} for name, own in figures.items()}, "num_steps_sampled": self._tally.steps}
+        result["info"] = {
+            "learner": {name: {"learner_stats": dict(own)} for name, own in figures.items()},
+            "num_steps_sampled": self._aggregator.steps,
+        }
         if config.evaluation_interval and (self.iteration + 1) % config.evaluation_interval == 0:
-            result["evaluation"] = self._evaluate()
+            self._latest_evaluation = {key: value for key, value in self.evaluate().items() if key != "evaluation"}
+        if config.evaluation_interval and self._latest_evaluation is not None:
+            result["evaluation"] = copy.deepcopy(self._latest_evaluation)
         return result
 
     def train(self) -> ResultDict:
@@ -126,17 +189,17 @@ class Algorithm(Trainable):
 
     def evaluate(self) -> ResultDict:
         """Plays for ``evaluation_duration`` without learning, and returns the metrics. Older programs find them below "evaluation" too."""
-        result = self._evaluate()
-        return {**result, "evaluation": result}
-
-    def _evaluate(self) -> ResultDict:
         self._announce("on_evaluate_start")
-        group, tally = self.eval_env_runner_group, Tally(window=0)
+        self._apply_changes()
+        group, aggregator = self.eval_env_runner_group, MetricsAggregator(window=0, logged=self._evaluation_logger)
+        differing = _scopes.differing(self.config, _for_evaluation(self.config))
+        if ignored := [name for name in differing if name in _scopes.POLICY or name == "epsilon"]:
+            raise unsupported(f"{' and '.join(ignored)} in evaluation_config", "evaluation uses the same policies as training")
         for report in group.each(_evaluate, [len(range(i, group.config.evaluation_duration, group.size)) for i in range(group.size)]):
-            tally.add(report)
-        result = tally.result()
+            aggregator.add(report)
+        result = aggregator.result()
         self._announce("on_evaluate_end", evaluation_metrics=result)
-        return result
+        return {**result, "evaluation": result}
 
     def compute_single_action(
         self,
@@ -149,13 +212,14 @@ class Algorithm(Trainable):
         prev_reward: float | None = None,
     ) -> Action:
         """Returns the action for an observation, or with ``full_fetch`` all that the policy returns. No network reads the previous step."""
-        result = self.get_policy(policy_id).compute_single_action(observation, explore=explore)
+        result = self.get_policy(policy_id).compute_single_action(observation, explore=self.config.explore if explore is None else explore)
         return result if full_fetch else result[0]
 
     compute_action = compute_single_action
 
     def compute_actions(self, observations: MultiAgentDict, *, policy_id: PolicyID | None = None, explore: bool | None = None) -> MultiAgentDict:
         """Returns an action for each observation of a dict."""
+        explore = self.config.explore if explore is None else explore
         actions, _, _ = self.get_policy(policy_id).compute_actions(list(observations.values()), explore=explore)
         return dict(zip(observations, actions, strict=True))
 
@@ -188,14 +252,30 @@ class Algorithm(Trainable):
 
     def get_state(self) -> State:
         """Returns all that is needed to go on, but for the episodes under way."""
+        with contextlib.suppress(ValueError):  # a refused change must not cost the checkpoint, which keeps the settings in force
+            self._apply_changes()
+        usual = algorithm_class(self.config.algorithm_name) if self.config.algorithm_name in ALGORITHMS else Algorithm
+        classes = {"algorithm": type(self), "config": type(self.config)}
         return {
             "algorithm": self.config.algorithm_name,
-            "config": self.config.to_dict(),
+            "classes": {role: _files.describe_class(cls) for role, cls in classes.items() if cls not in (usual, usual.config_class)},
+            "config": self._tracker.accepted.to_dict(),
             "policies": {name: policy.get_state() for name, policy in self._policies.items()},
             "learners": {name: learner.get_state() for name, learner in self._learners.items()},
-            "counts": {"steps": self._tally.steps, "agent_steps": self._tally.agent_steps, "episodes": self._tally.episodes},
+            "counts": {"steps": self._aggregator.steps, "agent_steps": self._aggregator.agent_steps, "episodes": self._aggregator.episodes},
+            "metrics": {
+                "training": self._aggregator.get_state(),
+                "callbacks": self.metrics.get_state(),
+                "evaluation": self._evaluation_logger.get_state(),
+                "latest_evaluation": copy.deepcopy(self._latest_evaluation),
+            },
             "rng": self._rng.bit_generator.state,
+            "generators": None if self.config.seed is None else self._get_generators(),
         }
+
+    def _get_generators(self) -> State:
+        training, evaluation = self.env_runner_group.get_generators(), self.eval_env_runner_group.get_generators()
+        return {"globals": get_globals(), "training": training, "evaluation": evaluation}
 
     def set_state(self, state: State) -> None:
         """Goes on from a state. The settings stay those of this algorithm, so that a training can go on with others."""
@@ -205,7 +285,16 @@ class Algorithm(Trainable):
             self.get_policy(name).set_state(own)
         for name in self._learners.keys() & state["learners"].keys():
             self._learners[name].set_state(state["learners"][name])
-        self._tally = Tally(self.config.metrics_num_episodes_for_smoothing, **state["counts"])
+        self._aggregator = MetricsAggregator(self.config.metrics_num_episodes_for_smoothing, **state["counts"])
+        if metrics := state.get("metrics"):
+            self._aggregator.set_state(metrics["training"])
+            self.metrics.set_state(metrics["callbacks"])
+            self._evaluation_logger.set_state(metrics["evaluation"])
+            self._latest_evaluation = copy.deepcopy(metrics["latest_evaluation"])
+        if self.config.seed is not None and (generators := state.get("generators")):
+            set_globals(generators["globals"])
+            self.env_runner_group.set_generators(generators["training"])
+            self.eval_env_runner_group.set_generators(generators["evaluation"])
         self._rng.bit_generator.state = state["rng"]
         self.env_runner_group.abandon()
 
@@ -222,8 +311,9 @@ class Algorithm(Trainable):
         self._announce("on_checkpoint_loaded")
 
     def save_to_path(self, path: StrPath | None = None) -> str:
-        """Writes a checkpoint, and returns its directory."""
-        return os.fspath(self.save(path))
+        """Writes a checkpoint, and returns its directory, or the URI that was given."""
+        checkpoint = self.save(path).checkpoint
+        return path if isinstance(path, str) and checkpoint.location.remote else checkpoint.path
 
     def restore_from_path(self, path: StrPath) -> None:
         """Goes on from a checkpoint."""
@@ -231,11 +321,11 @@ class Algorithm(Trainable):
 
     @classmethod
     def from_checkpoint(cls, path: StrPath) -> Algorithm:
-        """Returns the algorithm of a checkpoint, with the settings that it had."""
-        state = _files.read(path, _files.ALGORITHM)
-        kind = cls if cls.config_class.algorithm_name == state["algorithm"] else algorithm_class(state["algorithm"])
-        algorithm = kind(state["config"])
-        algorithm.restore(path)
+        """Returns the algorithm of a checkpoint, with the class and the settings that it had."""
+        with Checkpoint(path).as_directory() as directory:
+            state = _files.read(directory, _files.ALGORITHM)
+            algorithm = _class_to_restore(cls, state)(_config_to_restore(state))
+            algorithm.restore(directory)
         return algorithm
 
     def cleanup(self) -> None:
@@ -247,6 +337,34 @@ class Algorithm(Trainable):
 
     def _announce(self, event: str, **details: object) -> None:
         self._hooks.call(event, algorithm=self, trainer=self, metrics_logger=self.metrics, **details)
+
+
+def _config_to_restore(state: State) -> AlgorithmConfig | Settings:
+    """Returns the settings of a state, in the user's class if they had one. That class's constructor is not called, since it may need arguments."""
+    settings: Settings = state["config"]
+    if "config" not in state.get("classes", {}):
+        return settings
+    config = object.__new__(_files.find_class(state["classes"]["config"], AlgorithmConfig))
+    vars(config).update(vars(AlgorithmConfig()) | config._canonical(settings))
+    return config
+
+
+def _class_to_restore(asked: type[Algorithm], state: State) -> type[Algorithm]:
+    """Returns the class that wrote a state. If the program asked a subclass of its own, the result is at least that subclass."""
+    described = state.get("classes", {}).get("algorithm")
+    if asked.__module__.startswith("mobula.") or asked.get_default_config().algorithm_name != state["algorithm"]:
+        stored = _files.find_class(described, Algorithm) if described else algorithm_class(state["algorithm"])
+        try:
+            read_signature(stored).bind({})
+        except TypeError:
+            message = "the constructor of %s needs more than a config, so the checkpoint is opened as %s; to keep the class, build one and restore()"
+            logging.getLogger("mobula.rl").warning(message, stored.__name__, state["algorithm"])
+            return algorithm_class(state["algorithm"])
+        return stored
+    with contextlib.suppress(ImportError):
+        if described and issubclass(stored := _files.find_class(described, Algorithm), asked):
+            return stored
+    return asked
 
 
 def _for_evaluation(config: AlgorithmConfig) -> AlgorithmConfig:

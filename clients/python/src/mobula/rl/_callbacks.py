@@ -6,6 +6,9 @@ import inspect
 from collections.abc import Callable, Mapping
 from typing import Any, TypeVar
 
+from mobula._annotations import read_signature
+from mobula._options import unsupported
+
 T = TypeVar("T")
 
 
@@ -66,7 +69,7 @@ class Hooks:
 
     def _add(self, event: str, hook: Callable[..., object]) -> None:
         if event not in _EVENTS:
-            raise ValueError(f"the callback {event} would never be called: mobula.rl has {', '.join(_EVENTS)}")
+            raise unsupported(f"the callback {event}", f"{event} would never be called, since mobula.rl has only {', '.join(_EVENTS)}")
         self._hooks.setdefault(event, []).append(tolerant(hook))
 
     def __contains__(self, event: str) -> bool:
@@ -86,7 +89,7 @@ def listed(value: Any) -> list[Any]:
 def tolerant(function: Callable[..., T]) -> Callable[..., T]:
     """Returns a function that passes on only the arguments that this one takes. RLlib has added some in every generation."""
     try:
-        parameters = inspect.signature(function).parameters
+        parameters = read_signature(function).parameters
     except ValueError:  # a built-in, such as str
         return lambda first, *_, **__: function(first)
     kinds = [parameter.kind for parameter in parameters.values()]

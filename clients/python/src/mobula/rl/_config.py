@@ -7,9 +7,10 @@ from collections.abc import Callable, Collection, ItemsView, KeysView, Mapping, 
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, ClassVar, Literal, Self
 
+from mobula._options import unsupported
 from mobula.rl._callbacks import RLlibCallback
 from mobula.rl._registry import algorithm_class
-from mobula.rl._settings import ALIASES, FIXED, canonical, check_choice, check_schedule, number, whole
+from mobula.rl._settings import ALIASES, FIXED, attribute_or_advice, canonical, check_choice, check_schedule, number, whole
 from mobula.rl._specs import MODEL_DEFAULTS, DefaultModelConfig, MultiRLModuleSpec, RLModuleSpec
 from mobula.rl._types import DEFAULT_POLICY_ID, EnvCreator, PolicyID, Schedule, Settings, Space
 
@@ -179,7 +180,8 @@ class AlgorithmConfig:
         if self.sample_timeout_s == 0:
             raise ValueError("sample_timeout_s must be above 0, or None for no limit")
         number("gamma", self.gamma, most=1)
-        number("num_gpus", self.num_gpus, most=1)
+        if number("num_gpus", self.num_gpus) > 1:
+            raise unsupported(f"num_gpus={self.num_gpus}", "num_gpus must be a number from 0 to 1")
         check_schedule("lr", self.lr_schedule or self.lr)
         check_choice("batch_mode", self.batch_mode, "truncate_episodes", "complete_episodes")
         check_choice("observation_filter", self.observation_filter, "NoFilter", "MeanStdFilter")
@@ -189,7 +191,9 @@ class AlgorithmConfig:
         self._check_exploration()
         if len(self.policies) != 1 and self.policy_mapping_fn is None:
             raise ValueError(f"with {len(self.policies)} policies a policy_mapping_fn must say which one an agent uses")
-        if callable(self.policies_to_train) or not set(self.policies_to_train or ()) <= set(self.policies):
+        if callable(self.policies_to_train):
+            raise unsupported("a function as policies_to_train", "list the names of the policies")
+        if not set(self.policies_to_train or ()) <= set(self.policies):
             raise ValueError(f"policies_to_train must list some of {sorted(self.policies)}, not be {self.policies_to_train!r}")
 
     def _check_exploration(self) -> None:
@@ -202,9 +206,14 @@ class AlgorithmConfig:
     def _canonical(self, settings: Mapping[str, object]) -> Settings:
         return canonical(type(self).__name__, settings, self.__dataclass_fields__, aliases=ALIASES, fixed=FIXED)
 
+    def _implied(self) -> Settings:
+        """Returns the settings that are no attributes: those of FIXED that were not set, and those that are stored inside another."""
+        shared = self.model.get("vf_share_layers") if isinstance(self.model, dict) else None  # it may be a search space
+        return {name: values[0] for name, values in FIXED.items()} | {"vf_share_layers": shared}
+
     def get(self, name: str, default: object = None) -> Any:
         """Returns a setting by any of its names."""
-        return vars(self).get(ALIASES.get(name, name), default)
+        return self[name] if name in self else default
 
     def keys(self) -> KeysView[str]:
         """Returns the names of all settings."""
@@ -215,10 +224,12 @@ class AlgorithmConfig:
         return self.to_dict().items()
 
     def __contains__(self, name: str) -> bool:
-        return ALIASES.get(name, name) in vars(self)
+        name = ALIASES.get(name, name)
+        return name in vars(self) or name in self._implied()
 
     def __getitem__(self, name: str) -> Any:
-        return vars(self)[ALIASES.get(name, name)]
+        name = ALIASES.get(name, name)
+        return vars(self)[name] if name in vars(self) else self._implied()[name]
 
     def __setitem__(self, name: str, value: object) -> None:
         self.update_from_dict({name: value})
@@ -226,7 +237,8 @@ class AlgorithmConfig:
     if not TYPE_CHECKING:  # to type checkers these would make every name an attribute
 
         def __getattr__(self, name):
-            return object.__getattribute__(self, ALIASES.get(name, name))
+            # While an instance is copied or unpickled it has no attributes yet.
+            return self[name] if "model" in vars(self) and name in self else attribute_or_advice(self, name)
 
         def __setattr__(self, name, value):
             vars(self).update(self._canonical({name: value}))

@@ -10,7 +10,7 @@ import numpy as np
 
 from mobula.rl._config import AlgorithmConfig
 from mobula.rl._models.policy import Policy
-from mobula.rl._types import Array, Schedule, State
+from mobula.rl._types import Array, Schedule, Settings, State
 
 Config = TypeVar("Config", bound=AlgorithmConfig)
 
@@ -46,6 +46,10 @@ class Learner(Generic[Config]):
         self._updates = 0
         self._mean, self._squares, self._scratch = (np.zeros_like(policy.network.weights) for _ in range(3))
 
+    def reconfigure(self, changes: Settings, sampled: int) -> None:
+        """Takes new values of settings, when so many steps have been sampled."""
+        self.config.update_from_dict(changes).validate()
+
     def descend(self, gradient: Array, steps: int, figures: dict[str, float]) -> None:
         """Takes a step against a gradient, with the learning rate for so many sampled steps. Raises FloatingPointError if it is not finite."""
         config, scratch = self.config, self._scratch
@@ -67,7 +71,10 @@ class Learner(Generic[Config]):
         scratch += config.adam_epsilon * correction
         np.divide(self._mean, scratch, out=scratch)
         scratch *= rate * correction / (1 - _DECAY**self._updates)
-        self.policy.network.weights -= scratch
+        network = self.policy.network
+        for place in network.frozen():
+            scratch[place] = 0
+        np.subtract(network.weights, scratch, out=network.weights)
         if self._updates % _SWEEP_EVERY == 0:
             for average in (self._mean, self._squares):
                 average[np.abs(average) < _TINY] = 0
@@ -78,4 +85,5 @@ class Learner(Generic[Config]):
 
     def set_state(self, state: State) -> None:
         """Goes on from a state."""
-        self._updates, self._mean[:], self._squares[:] = state["updates"], state["mean"], state["squares"]
+        size = len(self._mean)  # in format 1 the buffers of floats follow the parameters
+        self._updates, self._mean[:], self._squares[:] = state["updates"], state["mean"][:size], state["squares"][:size]

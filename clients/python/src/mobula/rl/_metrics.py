@@ -5,12 +5,12 @@ from __future__ import annotations
 import math
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
 from statistics import fmean
-from typing import Any, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
 from mobula.rl._settings import check_choice
-from mobula.rl._types import AgentID, PolicyID, ResultDict
+from mobula.rl._types import AgentID, PolicyID, ResultDict, State
 
 Key: TypeAlias = str | tuple[str, ...]
 
@@ -18,16 +18,27 @@ _SUMMARIES: dict[str, Callable[[Any], Any]] = {"mean": fmean, "min": min, "max":
 _REDUCTIONS = _SUMMARIES | {"sum": sum, "lifetime_sum": sum, "item": lambda values: values[-1], "item_series": list}
 
 
+class _Series(NamedTuple):
+    reduce: str
+    values: deque[object]
+    clears: bool
+    """Whether the values are dropped at the end of an iteration."""
+
+
 class MetricsLogger:
     """Takes values from callbacks. Those of runners appear in the result below "env_runners", those of the algorithm at its top."""
 
     def __init__(self) -> None:
-        self._series: dict[tuple[str, ...], tuple[str, deque[object]]] = {}
+        self._series: dict[tuple[str, ...], _Series] = {}
 
     def log_value(self, key: Key, value: object, *, reduce: str = "mean", window: int | None = None, clear_on_reduce: bool = False) -> None:
-        """Adds a value to a metric, which is reduced over the last ``window`` values, or else over those of the iteration."""
+        """Adds a value to a metric, which is reduced over the last ``window`` values, or else over those of the iteration.
+
+        With ``clear_on_reduce`` the window holds no values of earlier iterations. A "lifetime_sum" always includes all values.
+        """
         check_choice("reduce", reduce, *_REDUCTIONS)
-        self._series.setdefault(_path(key), (reduce, deque(maxlen=None if clear_on_reduce else window)))[1].append(value)
+        series = _Series(reduce, deque(maxlen=None if reduce == "lifetime_sum" else window), clear_on_reduce or window is None)
+        self._series.setdefault(_path(key), series).values.append(value)
 
     def log_dict(self, values: Mapping[str, object], *, key: Key = (), reduce: str = "mean", window: int | None = None) -> None:
         """Adds a value to each of several metrics below a key."""
@@ -36,20 +47,28 @@ class MetricsLogger:
 
     def merge(self, other: MetricsLogger) -> None:
         """Adds the values of another logger."""
-        for path, (reduce, values) in other._series.items():
-            self._series.setdefault(path, (reduce, deque(maxlen=values.maxlen)))[1].extend(values)
+        for path, (reduce, values, clears) in other._series.items():
+            self._series.setdefault(path, _Series(reduce, deque(maxlen=values.maxlen), clears)).values.extend(values)
 
     def reduce(self, result: ResultDict) -> None:
         """Writes the metrics into a result, and ends the iteration."""
-        for path, (reduce, values) in list(self._series.items()):
+        for path, (reduce, values, clears) in list(self._series.items()):
             place = result
             for name in path[:-1]:
                 place = place.setdefault(name, {})
             reduced = place[path[-1]] = _REDUCTIONS[reduce](values)
             if reduce == "lifetime_sum":
-                self._series[path] = reduce, deque([reduced])
-            elif values.maxlen is None:
+                self._series[path] = _Series(reduce, deque([reduced]), clears)
+            elif clears:
                 del self._series[path]
+
+    def get_state(self) -> State:
+        """Returns the values that later results still depend on."""
+        return {"series": {path: (reduce, values.copy(), clears) for path, (reduce, values, clears) in self._series.items()}}
+
+    def set_state(self, state: State) -> None:
+        """Replaces all values."""
+        self._series = {path: _Series(reduce, values.copy(), clears) for path, (reduce, values, clears) in state["series"].items()}
 
 
 def _path(key: Key) -> tuple[str, ...]:
@@ -71,6 +90,10 @@ class Outcome:
         """The sum of the returns of all agents."""
         return sum(self.returns.values())
 
+    def returns_by_policy(self) -> dict[PolicyID, list[float]]:
+        """Returns the returns of the agents of each policy."""
+        return _grouped((self.policies[agent], value) for agent, value in self.returns.items() if agent in self.policies)
+
 
 @dataclass(slots=True)
 class Report:
@@ -91,13 +114,13 @@ class Report:
         self.logged.merge(other.logged)
 
 
-class Tally:
+class MetricsAggregator:
     """Sums up reports. Returns are those of an iteration's episodes, and of earlier ones where that makes fewer than ``window``."""
 
-    def __init__(self, window: int, steps: int = 0, agent_steps: int = 0, episodes: int = 0) -> None:
+    def __init__(self, window: int, steps: int = 0, agent_steps: int = 0, episodes: int = 0, logged: MetricsLogger | None = None) -> None:
         self.steps, self.agent_steps, self.episodes = steps, agent_steps, episodes
         self._recent: deque[Outcome] = deque(maxlen=window)
-        self._iteration = Report()
+        self._iteration = Report(logged=logged or MetricsLogger())
 
     def add(self, report: Report) -> None:
         """Counts a report."""
@@ -107,13 +130,25 @@ class Tally:
         self.agent_steps += report.agent_steps
         self.episodes += report.episodes
 
+    def get_state(self) -> State:
+        """Returns the episodes and the logged values that later results still depend on."""
+        return {"recent": [asdict(outcome) for outcome in self._recent], "logged": self._iteration.logged.get_state()}
+
+    def set_state(self, state: State) -> None:
+        """Replaces those episodes and values."""
+        self._recent = deque((Outcome(**outcome) for outcome in state["recent"]), self._recent.maxlen)
+        self._iteration.logged.set_state(state["logged"])
+
     def result(self) -> ResultDict:
         """Ends an iteration, and returns its metrics under the names of both generations of RLlib."""
         now, self._iteration = self._iteration, Report(logged=self._iteration.logged)
         outcomes = max(now.outcomes, list(self._recent), key=len)
         returns, lengths = [o.total for o in outcomes], [o.length for o in outcomes]
         by_agent = _grouped((str(agent), value) for o in outcomes for agent, value in o.returns.items())
-        by_policy = _grouped((o.policies[agent], value) for o in outcomes for agent, value in o.returns.items() if agent in o.policies)
+        teams = [team for o in outcomes for team in o.returns_by_policy().items()]
+        by_policy = _grouped((policy, value) for policy, values in teams for value in values)
+        # The older "policy_reward" is what one agent earns. A module's return is what all its agents earn together.
+        module_means = means({policy: sum(values)} for policy, values in teams)
         custom = _grouped(item for o in outcomes for item in o.custom_metrics.items())
         histograms = _grouped((name, value) for o in outcomes for name, values in o.hist_data.items() for value in values)
         both: ResultDict = {
@@ -130,7 +165,7 @@ class Tally:
             **_summary("episode_return", returns),
             **both,
             **dict.fromkeys(("agent_episode_returns_mean", "agent_episode_return_mean"), agent_means),
-            **dict.fromkeys(("module_episode_returns_mean", "module_episode_return_mean"), both["policy_reward_mean"]),
+            **dict.fromkeys(("module_episode_returns_mean", "module_episode_return_mean"), module_means),
             "num_env_steps_sampled": now.steps,
             "num_episodes": now.episodes,
             "num_episodes_lifetime": self.episodes,

@@ -2,31 +2,56 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
+from mobula._options import unsupported
+from mobula.rl import _scopes
 from mobula.rl._callbacks import listed, tolerant
 from mobula.rl._config import AlgorithmConfig
 from mobula.rl._models.blueprint import Blueprint, Kind
 from mobula.rl._registry import registry
 from mobula.rl._rollouts.episode import Episode
 from mobula.rl._rollouts.vector import VectorEnv
-from mobula.rl._settings import ELSEWHERE
 from mobula.rl._specs import FlattenObservations, MeanStdFilter, MultiRLModuleSpec, PolicySpec, RLModuleSpec, model_settings
 from mobula.rl._types import PolicyID, Space
 
 _COMMON = ("explore", "clip_rewards", "horizon", "batch_mode", "rollout_fragment_length", "n_step", "num_env_runners", "num_gpus", "seed")
-"""Settings that one might want for a single policy, and that runners and the algorithm read once for all."""
+"""Settings for which an override is refused as soon as the policy is built. ``check_overrides`` refuses the rest before training."""
+
+
+def _spec_of(name: PolicyID, config: AlgorithmConfig) -> PolicySpec:
+    given = config.policies[name] if isinstance(config.policies, Mapping) else None
+    return given if isinstance(given, PolicySpec) else PolicySpec(*(given or ()))
+
+
+def with_overrides(name: PolicyID, config: AlgorithmConfig) -> AlgorithmConfig:
+    """Returns a copy of the settings with the overrides for one policy."""
+    own = config.copy().update_from_dict(_spec_of(name, config).config or {})
+    return own.update_from_dict(config.algorithm_config_overrides_per_module.get(name, {}))
+
+
+def check_overrides(config: AlgorithmConfig, per_policy: Collection[str]) -> None:
+    """Raises ValueError for settings of a policy that does not exist, or for an override that is not among ``per_policy``."""
+    specs = config.rl_module_spec.rl_module_specs if isinstance(config.rl_module_spec, MultiRLModuleSpec) else {}
+    for setting, names in (("rl_module_specs", specs), ("algorithm_config_overrides_per_module", config.algorithm_config_overrides_per_module)):
+        if unknown := sorted(set(names) - set(config.policies)):
+            raise unsupported(f"{setting} for {unknown[0]!r}, which is not a policy", f"the policies are {sorted(config.policies)}")
+    for name in config.policies:
+        _refuse_overrides(name, [setting for setting in _scopes.differing(config, with_overrides(name, config)) if setting not in per_policy])
+
+
+def _refuse_overrides(name: PolicyID, settings: list[str]) -> None:
+    if settings:
+        raise unsupported(f"the overrides of the policy {name!r}", f"{' and '.join(settings)} must be the same for all policies")
 
 
 def config_of(name: PolicyID, config: AlgorithmConfig, envs: VectorEnv | None) -> AlgorithmConfig:
     """Returns the settings of one policy, in which the spaces, the filter and the model are filled in."""
-    given = config.policies[name] if isinstance(config.policies, Mapping) else None
-    spec = given if isinstance(given, PolicySpec) else PolicySpec(*(given or ()))
+    spec = _spec_of(name, config)
     if spec.policy_class is not None:
-        raise ValueError(f"mobula.rl does not support a class for the policy {name!r}; {ELSEWHERE}")
-    own = config.copy().update_from_dict(spec.config or {}).update_from_dict(config.algorithm_config_overrides_per_module.get(name, {}))
-    if differing := [setting for setting in _COMMON if own.get(setting) != config.get(setting)]:
-        raise ValueError(f"{' and '.join(differing)} must be the same for all policies, and {name!r} has its own")
+        raise unsupported(f"a policy_class, which the policy {name!r} has")
+    own = with_overrides(name, config)
+    _refuse_overrides(name, [setting for setting in _COMMON if own.get(setting) != config.get(setting)])
     modules = own.rl_module_spec
     module = own.rl_module_spec = (modules.rl_module_specs.get(name) if isinstance(modules, MultiRLModuleSpec) else modules) or RLModuleSpec()
     own.rl_module(model=module.model_config or {})
@@ -36,13 +61,14 @@ def config_of(name: PolicyID, config: AlgorithmConfig, envs: VectorEnv | None) -
         if own[setting] is None:
             raise ValueError(f"the {setting} of the policy {name!r} is not known: set env to an environment that has one, or state it")
     if own.env_to_module_connector is not None:
-        for connector in listed(tolerant(own.env_to_module_connector)(envs, None, None)):
-            if isinstance(connector, MeanStdFilter):
+        connectors = listed(tolerant(own.env_to_module_connector)(envs, None, None))
+        own.env_to_module_connector = lambda: connectors  # the user's function may need the environments, which blueprint_of lacks
+        for connector in connectors:
+            if type(connector) is MeanStdFilter:
                 own.observation_filter = "MeanStdFilter"
-            elif not isinstance(connector, FlattenObservations):
-                raise ValueError(
-                    f"mobula.rl has the connectors FlattenObservations and MeanStdFilter: wrap the environment in place of {connector!r}"
-                )
+            elif type(connector) is not FlattenObservations:
+                advice = "mobula.rl has the connectors FlattenObservations and MeanStdFilter, so wrap the environment instead"
+                raise unsupported(f"the env_to_module_connector {type(connector).__name__}", advice)
     own.validate()
     return own
 
@@ -62,6 +88,7 @@ def blueprint_of(config: AlgorithmConfig, kind: Kind) -> Blueprint:
     model_class = getattr(config.rl_module_spec, "module_class", None)
     model = config.model if model_class else model_settings(config.model)  # a module of the user's has settings of its own
     model_class = model_class or model["custom_model"]
+    flattens = FlattenObservations in map(type, listed(config.env_to_module_connector and config.env_to_module_connector()))
     if isinstance(model_class, str):
         model_class = registry.find("model", model_class)
         if model_class is None:
@@ -72,6 +99,7 @@ def blueprint_of(config: AlgorithmConfig, kind: Kind) -> Blueprint:
         action_space=config.action_space,
         model=model,
         model_class=model_class,
+        input_form="flat" if flattens else getattr(model_class, "_mobula_input_form", "one_hot"),
         filters=config.observation_filter == "MeanStdFilter",
         explore=config.explore,
         normalize_actions=config.normalize_actions,

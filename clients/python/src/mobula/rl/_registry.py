@@ -5,12 +5,13 @@ What the driver registers is also given to an actor of the job, where trials and
 
 from __future__ import annotations
 
+import pickle
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 
-import cloudpickle
-
 import mobula
+from mobula import _cloudpickle
+from mobula._options import unsupported
 from mobula._session.process import process
 from mobula.rl._types import EnvCreator
 
@@ -28,7 +29,7 @@ def algorithm_class(name: str) -> type[Algorithm]:
     from mobula import rl
 
     if name not in ALGORITHMS:
-        raise ValueError(f"there is no algorithm {name!r}: mobula.rl has {', '.join(ALGORITHMS)}")
+        raise unsupported(f"the algorithm {name!r}", f"mobula.rl has {', '.join(ALGORITHMS)}")
     found: type[Algorithm] = getattr(rl, name)
     return found
 
@@ -71,7 +72,7 @@ class _Registry:
     def add(self, kind: _Kind, name: str, maker: Callable[..., Any]) -> None:
         if not callable(maker):
             raise TypeError(f"the {kind} {name!r} must be registered as a function or a class that makes it, not as {maker!r}")
-        pickled = self._pickled[kind, name] = cloudpickle.dumps(maker)
+        pickled = self._pickled[kind, name] = _cloudpickle.dumps(maker)
         self._makers[kind, name] = maker
         if mobula.is_initialized() and process.worker is None:  # an actor that a trial made would end with that trial
             self._share({(kind, name): pickled})
@@ -84,7 +85,7 @@ class _Registry:
         except ValueError:  # the job has registered nothing
             return None
         pickled = mobula.get(shelf.get.remote((kind, name)))
-        return None if pickled is None else cloudpickle.loads(pickled)
+        return None if pickled is None else pickle.loads(pickled)
 
     def _share(self, entries: dict[_Key, bytes]) -> None:
         if not entries:

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import difflib
 import math
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from numbers import Integral, Real
 
+from mobula._options import BRIDGE_ADVICE, unsupported
 from mobula.rl._types import Settings
-
-ELSEWHERE = "with Ray installed, `python -m mobula.ray --libraries=ray` runs RLlib itself on Mobula"
 
 ALIASES = {
     "lambda": "lambda_",
@@ -53,8 +52,8 @@ ALIASES = {
 _EITHER = (False, True)
 FIXED: dict[str, tuple[object, ...]] = {
     # Choices among RLlib's implementations of the same thing.
-    "enable_rl_module_and_learner": _EITHER,
-    "enable_env_runner_and_connector_v2": _EITHER,
+    "enable_rl_module_and_learner": (True, False),
+    "enable_env_runner_and_connector_v2": (True, False),
     "_enable_new_api_stack": _EITHER,
     "_enable_rl_module_api": _EITHER,
     "_enable_learner_api": _EITHER,
@@ -85,7 +84,7 @@ FIXED: dict[str, tuple[object, ...]] = {
     "soft_horizon": (False,),
     "use_critic": (True,),
 }
-"""Settings of RLlib that are not kept, with the values that describe what happens here anyway."""
+"""Settings of RLlib that select nothing here, with the values that describe what happens anyway. The first value is the default."""
 
 
 def canonical(
@@ -97,14 +96,32 @@ def canonical(
         name = aliases.get(written, written)
         if name in fixed:
             if value not in fixed[name]:
-                raise ValueError(f"mobula.rl does not support {written}={value!r}, only {' or '.join(map(repr, fixed[name]))}; {ELSEWHERE}")
+                raise unsupported(f"{written}={value!r}", f"it must be {' or '.join(map(repr, fixed[name]))}")
+            found[name] = value
         elif name in known:
             found[name] = value
         else:
             close = difflib.get_close_matches(written, [*known, *(old for old, new in aliases.items() if new in known)], n=1, cutoff=0.8)
-            advice = f"did you mean {close[0]!r}?" if close else ELSEWHERE
-            raise ValueError(f"{owner} has no setting {written!r}; {advice}")
+            guess = f" (did you mean {close[0]!r}?)" if close else ""
+            raise unsupported(repr(written), f"{owner} has no setting {written!r}{guess}")
     return found
+
+
+def refuse_hooks(cls: type, hooks: Iterable[str]) -> None:
+    """Raises ValueError if a class of the user's defines one of these methods, which RLlib calls and Mobula does not."""
+    for hook in hooks:
+        if callable(getattr(cls, hook, None)):
+            raise unsupported(f"the method {hook} of {cls.__name__}", "it would never be called")
+
+
+def attribute_or_advice(owner: object, name: str) -> object:
+    """Implements ``__getattr__``: the error for a missing public attribute says how to run RLlib, which may have it."""
+    try:
+        return object.__getattribute__(owner, name)
+    except AttributeError as error:
+        if name.startswith("_") or error.name != name:
+            raise
+        raise AttributeError(f"{error}; {BRIDGE_ADVICE}", name=name, obj=owner) from None
 
 
 def whole(name: str, value: object, least: int) -> int:
@@ -125,7 +142,7 @@ def number(name: str, value: object, most: float = math.inf) -> float:
 def check_choice(name: str, value: object, *choices: object) -> None:
     """Raises ValueError unless the value is among the choices."""
     if value not in choices:
-        raise ValueError(f"{name} must be {' or '.join(map(repr, choices))}, not {value!r}")
+        raise unsupported(f"{value!r} as {name}", f"{name} must be {' or '.join(map(repr, choices))}")
 
 
 def check_schedule(name: str, value: object) -> None:

@@ -4,15 +4,30 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from typing import Any, ClassVar, Self
 
+from mobula._options import unsupported
 from mobula.rl._settings import canonical
 from mobula.rl._types import PolicyID, Settings, Space
 
 _MODEL_ALIASES = {"post_fcnet_hiddens": "head_fcnet_hiddens", "post_fcnet_activation": "head_fcnet_activation"}
+MODEL_FIXED = {"use_lstm": (False,), "use_attention": (False,), "no_final_linear": (False,), "fcnet_use_layernorm": (False,)}
+"""Features of RLlib's networks that can only be off."""
+
+
+class _Spec:
+    """A dataclass whose namesake in RLlib has more fields. The error for one of those fields says how to run RLlib."""
+
+    __dataclass_fields__: ClassVar[dict[str, Any]]
+
+    def __new__(cls, *_: object, **fields: object) -> Self:
+        if cls.__module__ == __name__ and (unknown := sorted(fields.keys() - cls.__dataclass_fields__.keys())):
+            raise unsupported(f"the argument {unknown[0]} of {cls.__name__}", error=TypeError)
+        return super().__new__(cls)
 
 
 @dataclass(kw_only=True)
-class DefaultModelConfig:
+class DefaultModelConfig(_Spec):
     """The built-in network: convolutions for images or else dense layers, then a head for actions and one for the value."""
 
     fcnet_hiddens: Sequence[int] = (256, 256)
@@ -37,12 +52,11 @@ MODEL_DEFAULTS = vars(DefaultModelConfig())
 
 def model_settings(model: Mapping[str, object]) -> Settings:
     """Returns all settings of the built-in network, with today's names. Raises ValueError for one that it does not have."""
-    fixed = {"use_lstm": (False,), "use_attention": (False,), "no_final_linear": (False,), "fcnet_use_layernorm": (False,)}
-    return MODEL_DEFAULTS | canonical("the model", model, MODEL_DEFAULTS, aliases=_MODEL_ALIASES, fixed=fixed)
+    return MODEL_DEFAULTS | canonical("the model", model, MODEL_DEFAULTS, aliases=_MODEL_ALIASES, fixed=MODEL_FIXED)
 
 
 @dataclass
-class PolicySpec:
+class PolicySpec(_Spec):
     """One policy among several. Spaces that are not given are those of its agents; ``config`` has the settings in which it differs."""
 
     policy_class: None = None
@@ -52,7 +66,7 @@ class PolicySpec:
 
 
 @dataclass
-class RLModuleSpec:
+class RLModuleSpec(_Spec):
     """The network of a policy: a subclass of ``mobula.rl.torch.TorchRLModule``, or else the built-in one."""
 
     module_class: type | None = None
@@ -62,21 +76,21 @@ class RLModuleSpec:
 
 
 @dataclass(kw_only=True)
-class MultiRLModuleSpec:
+class MultiRLModuleSpec(_Spec):
     """The networks of several policies."""
 
     rl_module_specs: Mapping[PolicyID, RLModuleSpec] = field(default_factory=dict)
 
 
 @dataclass(kw_only=True)
-class FlattenObservations:
-    """For ``env_to_module_connector``: asks that observations become vectors, as they always do."""
+class FlattenObservations(_Spec):
+    """For ``env_to_module_connector``: the network gets each observation as one vector, in which discrete parts are one-hot."""
 
     multi_agent: bool = False
 
 
 @dataclass(kw_only=True)
-class MeanStdFilter:
+class MeanStdFilter(_Spec):
     """For ``env_to_module_connector``: the same as ``observation_filter="MeanStdFilter"``."""
 
     multi_agent: bool = False

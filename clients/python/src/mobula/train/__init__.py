@@ -1,7 +1,8 @@
 """Data-parallel training: one function runs on a group of workers that start, report and restart together.
 
-``mobula.train.torch`` sets up PyTorch on them, ``lightning`` and ``transformers`` connect those trainers, and ``sgd`` has the older form
-in which the program drives each epoch. For another framework, give DataParallelTrainer a BackendConfig.
+``mobula.train.torch`` sets up PyTorch on them, ``lightning`` and ``transformers`` connect those trainers, ``xgboost`` and ``lightgbm`` have
+trainers for boosting, and ``sgd`` has the older form in which the program drives each epoch.
+For another framework, give DataParallelTrainer a BackendConfig.
 """
 
 from mobula.air import Checkpoint, CheckpointConfig, FailureConfig, Result, RunConfig, ScalingConfig, SyncConfig, get_checkpoint, get_context

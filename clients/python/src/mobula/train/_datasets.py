@@ -6,6 +6,9 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Literal, TypeAlias
 
+from mobula._options import unsupported
+from mobula.train._deadline import say
+
 if TYPE_CHECKING:
     from mobula.data import DataIterator, Dataset
 
@@ -22,13 +25,29 @@ class DataConfig:
         if isinstance(self.datasets_to_split, str) and self.datasets_to_split != "all":
             raise TypeError(f'datasets_to_split is "all" or a list of names, not {self.datasets_to_split!r}')
 
-    def shards(self, datasets: Datasets, world_size: int) -> list[dict[str, DataIterator]]:
-        """Returns for each rank its part of every dataset."""
-        parts = {}
-        for name, given in datasets.items():
-            dataset = given() if callable(given) else given
+    def shards(
+        self, datasets: Datasets, world_size: int, worker_handles: Sequence[object] | None = None, worker_node_ids: Sequence[str] | None = None
+    ) -> list[dict[str, DataIterator]]:
+        """Returns for each rank its part of every dataset, as ``configure`` divides them."""
+        made = {name: given() if callable(given) else given for name, given in datasets.items()}
+        for name, dataset in made.items():
             if not hasattr(dataset, "streaming_split"):
                 raise TypeError(f"datasets[{name!r}] is a {type(dataset).__name__}, not a Dataset: pass other data in train_loop_config")
-            split = self.datasets_to_split == "all" or name in self.datasets_to_split
-            parts[name] = dataset.streaming_split(world_size, equal=True) if split else [dataset.iterator()] * world_size
+        return self.configure(made, world_size, worker_handles, worker_node_ids)
+
+    def configure(
+        self, datasets: Mapping[str, Dataset], world_size: int, worker_handles: Sequence[object] | None, worker_node_ids: Sequence[str] | None
+    ) -> list[dict[str, DataIterator]]:
+        """Returns for each rank an iterator over each dataset. A subclass overrides it to divide them in another way."""
+        names = datasets if self.datasets_to_split == "all" else self.datasets_to_split
+        if datasets and (unknown := [name for name in names if name not in datasets]):
+            # A list may name a dataset that only some runs have, so it is refused only if it splits nothing.
+            if world_size > 1 and len(unknown) == len(names):
+                advice = f"every worker would read all rows, so name some of {list(datasets)}"
+                raise unsupported(f"datasets_to_split={unknown}, which names none of the datasets", advice)
+            say(f"datasets_to_split names {unknown}, but the datasets are {list(datasets)}; every worker reads the whole of one that is not named")
+        parts = {
+            name: dataset.streaming_split(world_size, equal=True) if name in names else [dataset.iterator()] * world_size
+            for name, dataset in datasets.items()
+        }
         return [{name: each[rank] for name, each in parts.items()} for rank in range(world_size)]

@@ -6,7 +6,7 @@ import os
 import re
 from collections.abc import Mapping
 
-from mobula.exceptions import RayTaskError
+from mobula.exceptions import ActorDiedError, RayTaskError
 
 _FRAME = re.compile(r'^ *File "(.*)", line (\d+)', re.MULTILINE)
 _NOT_THE_USERS = ("site-packages", "dist-packages", os.path.dirname(os.__file__), os.path.dirname(os.path.dirname(__file__)))
@@ -39,7 +39,7 @@ def of_workers(failures: Mapping[int, BaseException]) -> WorkerGroupError:
 
 def _summary(error: BaseException) -> str:
     if not isinstance(error, RayTaskError):
-        reason = re.search(r"is dead because (?:its worker process has died: )?(.*)", str(error))
-        return f"died: {reason[1] if reason else ' '.join(str(error).split())}"
+        why = error._why.partition("\n")[0] if isinstance(error, ActorDiedError) else ""
+        return f"died: {why or ' '.join(str(error).split())}"
     places = [f" at {file}:{line}" for file, line in _FRAME.findall(error.traceback_str) if not any(part in file for part in _NOT_THE_USERS)]
     return f"raised {type(error.cause).__name__}{places[-1] if places else ''}: {error.cause}"

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import os
-import socket
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
@@ -16,8 +15,9 @@ from mobula._calls.strategies import PlacementGroupSchedulingStrategy
 from mobula.air import Checkpoint, Context
 from mobula.air import _session as sessions
 from mobula.exceptions import RayError
-from mobula.train import _errors, _patience
+from mobula.train import _deadline, _errors
 from mobula.train._backend import BackendConfig
+from mobula.train._network import listen, local_address
 from mobula.train._reservation import Reservation
 from mobula.train._session import Event, Session
 
@@ -42,14 +42,29 @@ def _place() -> _Place:
     return _Place(mobula.get_runtime_context().get_node_id(), [str(gpu) for gpu in mobula.get_gpu_ids()])
 
 
-def listen(host: str) -> socket.socket:
-    """Returns a socket that listens on a free port of one address of this machine."""
-    return socket.create_server((host, 0), family=socket.AF_INET6 if ":" in host else socket.AF_INET, backlog=socket.SOMAXCONN)
-
-
 def _free_port(host: str) -> int:
     with listen(host) as listener:
         return int(listener.getsockname()[1])
+
+
+def _rendezvous(group: WorkerGroup, ranks: Mapping[str, int]) -> dict[str, dict[str, str]]:
+    """Returns the variables by which ranks find each other, by node. ``ranks`` has the first rank of each node, in order."""
+    known = {node["NodeID"]: node["NodeManagerAddress"] for node in mobula.nodes()}
+    advertised = {node: known[node] for node in ranks}
+    first = next(iter(ranks))
+    master = advertised[first]
+    other = next((address for address in advertised.values() if address != master), None)
+    if other is None:
+        own = dict.fromkeys(ranks, LOOPBACK)
+    else:
+        asked = [group.execute_single_async(ranks[node], local_address, at, other if at == master else master) for node, at in advertised.items()]
+        own = dict(zip(ranks, gather(asked, list(ranks.values())), strict=True))
+    port = group.execute_single(0, _free_port, own[first])
+    # Rank 0 listens at MASTER_ADDR, so on its machine the variable is the local address.
+    return {
+        node: {"MASTER_ADDR": own[first] if at == master else master, "MASTER_PORT": str(port), "NODE_ADDR": own[node]}
+        for node, at in advertised.items()
+    }
 
 
 class TrainWorker:
@@ -84,6 +99,7 @@ class WorkerGroup:
 
     def __init__(self, config: BackendConfig) -> None:
         self.workers: list[Any] = []
+        self.node_ids: list[str] = []
         self._config = config
         self._backend = config.backend_cls()
 
@@ -113,12 +129,11 @@ class WorkerGroup:
         for local in nodes.values():
             local.sort(key=lambda entry: [(len(gpu), gpu) for gpu in entry[1].gpus])  # frameworks take LOCAL_RANK for the device
         self.workers = [worker for local in nodes.values() for worker, _ in local]
-        addresses = {node["NodeID"]: node["NodeManagerAddress"] for node in mobula.nodes() if node["NodeID"] in nodes}
-        master = addresses[next(iter(nodes))] if len(set(addresses.values())) > 1 else LOOPBACK
-        shared = {"MASTER_ADDR": master, "MASTER_PORT": str(self.execute_single(0, _free_port, master))}
+        self.node_ids = [node for node, local in nodes.items() for _ in local]
+        addresses = _rendezvous(self, {node: self.workers.index(local[0][0]) for node, local in nodes.items()})
         joined: list[ObjectRef[None]] = []
         for node_rank, (node, local) in enumerate(nodes.items()):
-            of_node = {**shared, "NODE_ADDR": LOOPBACK if master == LOOPBACK else addresses[node]}
+            of_node = addresses[node]
             if self._backend.share_cuda_visible_devices and local[0][1].gpus:
                 of_node["CUDA_VISIBLE_DEVICES"] = ",".join(dict.fromkeys(gpu for _, place in local for gpu in place.gpus))
             for local_rank, (worker, _) in enumerate(local):
@@ -161,10 +176,10 @@ def gather(refs: Sequence[ObjectRef[T]], ranks: Sequence[int] = ()) -> list[T]:
     pending = dict(zip(refs, ranks or range(len(refs)), strict=True))
     values: dict[int, T] = {}
     failures: dict[int, BaseException] = {}
-    deadline = float("inf")
-    meeting: tuple[str, _patience.Patience] | None = None
+    grace_end = float("inf")
+    meeting: tuple[str, _deadline.Deadline] | None = None
     try:
-        while pending and time.monotonic() < deadline:
+        while pending and time.monotonic() < grace_end:
             ready, _ = mobula.wait(list(pending), timeout=_GRACE_S)
             if not ready and meeting and not failures:
                 meeting[1].check(f"ranks {list(pending.values())} to call {meeting[0]}, as every rank must; ranks {sorted(values)} have")
@@ -174,10 +189,10 @@ def gather(refs: Sequence[ObjectRef[T]], ranks: Sequence[int] = ()) -> list[T]:
                     values[rank] = value = mobula.get(ref)
                 except RayError as error:
                     failures[rank] = error
-                    deadline = min(deadline, time.monotonic() + _GRACE_S)
+                    grace_end = min(grace_end, time.monotonic() + _GRACE_S)
                     continue
                 if meeting is None and isinstance(value, Event) and value.kind != "the end":
-                    meeting = value.kind, _patience.Patience(_patience.MEETING, quiet_s=60)
+                    meeting = value.kind, _deadline.Deadline(_deadline.MEETING, quiet_s=60)
     finally:
         for ref in pending:
             ref.future()  # their workers are about to be killed, which is no error that somebody has overlooked

@@ -12,7 +12,7 @@ import mobula
 from mobula._calls.placement_group import PlacementGroup, placement_group, placement_group_table, remove_placement_group
 from mobula._program.cluster import available_resources_per_node, total_resources_per_node
 from mobula.air import ScalingConfig
-from mobula.train import _patience
+from mobula.train import _deadline
 from mobula.train._errors import TrainingFailedError
 
 _LOOK_S = 3.0
@@ -79,7 +79,7 @@ class Demand:
     @contextlib.contextmanager
     def reserve(self, size: int) -> Iterator[Reservation]:
         """Holds resources for so many workers; if they are not free, for as many as there is room for within the bounds."""
-        patience = _patience.Patience(_patience.START, quiet_s=5)
+        deadline = _deadline.Deadline(_deadline.START, quiet_s=5)
         while True:
             group = placement_group([dict(self.each)] * size, self.strategy)
             try:
@@ -87,7 +87,7 @@ class Demand:
                     if _is_placed(group):
                         yield Reservation(group, size)
                         return
-                    patience.check(f"{self._workers()}, with {self._amounts(mobula.available_resources())} free")
+                    deadline.check(f"{self._workers()}, with {self._amounts(mobula.available_resources())} free")
                     size = min(size, self.size_beside(0))
             finally:
                 if mobula.is_initialized():

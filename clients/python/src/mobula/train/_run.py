@@ -3,24 +3,27 @@
 from __future__ import annotations
 
 import contextlib
-import inspect
+import itertools
 import time
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol
 
 import mobula
+from mobula._annotations import read_signature
 from mobula.air import Checkpoint, Context
+from mobula.air._location import Location
 from mobula.air._metrics import Metrics, flatten, number
+from mobula.air._replace import Gather
 from mobula.train import _store
 from mobula.train._backend import BackendConfig
 from mobula.train._callbacks import RunContext, UserCallback
+from mobula.train._deadline import say
 from mobula.train._errors import TrainingFailedError, WorkerGroupError
 from mobula.train._group import WorkerGroup, gather
-from mobula.train._patience import say
 from mobula.train._reservation import Demand, Reservation
 from mobula.train._session import Event, Report
-from mobula.util.own import Own
+from mobula.util.writable_copy import WritableCopy
 
 if TYPE_CHECKING:
     from mobula.train._trainer import DataParallelTrainer
@@ -29,20 +32,18 @@ if TYPE_CHECKING:
 class Record(Protocol):
     """Where reports go: the directory of a run, or a trial of Tune."""
 
-    directory: str
-
     def resume(self) -> Checkpoint | None:
         """Returns the checkpoint from which a new group goes on."""
         ...
 
-    def add(self, metrics: Metrics, merged: str | None, name: str | None) -> tuple[Metrics, Checkpoint | None]:
-        """Takes a report, with the files of all ranks. Returns the metrics as recorded, and the checkpoint as stored."""
+    def add(self, metrics: Metrics, gather: Gather | None, name: str | None) -> tuple[Metrics, Checkpoint | None]:
+        """Takes a report, and has the files of all ranks gathered. Returns the metrics as recorded, and the checkpoint as stored."""
         ...
 
 
 def _call(function: Callable[..., object], config: Metrics | None, backend: BackendConfig) -> object:
     with backend.train_func_context():
-        return function({} if config is None else config) if inspect.signature(function).parameters else function()
+        return function({} if config is None else config) if read_signature(function).parameters else function()
 
 
 class Run:
@@ -57,7 +58,7 @@ class Run:
         self._held = held
         self._callbacks = [callback for callback in self._config.callbacks or () if isinstance(callback, UserCallback)]
         self._told = RunContext(self._config, trainer.scaling_config, trainer.train_loop_config)
-        self._function = mobula.put(Own(partial(_call, trainer.train_loop_per_worker, trainer.train_loop_config, trainer.backend_config)))
+        self._function = mobula.put(WritableCopy(partial(_call, trainer.train_loop_per_worker, trainer.train_loop_config, trainer.backend_config)))
         self._size = demand.size_beside(0)
         self._looked = 0.0  # when the group last looked for room
         self._returned: object = None
@@ -92,9 +93,10 @@ class Run:
         with contextlib.ExitStack() as stack:
             reservation = self._held or stack.enter_context(self._demand.reserve(self._size))
             self._size, self._looked = reservation.size, time.monotonic()
-            shards = trainer.dataset_config.shards(trainer.datasets, self._size)
             group = stack.enter_context(WorkerGroup.start(reservation, trainer.backend_config, self._context, self._config.worker_runtime_env))
+            shards = trainer.dataset_config.shards(trainer.datasets, self._size, group.workers, group.node_ids)
             events = gather([worker.begin.remote(self._function, checkpoint, own) for worker, own in zip(group.workers, shards, strict=True)])
+            answer: object
             while (kind := _common_kind(events)) != "the end":
                 if kind == "report":
                     row, answer = self._report(group, [event.value for event in events])
@@ -103,21 +105,16 @@ class Run:
                     if answer and self._grow():
                         return False
                 else:
-                    answer = events[0].value
-                events = gather([worker.advance.remote(None if answer is None else Own(answer)) for worker in group.workers])
+                    answer = [event.value for event in events] if kind == "all_gather" else events[0].value
+                events = gather([worker.advance.remote(None if answer is None else WritableCopy(answer)) for worker in group.workers])
             self._returned = events[0].value
             group.finish()
             return True
 
     def _report(self, group: WorkerGroup, reports: list[Report]) -> tuple[Metrics, Checkpoint | None]:
-        ranks = [rank for rank, report in enumerate(reports) if report.directory]
-        if ranks:
-            name = next((report.name for report in reports if report.name), None)
-            with _store.gathering(self._record.directory) as place:
-                gather([group.execute_single_async(rank, _store.contribute, reports[rank].directory, place, rank) for rank in ranks], ranks)
-                row, checkpoint = self._record.add(reports[0].metrics, _store.merge(place), name)
-        else:
-            row, checkpoint = self._record.add(reports[0].metrics, None, None)
+        sources = {rank: report.directory for rank, report in enumerate(reports) if report.directory}
+        name = next((report.name for report in reports if report.name), None)
+        row, checkpoint = self._record.add(reports[0].metrics, partial(_gather_files, group, sources) if sources else None, name)
         for callback in self._callbacks:
             callback.after_report(self._told, [report.metrics for report in reports], checkpoint)
         return row, checkpoint
@@ -126,7 +123,7 @@ class Run:
         stop: Any = self._config.stop
         if isinstance(stop, Mapping):
             return any((value := number(row, name)) is not None and value >= bound for name, bound in flatten(stop).items())
-        return bool(stop and stop(self._context.experiment_name, row))
+        return bool(stop and (stop(self._context.experiment_name, row) or getattr(stop, "stop_all", bool)()))
 
     def _grow(self) -> bool:
         """Chooses a larger size if there is room. It is asked just after a checkpoint, when a new start loses nothing."""
@@ -135,6 +132,14 @@ class Run:
         before, self._looked = self._size, time.monotonic()
         self._size = max(before, self._demand.size_beside(before))
         return self._size > before
+
+
+def _gather_files(group: WorkerGroup, sources: dict[int, Location], target: Location) -> None:
+    """Has each rank copy its checkpoint into the target. Of files with the same name, only that of the lowest rank is copied."""
+    ranks = list(sources)
+    listed = gather([group.execute_single_async(rank, _store.files_of, sources[rank], target) for rank in ranks[:-1]], ranks[:-1])
+    taken = itertools.accumulate(listed, frozenset.union, initial=frozenset[str]())
+    gather([group.execute_single_async(rank, _store.contribute, sources[rank], target, skip) for rank, skip in zip(ranks, taken, strict=True)], ranks)
 
 
 def _common_kind(events: list[Event]) -> str:

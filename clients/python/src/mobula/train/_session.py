@@ -9,18 +9,20 @@ from __future__ import annotations
 
 import enum
 import queue
-import shutil
+import re
 import threading
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeVar, cast
 
 from mobula import air
+from mobula._options import unsupported
 from mobula.air import Checkpoint, Context
 from mobula.air import _session as sessions
+from mobula.air._location import Location
 from mobula.air._metrics import Metrics
 from mobula.train._store import stored
-from mobula.util.own import Own
+from mobula.util.writable_copy import WritableCopy
 
 if TYPE_CHECKING:
     from mobula.data import DataIterator
@@ -31,15 +33,15 @@ T = TypeVar("T")
 class Event(NamedTuple):
     """Where the training function has stopped, and with what."""
 
-    kind: Literal["report", "barrier", "broadcast_from_rank_zero", "the end"]
+    kind: Literal["report", "barrier", "broadcast_from_rank_zero", "all_gather", "the end"]
     value: Any = None
 
 
 class Report(NamedTuple):
-    """What one rank reports. directory is its checkpoint, on its own machine."""
+    """What one rank reports. directory is its checkpoint, which may be on its own machine."""
 
     metrics: Metrics
-    directory: str | None
+    directory: Location | None
     name: str | None
 
 
@@ -90,7 +92,7 @@ class Session:
     def _run(self, function: Callable[[], object]) -> None:
         try:
             value = function()
-            self._events.put(Event("the end", Own(value) if self.context.world_rank == 0 else None))
+            self._events.put(Event("the end", WritableCopy(value) if self.context.world_rank == 0 else None))
         except Exception as error:  # the user's
             self._events.put(error)
         except BaseException as error:  # such as SystemExit, which the main thread would take for its own
@@ -140,12 +142,24 @@ def report(
     the lowest rank stays. In a trial of Tune this reports to Tune, and elsewhere it does nothing.
     """
     if metrics is not None and named:
-        raise TypeError(f"report() has no option {next(iter(named))!r} in this version of Mobula; metrics belong in the dict")
+        name = next(iter(named))
+        raise unsupported(name, f"report() has no option {name!r}, and metrics belong in the dict", error=TypeError)
+    resumed = air.get_checkpoint()
     air.report(named if metrics is None else metrics, checkpoint, checkpoint_dir_name)
     if delete_local_checkpoint_after_upload is None:
         delete_local_checkpoint_after_upload = checkpoint_upload_mode is CheckpointUploadMode.ASYNC
-    if checkpoint and delete_local_checkpoint_after_upload and air.get_checkpoint() not in (None, checkpoint):
-        shutil.rmtree(checkpoint.path, ignore_errors=True)  # ranks may share it
+    if checkpoint and delete_local_checkpoint_after_upload and air.get_checkpoint() is not None and checkpoint != resumed:
+        # A remote directory, a stored checkpoint and the directory of the run itself are not local copies.
+        source, storage = checkpoint.location, air.get_context()._storage
+        is_stored = storage is not None and (source.contains(storage) or (source.parent == storage and _is_checkpoint_of_run(checkpoint)))
+        if not (source.remote or is_stored):
+            source.delete()  # ranks may share it
+
+
+def _is_checkpoint_of_run(checkpoint: Checkpoint) -> bool:
+    """Reports whether a directory within that of the run is one of its stored checkpoints."""
+    kept = [air.get_checkpoint(), *(entry.checkpoint for entry in get_all_reported_checkpoints())]
+    return checkpoint in kept or re.fullmatch(r"checkpoint_\d{6}", checkpoint.location.name) is not None
 
 
 def barrier() -> None:
@@ -160,10 +174,16 @@ def broadcast_from_rank_zero(data: T) -> T:
     return cast(T, session.meet(Event("broadcast_from_rank_zero", None if session.context.world_rank else data))) if session else data
 
 
+def all_gather(data: T) -> list[T]:
+    """Returns on every rank what each rank passes. Every rank calls it."""
+    session = _current()
+    return cast(list[T], session.meet(Event("all_gather", data))) if session else [data]
+
+
 def get_all_reported_checkpoints() -> list[ReportedCheckpoint]:
     """Returns the checkpoints of this run that are kept, from the oldest to the latest."""
     session = _current()
-    return [ReportedCheckpoint(*entry) for entry in stored(session.context.trial_dir or "")] if session else []
+    return [ReportedCheckpoint(*entry) for entry in stored(session.context._storage)] if session and session.context._storage else []
 
 
 def get_dataset_shard(dataset_name: str | None = None) -> DataIterator:

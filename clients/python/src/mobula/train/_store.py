@@ -1,7 +1,7 @@
 """The directory of a training: its reports, its checkpoints, and the snapshot from which a later run goes on.
 
-A checkpoint is gathered in a hidden directory, gets its name by a rename, and is then entered in the snapshot. Older ones are deleted
-only after that. Whenever a process is killed, the snapshot therefore names a checkpoint that is whole.
+A checkpoint is entered in the snapshot once it is complete, and older ones are deleted only after that. Whenever a process is killed, the
+snapshot therefore names a checkpoint that is whole.
 """
 
 from __future__ import annotations
@@ -10,65 +10,60 @@ import contextlib
 import fcntl
 import json
 import os
-import shutil
 import socket
-import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Collection
 from datetime import datetime
-from pathlib import Path
 from typing import Any
 
 from mobula.air import Checkpoint, CheckpointConfig, Result
+from mobula.air._checkpoint import checkpoint_at
 from mobula.air._keeper import Keeper
+from mobula.air._location import Location, locate
 from mobula.air._metrics import Metrics
-from mobula.air._result import RESULT_FILE, read_lines
+from mobula.air._replace import Gather, recover, replace
+from mobula.air._result import ERROR_PICKLE, RESULT_FILE, pickled_error, read_lines
 from mobula.air._storage import write_whole
+from mobula.air._workspace import Workspace
+from mobula.train._deadline import say
 from mobula.train._errors import TrainingFailedError
 
 SNAPSHOT_FILE = "checkpoint_manager_snapshot.json"
-_GATHERING = ".gathering-"
-_REPLACED = ".replaced-"
 
 
-def stored(directory: str) -> list[tuple[Checkpoint, Metrics]]:
+def stored(directory: Location) -> list[tuple[Checkpoint, Metrics]]:
     """Returns the checkpoints that the snapshot in a directory names, from the oldest to the latest."""
-    file = Path(directory, SNAPSHOT_FILE)
-    if not file.exists():
+    file = directory / SNAPSHOT_FILE
+    if not file.is_file():
         return []
     try:
-        snapshot = json.loads(file.read_bytes())
+        snapshot = json.loads(file.read())
         metrics = {entry["checkpoint_dir_name"]: entry["metrics"] for entry in snapshot["checkpoint_results"]}
         if latest := snapshot["latest_checkpoint_result"]:  # Ray lists by score
             metrics[latest["checkpoint_dir_name"]] = metrics.pop(latest["checkpoint_dir_name"], latest["metrics"])
     except (ValueError, KeyError, TypeError) as error:
         raise TrainingFailedError(f"{file} is damaged ({error!r}): remove it, or give the run another name, to start anew") from error
-    present = set(os.listdir(directory))
-    return [(Checkpoint(Path(directory, name)), reported) for name, reported in metrics.items() if name in present]
+    present = directory.entries()
+    return [(checkpoint_at(directory / name), reported) for name, reported in metrics.items() if name in present]
 
 
-def contribute(source: str, gathering: str, rank: int) -> None:
-    """Copies the files of one rank into the gathering. It runs in that rank's worker."""
-    if not os.path.isdir(gathering):
-        raise OSError(f"{socket.gethostname()} does not share {os.path.dirname(gathering)} with the driver: all nodes must mount the storage_path")
-    if Path(gathering).is_relative_to(source):
+def files_of(source: Location, target: Location) -> list[str]:
+    """Returns the relative paths of the files of one rank's checkpoint. It runs in that rank's worker."""
+    _check_places(source, target)
+    return [name for name, size in source.walk().items() if size is not None]
+
+
+def contribute(source: Location, target: Location, skip: Collection[str]) -> None:
+    """Copies the files of one rank into the target, except for those in skip, which lower ranks have. It runs in that rank's worker."""
+    _check_places(source, target)
+    source.copy_to(target, skip)
+
+
+def _check_places(source: Location, target: Location) -> None:
+    if not (target.remote or target.is_dir()):
+        raise OSError(f"{socket.gethostname()} does not share {target.parent} with the driver: all nodes must mount the storage_path")
+    if source.contains(target):
         raise ValueError(f"the checkpoint {source} contains the directory of the run: write it to a directory of its own")
-    shutil.copytree(source, os.path.join(gathering, str(rank)))
-
-
-@contextlib.contextmanager
-def gathering(directory: str) -> Iterator[str]:
-    """Gives a place in a directory to which the ranks contribute."""
-    with tempfile.TemporaryDirectory(prefix=_GATHERING, dir=directory, ignore_cleanup_errors=True) as place:
-        yield place
-
-
-def merge(place: str) -> str:
-    """Moves the files of all ranks into one directory, the lowest rank last, and returns it."""
-    merged, *others = sorted(Path(place).iterdir(), key=lambda part: -int(part.name))
-    for part in others:
-        shutil.copytree(part, merged, copy_function=os.replace, dirs_exist_ok=True)
-    return str(merged)
 
 
 def _jsonable(value: Any) -> object:
@@ -80,37 +75,37 @@ def _json(value: object) -> bytes:
 
 
 class Store:
-    """The directory of a run, which one driver at a time may have open."""
+    """The directory of a run. One driver at a time may have it open, which is checked for local storage only."""
 
-    def __init__(self, directory: str, config: CheckpointConfig) -> None:
-        self.directory = directory
-        self._rows = open(os.path.join(directory, RESULT_FILE), "a+b", buffering=0)
+    def __init__(self, workspace: Workspace, config: CheckpointConfig) -> None:
+        self.location, self._workspace = workspace.location, workspace
+        workspace.download("", lambda name: name == RESULT_FILE)
+        self._rows = open(os.path.join(workspace.directory, RESULT_FILE), "a+b", buffering=0)
         try:
             self._lock()
             self._recover()
-            self._keeper = Keeper(config, stored(directory))
+            self._keeper = Keeper(config, stored(self.location))
         except BaseException:
             self._rows.close()
             raise
         self._metrics = self._keeper.kept[-1][1] if self._keeper.kept else {}
+        workspace.checkpoint_names.update(kept.location.name for kept, _ in self._keeper.kept)
         self._iteration = 0
         self._began = time.monotonic()
+        self._warned = False
 
     def _lock(self) -> None:
         try:
             fcntl.flock(self._rows, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            raise TrainingFailedError(f"another training is running in {self.directory}: give this one another name") from None
+            raise TrainingFailedError(f"another training is running in {self.location}: give this one another name") from None
         except OSError:
             pass  # a network file system without locks
 
     def _recover(self) -> None:
         """Clears away what a killed run has left."""
-        for left in Path(self.directory).iterdir():
-            if left.name.startswith(_REPLACED) and not (former := left.with_name(left.name.removeprefix(_REPLACED))).exists():
-                left.rename(former)
-            elif left.name.startswith((_GATHERING, _REPLACED)):
-                shutil.rmtree(left, ignore_errors=True)
+        recover(self.location)
+        (self.location / ERROR_PICKLE).delete()
         size = self._rows.tell()
         if size and os.pread(self._rows.fileno(), 1, size - 1) != b"\n":
             self._rows.write(b"\n")
@@ -123,39 +118,43 @@ class Store:
     def resume(self) -> Checkpoint | None:
         """Returns the latest checkpoint, and counts iterations on from there."""
         latest, self._iteration = self._keeper.latest, 0
-        for row in read_lines(self._rows.name):
+        for row in read_lines(locate(self._rows.name)):
             if latest and row.get("checkpoint_dir_name") == os.path.basename(latest.path):
                 self._iteration = row.get("training_iteration", 0)
         return latest
 
-    def add(self, metrics: Metrics, merged: str | None, name: str | None) -> tuple[Metrics, Checkpoint | None]:
-        """Records a report, and takes over the merged directory as its checkpoint. Returns the row that was written, and the checkpoint."""
+    def add(self, metrics: Metrics, gather: Gather | None, name: str | None) -> tuple[Metrics, Checkpoint | None]:
+        """Records a report, with a checkpoint if there is something to gather. Returns the row that was written, and the checkpoint."""
         name = name or f"checkpoint_{datetime.now():%Y-%m-%d_%H-%M-%S.%f}"
+        if gather is not None:
+            self._workspace.checkpoint_names.add(name)
+            replace(self.location / name, gather)
         self._metrics = metrics
         self._iteration += 1
         counts = {"training_iteration": self._iteration, "timestamp": int(time.time()), "time_total_s": time.monotonic() - self._began}
-        row = {**counts, **metrics, "checkpoint_dir_name": name if merged else None}
+        row = {**counts, **metrics, "checkpoint_dir_name": name if gather else None}
         self._rows.write(_json(row) + b"\n")
-        return row, self._keep(merged, name, metrics) if merged else None
+        if self.location.remote and (gather or self._workspace.due(important=False)):
+            self._workspace.try_upload()
+        return row, self._keep(name, metrics) if gather else None
 
-    def _keep(self, merged: str, name: str, metrics: Metrics) -> Checkpoint:
-        target, aside = Path(self.directory, name), Path(self.directory, _REPLACED + name)
-        if target.is_dir():
-            target.rename(aside)
-        os.rename(merged, target)
-        checkpoint = Checkpoint(target)
-        kept = [*(entry for entry in self._keeper.kept if entry[0] != checkpoint), (checkpoint, metrics)]
-        self._snapshot(kept)
-        shutil.rmtree(aside, ignore_errors=True)
-        self._keeper.add(checkpoint, metrics)
-        if len(self._keeper.kept) < len(kept):
-            self._snapshot(self._keeper.kept)
+    def _keep(self, name: str, metrics: Metrics) -> Checkpoint:
+        checkpoint = checkpoint_at(self.location / name)
+        surplus = self._keeper.add(checkpoint, metrics)
+        entries = [{"checkpoint_dir_name": kept.location.name, "metrics": reported} for kept, reported in self._keeper.kept]
+        (self.location / SNAPSHOT_FILE).write(_json({"checkpoint_results": entries, "latest_checkpoint_result": entries[-1]}))
+        for worse in surplus:
+            worse.location.delete()
+        if not self._warned and (problem := self._keeper.score_problem):
+            self._warned = True
+            say(problem)
         return checkpoint
 
-    def _snapshot(self, kept: list[tuple[Checkpoint, Metrics]]) -> None:
-        entries = [{"checkpoint_dir_name": os.path.basename(checkpoint.path), "metrics": metrics} for checkpoint, metrics in kept]
-        write_whole(os.path.join(self.directory, SNAPSHOT_FILE), _json({"checkpoint_results": entries, "latest_checkpoint_result": entries[-1]}))
+    def fail(self, error: BaseException) -> None:
+        """Records why the run has ended, for ``Result.from_path``."""
+        with contextlib.suppress(OSError):  # the storage may be the cause of the error, which matters more
+            write_whole(os.path.join(self._workspace.directory, ERROR_PICKLE), pickled_error(error))
 
     def result(self, return_value: object) -> Result:
         """Returns the result of the run."""
-        return Result(self._metrics, self._keeper.latest, None, self.directory, self._keeper.best, return_value)
+        return Result(self._metrics, self._keeper.latest, None, self.location.path, self._keeper.best, return_value, self.location.filesystem)

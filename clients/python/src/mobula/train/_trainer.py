@@ -3,20 +3,26 @@
 from __future__ import annotations
 
 import contextlib
-import inspect
 import os
 import time
 from collections.abc import Callable
+from typing import NoReturn
 
+from mobula._annotations import read_signature
+from mobula._options import unsupported
 from mobula._session.process import session
 from mobula.air import Checkpoint, Context, Result, RunConfig, ScalingConfig
+from mobula.air._config import run_location
 from mobula.air._metrics import Metrics
+from mobula.air._workspace import Workspace
 from mobula.train._backend import BackendConfig
 from mobula.train._callbacks import UserCallback
 from mobula.train._datasets import DataConfig, Datasets
 from mobula.train._reservation import Demand
 from mobula.train._run import Run
 from mobula.train._store import Store
+
+_HOW_TO_RESUME = "create the trainer again with the same name and storage_path in its RunConfig, and fit() resumes from the latest checkpoint"
 
 
 class DataParallelTrainer:
@@ -34,6 +40,8 @@ class DataParallelTrainer:
         metadata: what ``get_context().get_metadata()`` returns.
     """
 
+    _tunable_loop_keys: tuple[str, ...] = ()  # keys of train_loop_config that a param_space may have at its top
+
     def __init__(
         self,
         train_loop_per_worker: Callable[[Metrics], object] | Callable[[], object],
@@ -47,7 +55,7 @@ class DataParallelTrainer:
         resume_from_checkpoint: Checkpoint | None = None,
         metadata: Metrics | None = None,
     ) -> None:
-        signature = inspect.signature(train_loop_per_worker)
+        signature = read_signature(train_loop_per_worker)
         try:
             signature.bind(*[{}][: len(signature.parameters)])
         except TypeError:
@@ -74,11 +82,34 @@ class DataParallelTrainer:
         """
         _check(self.run_config)
         demand = self._demand()
-        directory = self.run_config.directory(f"{type(self).__name__}_{time.strftime('%Y-%m-%d_%H-%M-%S')}_{os.urandom(3).hex()}")
-        name = self.run_config.name or os.path.basename(directory)
-        context = Context(experiment_name=name, trial_name=name, trial_id=name, trial_dir=directory, metadata=self.metadata)
-        with contextlib.closing(Store(directory, self.run_config.checkpoint_config)) as store:
-            return store.result(Run(self, demand, store, context).complete())
+        location = run_location(self.run_config, f"{type(self).__name__}_{time.strftime('%Y-%m-%d_%H-%M-%S')}_{os.urandom(3).hex()}")
+        name = self.run_config.name or location.name
+        with (
+            contextlib.closing(Workspace(location, self.run_config.sync_config)) as workspace,
+            contextlib.closing(Store(workspace, self.run_config.checkpoint_config)) as store,
+        ):
+            context = Context(
+                experiment_name=name, trial_name=name, trial_id=name, trial_dir=workspace.directory, metadata=self.metadata, _storage=location
+            )
+            try:
+                returned = Run(self, demand, store, context).complete()
+            except BaseException as error:
+                if isinstance(error, Exception):
+                    store.fail(error)
+                workspace.try_upload()
+                raise
+            workspace.finish()
+            return store.result(returned)
+
+    @classmethod
+    def restore(cls, *_args: object, **kwargs: object) -> NoReturn:
+        """Raises NotImplementedError, which says how to resume: a run does not store its trainer."""
+        raise unsupported(f"{cls.__name__}.restore", _HOW_TO_RESUME, error=NotImplementedError)
+
+    @classmethod
+    def can_restore(cls, *_args: object, **kwargs: object) -> NoReturn:
+        """Raises NotImplementedError, as `restore` does."""
+        raise unsupported(f"{cls.__name__}.can_restore", _HOW_TO_RESUME, error=NotImplementedError)
 
     def _demand(self) -> Demand:
         demand = Demand.of(self.scaling_config)

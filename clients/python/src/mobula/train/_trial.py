@@ -9,7 +9,10 @@ from typing import TYPE_CHECKING
 
 from mobula import air, tune
 from mobula.air import Checkpoint, FailureConfig, PlacementGroupFactory
+from mobula.air._checkpoint import checkpoint_at
+from mobula.air._location import Location, locate
 from mobula.air._metrics import Metrics
+from mobula.air._replace import Gather, gathering
 from mobula.train._reservation import Demand, Reservation
 from mobula.train._run import Run
 from mobula.util.placement_group import get_current_placement_group
@@ -23,15 +26,20 @@ _TUNABLE = ("train_loop_config", "scaling_config", "datasets")
 class _Trial:
     """Passes reports on to Tune."""
 
-    def __init__(self, directory: str) -> None:
-        self.directory = directory
+    def __init__(self, directory: Location) -> None:
+        self._directory = directory
 
     def resume(self) -> Checkpoint | None:
         return air.get_checkpoint()
 
-    def add(self, metrics: Metrics, merged: str | None, name: str | None) -> tuple[Metrics, Checkpoint | None]:
-        air.report(metrics, Checkpoint(merged) if merged else None, name)
-        return metrics, air.get_checkpoint() if merged else None
+    def add(self, metrics: Metrics, gather: Gather | None, name: str | None) -> tuple[Metrics, Checkpoint | None]:
+        if gather is None:
+            air.report(metrics)
+            return metrics, None
+        with gathering(self._directory) as place:
+            gather(place)
+            air.report(metrics, checkpoint_at(place), name)
+        return metrics, air.get_checkpoint()
 
 
 def _merged(base: Metrics, changes: Metrics) -> Metrics:
@@ -40,12 +48,14 @@ def _merged(base: Metrics, changes: Metrics) -> Metrics:
 
 
 def _variant(trainer: DataParallelTrainer, config: Metrics) -> DataParallelTrainer:
+    own = {name: value for name, value in config.items() if name in trainer._tunable_loop_keys}
+    config = {name: value for name, value in config.items() if name not in own}
     if unknown := [name for name in config if name not in _TUNABLE]:
         raise ValueError(f"the param_space of a trainer has {', '.join(_TUNABLE)}: move {unknown} into train_loop_config")
     variant = copy.copy(trainer)
     scaling = config.get("scaling_config", {})
     variant.scaling_config = dataclasses.replace(trainer.scaling_config, **scaling) if isinstance(scaling, Mapping) else scaling
-    variant.train_loop_config = _merged(trainer.train_loop_config or {}, config.get("train_loop_config", {}))
+    variant.train_loop_config = _merged(trainer.train_loop_config or {}, {**own, **config.get("train_loop_config", {})})
     variant.datasets = {**trainer.datasets, **config.get("datasets", {})}
     variant.run_config = dataclasses.replace(trainer.run_config, failure_config=FailureConfig(), stop=None, verbose=0)
     return variant
@@ -66,7 +76,7 @@ def trainable(trainer: DataParallelTrainer) -> Callable[[Metrics], object]:
         variant, group = _variant(trainer, config), get_current_placement_group()
         demand = Demand.of(variant.scaling_config)
         context = dataclasses.replace(air.get_context(), metadata=trainer.metadata)
-        Run(variant, demand, _Trial(context.trial_dir or "."), context, Reservation(group, demand.most) if group else None).complete()
+        Run(variant, demand, _Trial(context._storage or locate(".")), context, Reservation(group, demand.most) if group else None).complete()
 
     train.__name__ = type(trainer).__name__
     return tune.with_resources(train, resources)

@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 import math
-import os
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
 from mobula.air import Checkpoint, Result
+from mobula.air._location import locate
 from mobula.air._metrics import Metrics, flatten, lookup, number, sign
 from mobula.air._result import RESULT_FILE, read_lines
-from mobula.air._storage import StrPath, local_path
+from mobula.air._storage import StrPath
 from mobula.tune import _journal
 from mobula.tune._errors import summary
-from mobula.tune._expected import own_metrics
+from mobula.tune._metric_check import own_metrics
 from mobula.tune._text import shown
 from mobula.tune._trial import Trial
 
@@ -33,7 +33,7 @@ def _frame(rows: Sequence[Metrics]) -> pandas.DataFrame:
 
 def _result(trial: Trial) -> Result:
     metrics = trial.last_result or {"trial_id": trial.trial_id, "config": trial.config}
-    return Result(metrics, trial.checkpoint, trial.error, trial.path, trial.checkpoints.best)
+    return Result(metrics, trial.checkpoint, trial.error, trial.path, trial.checkpoints.best, None, trial.location.filesystem)
 
 
 def _value(trial: Trial, metric: str, statistic: str) -> float:
@@ -53,19 +53,23 @@ class ExperimentAnalysis:
     Where a method takes metric and mode, they are by default those of the experiment.
     """
 
+    _filesystem: object = None  # of remote storage
+
     def __init__(
         self,
         experiment_checkpoint_path: StrPath,
         *,
+        storage_filesystem: object = None,
         trials: list[Trial] | None = None,
         default_metric: str | None = None,
         default_mode: str | None = None,
     ) -> None:
-        path = local_path(experiment_checkpoint_path)
-        self.experiment_path = os.path.dirname(path) if os.path.isfile(path) else path
+        location = locate(experiment_checkpoint_path, storage_filesystem)
+        location = location.parent if location.is_file() else location
+        self.experiment_path, self._filesystem = location.path, location.filesystem
         if trials is None:
-            past = _journal.read(self.experiment_path)
-            trials, default_metric, default_mode = list(past.trials.values()), default_metric or past.metric, default_mode or past.mode
+            state = _journal.read(location)
+            trials, default_metric, default_mode = list(state.trials.values()), default_metric or state.metric, default_mode or state.mode
         self.trials, self.default_metric, self.default_mode = trials, default_metric, default_mode
 
     def _goal(self, metric: str | None, mode: str | None) -> tuple[str, str]:
@@ -132,7 +136,7 @@ class ExperimentAnalysis:
         return _frame(rows)
 
     def _best_row(self, trial: Trial, metric: str, mode: str) -> Metrics:
-        rows = (row for row in read_lines(os.path.join(trial.path, RESULT_FILE)) if number(row, metric) is not None)
+        rows = (row for row in read_lines(trial.location / RESULT_FILE) if number(row, metric) is not None)
         return max(rows, key=lambda row: sign(mode) * lookup(row, metric), default=trial.last_result)
 
     def why_no_best(self, metric: str | None = None) -> str:
@@ -198,8 +202,6 @@ class ExperimentAnalysis:
 class ResultGrid:
     """The Results of an experiment, one for each trial, in the order in which the trials were made."""
 
-    filesystem = None
-
     def __init__(self, experiment_analysis: ExperimentAnalysis) -> None:
         self._experiment_analysis = experiment_analysis
         self._results = [_result(trial) for trial in experiment_analysis.trials]
@@ -218,6 +220,11 @@ class ResultGrid:
     def get_dataframe(self, filter_metric: str | None = None, filter_mode: str | None = None) -> pandas.DataFrame:
         """Returns a row for each trial that has reported: its last result, or its best by a metric."""
         return self._experiment_analysis.dataframe(filter_metric, filter_mode)
+
+    @property
+    def filesystem(self) -> Any:
+        """The ``pyarrow.fs.FileSystem`` in which ``experiment_path`` lies; None if pyarrow is not installed."""
+        return locate(self.experiment_path, self._experiment_analysis._filesystem).arrow_filesystem()
 
     @property
     def errors(self) -> list[BaseException]:

@@ -1,8 +1,9 @@
-"""An experiment from beginning to end: its directory, what an earlier run left there, Ctrl-C, and the last words."""
+"""An experiment from beginning to end: its directory, what an earlier run left there, Ctrl-C, and the final report."""
 
 from __future__ import annotations
 
 import contextlib
+import copy
 import itertools
 import os
 import signal
@@ -11,20 +12,22 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-import cloudpickle
-
-from mobula.air._keeper import Keeper
-from mobula.air._storage import local_path, writable_directory, write_whole
-from mobula.tune import _files, _journal, _snapshot
+from mobula import _cloudpickle
+from mobula.air._config import run_location
+from mobula.air._location import Location
+from mobula.air._storage import write_whole
+from mobula.air._workspace import Workspace
+from mobula.tune import _journal, _snapshot
 from mobula.tune._analysis import ExperimentAnalysis
+from mobula.tune._commit import Committer
 from mobula.tune._display import Display
+from mobula.tune._generator import TrialGenerator
 from mobula.tune._plan import Plan, Resume
+from mobula.tune._revive import Reviver
 from mobula.tune._runner import Runner
-from mobula.tune._supply import Supply
 from mobula.tune._text import to_json, warn
 from mobula.tune._trial import Trial
 from mobula.tune.schedulers import TrialScheduler
-from mobula.tune.search import _space
 from mobula.tune.search.sample import seed_from
 
 SETTINGS_FILE = "tuner.pkl"
@@ -33,110 +36,107 @@ _TIME = "%Y-%m-%d_%H-%M-%S"
 
 def conduct(plan: Plan, resume: Resume | None = None) -> ExperimentAnalysis:
     """Runs an experiment, or with resume the rest of the one in its directory."""
-    directory = _directory(plan)
+    location = _directory(plan)
     with contextlib.ExitStack() as stack:
-        journal = stack.enter_context(contextlib.closing(_journal.Journal(directory)))
+        workspace = stack.enter_context(contextlib.closing(Workspace(location, plan.run.sync_config)))
+        workspace.download("", lambda name: name == _journal.FILE or (resume is not None and name.startswith((_snapshot.FILE, "pbt_"))))
+        journal = stack.enter_context(contextlib.closing(_journal.Journal(workspace.directory)))
+        # A restored experiment draws a seed too, which leaves the global random generator as it was in the first run.
+        state = _journal.JournalState(plan.metric, plan.tune.mode, seed_from(getattr(plan.search, "random_state", None)))
+        current = resume is not None and _snapshot.complete_journal(workspace.directory, journal)
         if resume:
-            past = _journal.read(directory)
-        else:
-            past = _journal.Past(plan.metric, plan.tune.mode, seed_from(getattr(plan.search, "random_state", None)))
+            workspace.finish()
+            _journal.recover_checkpoints(location)
+            state = _journal.read(location)
         settings = None if resume else _settings(plan)  # before the searcher is told the space, which some take only once
-        supply = Supply(plan, directory, past)
-        snapshots = _snapshot.Snapshots(directory, plan, supply)
-        display = Display(plan, directory, supply.total)
-        runner = stack.enter_context(contextlib.closing(Runner(plan, directory, supply, journal, display)))
+        generator = TrialGenerator(plan, workspace, state)
+        snapshots = _snapshot.Snapshots(workspace.directory, plan, generator)
+        committer = Committer(workspace, journal, snapshots)
+        display = Display(plan, str(location), generator.total)
+        runner = stack.enter_context(contextlib.closing(Runner(plan, location.name, generator, journal, committer, display)))
         if resume:
-            known = snapshots.load(past.trials) if past.trials else []
-            for trial in past.trials.values():
-                _revive(trial, plan, resume, journal)
-            runner.adopt(list(past.trials.values()), known)
+            unfinished = snapshots.load(state.trials, current)
+            Reviver(plan, resume, workspace, journal, generator.objects).revive(list(state.trials.values()), unfinished)
+            runner.adopt(list(state.trials.values()), unfinished)
             if not resume.unfinished:
-                supply.close()
-        else:
-            _begin(directory, settings)
-            journal.begin(past)
+                generator.close()
         for callback in plan.callbacks:
-            callback.setup(stop=plan.run.stop, num_samples=plan.tune.num_samples, total_num_samples=supply.total)
-        snapshots.save(runner.get_live_trials())
-        with display.showing(runner.trials), _catching_interrupt() as interrupted:
-            while runner.turn():
-                if interrupted:
-                    runner.wind_down(TrialScheduler.PAUSE)
-                if snapshots.due:
-                    snapshots.save(runner.get_live_trials())
-                display.refresh()
-        snapshots.save(runner.get_live_trials())
-        _write_overview(directory, runner.trials, past.seed if supply.searcher is None else None)
-    for callback in plan.callbacks:
-        callback.on_experiment_end(trials=runner.trials)
-    analysis = ExperimentAnalysis(directory, trials=runner.trials, default_metric=plan.metric, default_mode=plan.tune.mode)
+            callback.setup(stop=plan.run.stop, num_samples=plan.tune.num_samples, total_num_samples=generator.total)
+        if not resume:
+            _begin(workspace, settings)
+            journal.begin(state)
+        try:
+            interrupted = _run_trials(runner, display)
+            _write_overview(workspace.directory, runner.trials, state.seed if generator.searcher is None else None)
+            for callback in plan.callbacks:
+                callback.on_experiment_end(trials=runner.trials)
+        except BaseException:
+            runner.close()
+            if not runner.exact:  # otherwise the experiment goes on from the last commit, as after a kill
+                journal.flush()
+            committer.try_upload()
+            raise
+        committer.finish()
+    for trial in runner.trials:
+        trial._staging = None
+    analysis = ExperimentAnalysis(
+        location.path, storage_filesystem=location.filesystem, trials=runner.trials, default_metric=plan.metric, default_mode=plan.tune.mode
+    )
     display.conclude(analysis)
     if interrupted:
-        warn(f"interrupted; go on with Tuner.restore({directory!r}, {plan.name}).fit()")
+        warn(f"interrupted; go on with Tuner.restore({location.path!r}, {plan.name}{', storage_filesystem=...' * location.remote}).fit()")
     return analysis
 
 
-def _directory(plan: Plan) -> str:
+def _run_trials(runner: Runner, display: Display) -> bool:
+    """Runs the loop to its end, and reports whether it was interrupted."""
+    runner.commit(snapshot=True)
+    with display.showing(runner.trials), _catching_interrupt() as interrupted:
+        while runner.turn():
+            if interrupted:
+                runner.wind_down(TrialScheduler.PAUSE)
+            display.refresh()
+    runner.commit(snapshot=True)
+    return bool(interrupted)
+
+
+def _directory(plan: Plan) -> Location:
     if plan.run.name:
-        return plan.run.directory(plan.name)
-    path = first = os.path.join(writable_directory(local_path(plan.run.storage_path or "~/ray_results")), f"{plan.name}_{time.strftime(_TIME)}")
-    for number in itertools.count(2):  # several experiments can begin within a second
+        return run_location(plan.run, plan.name)
+    storage, name = plan.run.storage, f"{plan.name}_{time.strftime(_TIME)}"
+    if storage.remote:  # several experiments can begin within a second, and an object store cannot reserve a name
+        return run_location(plan.run, f"{name}_{os.urandom(3).hex()}")
+    storage.make_writable()
+    location = storage / name
+    for number in itertools.count(2):
         try:
-            os.mkdir(path)
+            os.mkdir(location.path)
             break
         except FileExistsError:
-            path = f"{first}_{number}"
-    return path
+            location = storage / f"{name}_{number}"
+    return location
 
 
 def _settings(plan: Plan) -> bytes | None:
     """Returns what ``Tuner.restore`` reads. The space is pickled apart, because restore may be given one instead."""
     try:
-        space = cloudpickle.dumps(plan.space)
+        space = _cloudpickle.dumps(plan.space)
     except Exception as e:
         raise TypeError(f"the search space cannot be sent to trials: {e}") from e
+    run = copy.copy(plan.run)
+    run.storage_path = run.local_dir = run.storage_filesystem = None  # they may hold credentials, and a restore is told where the storage is
     try:
-        return bytes(cloudpickle.dumps((space, plan.tune, plan.run)))
+        return _cloudpickle.dumps((space, plan.tune, run))
     except Exception as e:  # of a callback or a searcher, which stay in this process
         warn(f"the settings cannot be saved, so Tuner.restore will not work for this experiment: {e!r}")
         return None
 
 
-def _begin(directory: str, settings: bytes | None) -> None:
+def _begin(workspace: Workspace, settings: bytes | None) -> None:
     for earlier in (SETTINGS_FILE, _snapshot.FILE):
-        Path(directory, earlier).unlink(missing_ok=True)
+        workspace.remove(earlier)
     if settings is not None:
-        write_whole(os.path.join(directory, SETTINGS_FILE), settings)
-
-
-def _revive(trial: Trial, plan: Plan, resume: Resume, journal: _journal.Journal) -> None:
-    """Decides what a trial of the earlier run does in this one."""
-    failed = trial.status == Trial.ERROR
-    if trial.status == Trial.TERMINATED or (failed and not (resume.errored or resume.restart_errored)):
-        return
-    trial.checkpoints.config = plan.run.checkpoint_config
-    saved = trial.checkpoints.kept[-1][1] if trial.checkpoint else {}
-    if saved.get("training_iteration", 0) > trial.last_result.get("training_iteration", 0):  # the driver ended between journal and logs
-        with contextlib.closing(_files.Logs(trial)) as logs:
-            logs.add({**saved, "config": trial.config})
-    if failed:
-        trial.status, trial.error, trial.num_failures = Trial.PENDING, None, 0
-        if not resume.errored:
-            trial.checkpoints = Keeper(plan.run.checkpoint_config)
-            trial.forget()
-            _files.remove_logs(trial)
-            journal.trial(trial)
-    elif not resume.unfinished or (trial.last_result.get("done") and (trial.checkpoint or not plan.save_at_end)):
-        trial.status = Trial.TERMINATED
-    elif trial.status == Trial.RUNNING:
-        trial.status = Trial.PENDING
-    # Refs, handles and datasets in the configuration ended with the earlier driver.
-    searched = _space.variables(plan.space)
-    for path, value in _space.leaves(plan.space):
-        if path not in searched and not isinstance(value, int | float | str | None):
-            with contextlib.suppress(LookupError, TypeError):
-                trial.config = _space.replaced(trial.config, {path: value})
-    journal.status(trial)
+        write_whole(os.path.join(workspace.directory, SETTINGS_FILE), settings)
 
 
 @contextlib.contextmanager

@@ -13,60 +13,64 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import TextIO
 
-import cloudpickle
-
+from mobula import _cloudpickle
+from mobula.air._location import Location, locate
 from mobula.air._metrics import Metrics, flatten, number
-from mobula.air._result import RESULT_FILE, read_lines
+from mobula.air._result import ERROR_PICKLE, PARAMS_FILE, RESULT_FILE, pickled_error, read_lines
 from mobula.air._storage import write_whole
+from mobula.air._workspace import Workspace
 from mobula.tune import _tensorboard
-from mobula.tune._errors import TuneError
 from mobula.tune._text import to_json
 from mobula.tune._trial import ERROR_FILE, Trial, scalars
 
-PARAMS_FILE = "params.json"
 _PARAMS_PICKLE = "params.pkl"
-_ERROR_PICKLE = "error.pkl"
+_ORIGINS_FILE = ".origins.json"
 _TABLE_FILE = "progress.csv"
 _FORMULA = ("=", "+", "-", "@", "\t", "\r")
 
 
-def write_config(trial: Trial) -> None:
-    """Makes the directory of a trial, with its configuration."""
-    os.makedirs(trial.path, exist_ok=True)
-    write_whole(os.path.join(trial.path, _PARAMS_PICKLE), cloudpickle.dumps(trial.config))
-    write_whole(os.path.join(trial.path, PARAMS_FILE), to_json(trial.config).encode() + b"\n")
+def write_config(trial: Trial, origins: dict[str, str] | None) -> None:
+    """Makes the directory of a trial, with its configuration, and with the ``SpaceObjects.origins`` of that."""
+    os.makedirs(trial.local_path, exist_ok=True)
+    write_whole(os.path.join(trial.local_path, _PARAMS_PICKLE), _cloudpickle.dumps(trial.config))
+    write_whole(os.path.join(trial.local_path, PARAMS_FILE), to_json(trial.config).encode() + b"\n")
+    if origins is not None:
+        write_whole(os.path.join(trial.local_path, _ORIGINS_FILE), to_json(origins).encode())
 
 
-def read_config(directory: str) -> Metrics:
+def read_config(directory: Location) -> Metrics:
     """Returns the configuration of a trial; its JSON form where this program lacks the classes in it."""
     try:
-        return dict(pickle.loads(Path(directory, _PARAMS_PICKLE).read_bytes()))
+        return dict(pickle.loads((directory / _PARAMS_PICKLE).read()))
     except Exception:  # unpickling runs the user's code
-        return dict(json.loads(Path(directory, PARAMS_FILE).read_bytes()))
+        return dict(json.loads((directory / PARAMS_FILE).read()))
+
+
+def read_origins(trial: Trial) -> dict[str, str] | None:
+    """Returns the origins that ``write_config`` stored, if it did."""
+    return next(read_lines(trial.location / _ORIGINS_FILE), None)
+
+
+def write_failure(trial: Trial, error: BaseException) -> None:
+    """Adds a failure to the trial's list of them."""
+    with _open(os.path.join(trial.local_path, ERROR_FILE), "a") as file:
+        file.write(f"Failure {trial.num_failures} at {time.strftime('%Y-%m-%d %H:%M:%S')}, with {to_json(trial.config)}\n")
+        file.write(f"{getattr(error, 'traceback_str', None) or error}\n")
 
 
 def write_error(trial: Trial, error: BaseException) -> None:
-    """Adds a failure to the trial's list of them."""
-    with _open(os.path.join(trial.path, ERROR_FILE), "a") as file:
-        file.write(f"Failure {trial.num_failures} at {time.strftime('%Y-%m-%d %H:%M:%S')}, with {to_json(trial.config)}\n")
-        file.write(f"{getattr(error, 'traceback_str', None) or error}\n")
-    write_whole(os.path.join(trial.path, _ERROR_PICKLE), cloudpickle.dumps(error))
+    """Stores the exception of a trial that does not start again."""
+    write_whole(os.path.join(trial.local_path, ERROR_PICKLE), pickled_error(error))
 
 
-def read_error(directory: str) -> BaseException:
-    """Returns the latest failure of a trial."""
-    try:
-        error: BaseException = pickle.loads(Path(directory, _ERROR_PICKLE).read_bytes())
-    except Exception:  # unpickling runs the user's code
-        return TuneError(f"the trial failed: see {os.path.join(directory, ERROR_FILE)}")
-    return error
-
-
-def remove_logs(trial: Trial) -> None:
-    """Removes the results of a trial that starts from the beginning."""
-    for pattern in (RESULT_FILE, _TABLE_FILE, "events.out.tfevents.*"):
-        for path in Path(trial.path).glob(pattern):
-            path.unlink()
+def reopen(trial: Trial, workspace: Workspace, *, from_beginning: bool) -> None:
+    """Prepares the files of a trial that runs again in a restored experiment. It loses its error, and from_beginning also its results."""
+    name = trial.location.name
+    trial._staging = os.path.join(workspace.directory, name) if workspace.location.remote else None
+    for file in trial.location.entries():
+        if file == ERROR_PICKLE or (from_beginning and (file in (RESULT_FILE, _TABLE_FILE) or file.startswith("events.out.tfevents."))):
+            workspace.remove(os.path.join(name, file))
+    workspace.download(name, lambda file: file in (RESULT_FILE, _TABLE_FILE, ERROR_FILE))
 
 
 def drop_cut_line(path: str) -> None:
@@ -93,13 +97,13 @@ class Logs:
     def __init__(self, trial: Trial) -> None:
         self._trial = trial
         self._ending = f', "config": {to_json(trial.config)}}}\n'
-        self._lines_path, self._table_path = os.path.join(trial.path, RESULT_FILE), os.path.join(trial.path, _TABLE_FILE)
+        self._lines_path, self._table_path = os.path.join(trial.local_path, RESULT_FILE), os.path.join(trial.local_path, _TABLE_FILE)
         drop_cut_line(self._lines_path)
         drop_cut_line(self._table_path)
         with contextlib.ExitStack() as opened:
             self._lines = opened.enter_context(_open(self._lines_path, "a"))
             self._table = opened.enter_context(_open(self._table_path, "a+"))
-            self._events = opened.enter_context(Path(trial.path, f"events.out.tfevents.{int(time.time())}.{socket.gethostname()}").open("ab"))
+            self._events = opened.enter_context(Path(trial.local_path, f"events.out.tfevents.{int(time.time())}.{socket.gethostname()}").open("ab"))
             self._opened = opened.pop_all()
         if not self._events.tell():
             self._events.write(_tensorboard.opening(time.time()))
@@ -135,9 +139,9 @@ class Logs:
         self._opened.close()
         if not self._too_narrow:
             return
-        columns = {name: None for row in read_lines(self._lines_path) for name in flatten({**row, "config": {}})}
+        columns = {name: None for row in read_lines(locate(self._lines_path)) for name in flatten({**row, "config": {}})}
         with _open(self._table_path + ".partial", "w") as file:
             rows = csv.writer(file)
             rows.writerow(_cells(columns))
-            rows.writerows(_cells(map(flatten(row).get, columns)) for row in read_lines(self._lines_path))
+            rows.writerows(_cells(map(flatten(row).get, columns)) for row in read_lines(locate(self._lines_path)))
         os.replace(file.name, self._table_path)

@@ -10,15 +10,19 @@ import contextlib
 import contextvars
 import inspect
 import os
-import shutil
 import tempfile
 import threading
 import time
 from collections.abc import Callable, Iterator
+from pathlib import Path
 from typing import Any
 
+from mobula._annotations import read_signature
 from mobula.air import Checkpoint, _session, report
+from mobula.air._checkpoint import checkpoint_at
+from mobula.air._location import Location
 from mobula.air._metrics import Metrics
+from mobula.air._replace import replace
 from mobula.tune._assignment import Assignment, next_checkpoint, plain
 from mobula.tune._progress import Progress
 
@@ -37,7 +41,7 @@ class _Stopped(SystemExit):
 
 def second_argument(function: Callable[..., object]) -> str | None:
     """Returns what a function of an older form takes after its configuration: "reporter" or "checkpoint_dir". Raises ValueError for other forms."""
-    signature = inspect.signature(function)
+    signature = read_signature(function)
     if "checkpoint_dir" in list(signature.parameters)[1:] and signature.parameters["checkpoint_dir"].default in (None, signature.empty):
         return "checkpoint_dir"
     if any("report" in p.name and p.default is p.empty for p in list(signature.parameters.values())[1:2]):
@@ -55,11 +59,12 @@ class FunctionRun:
     def __init__(self, function: Callable[..., Any], assignment: Assignment) -> None:
         self.context = assignment.context
         self.checkpoint = assignment.checkpoint
-        self.written: str | None = None
+        self.written: Location | None = None
         """A checkpoint that ``checkpoint_dir`` has made for the next report."""
         self._assignment = assignment
         self._progress = Progress.after(assignment.counts)
         self._thread = threading.Thread(target=contextvars.copy_context().run, args=(self._run, function), name="trial", daemon=True)
+        self._downloads = contextlib.ExitStack()
         self._pid = os.getpid()
         self._reporting = threading.Lock()  # one report at a time, of the function's threads; guards the two times
         self._resumed = self._waited = 0.0
@@ -103,7 +108,8 @@ class FunctionRun:
             result = self._assignment.finished(self._progress.stamp(metrics, now - self._resumed, str(self.context.trial_id)))
             saved, self.written = self.written if checkpoint is None else self._store(checkpoint, checkpoint_dir_name), None
             if saved:
-                self.checkpoint, result["checkpoint_dir_name"] = Checkpoint(saved), os.path.basename(saved)
+                self.checkpoint, result["checkpoint_dir_name"] = checkpoint_at(saved), saved.name
+                self._assignment.upload_files(at_checkpoint=True)
             closely = now - self._waited < _CLOSELY_S and self._progress.iterations_since_restore > _FIRST
             # An array could be changed by the function before it is sent.
             constant = _SCALARS.issuperset(map(type, metrics.values()))
@@ -122,28 +128,26 @@ class FunctionRun:
             raise _Stopped
         self._waited = time.perf_counter()
 
-    def _store(self, checkpoint: Checkpoint, name: str | None) -> str:
-        directory = self._assignment.directory
+    def _store(self, checkpoint: Checkpoint, name: str | None) -> Location:
+        directory = self._assignment.location
         target = next_checkpoint(directory)
         if name is not None:
             if name != os.path.basename(name) or name in ("", ".", ".."):
                 raise ValueError(f"checkpoint_dir_name must be a name, not the path {name!r}")
-            target = os.path.join(directory, name)
-
-        def earlier(parent: str, names: list[str]) -> list[str]:
-            # The working directory may be given as the checkpoint, and the trial's checkpoints lie in it.
-            own = [n for n in names if (n.startswith("checkpoint_") or n == name) and os.path.isdir(os.path.join(parent, n))]
-            return own if own and os.path.samefile(parent, directory) else []
-
-        with checkpoint.as_directory() as source:
-            if source != target:
-                shutil.copytree(source, target, ignore=earlier, dirs_exist_ok=True)
+            target = directory / name
+        source = checkpoint._directory()
+        if name is None:
+            _copy(source, target, target.name)
+        elif source != target:
+            self._assignment.checkpoint_names.add(name)
+            replace(target, lambda place: _copy(source, place, name))
         return target
 
     def _run(self, function: Callable[..., Any]) -> None:
         error: BaseException | None = None
         try:
-            self._call(function)
+            with self._downloads:
+                self._call(function)
         except SystemExit as e:
             if e.code:
                 error = RuntimeError(f"the trial called sys.exit({e.code!r})").with_traceback(e.__traceback__)
@@ -157,7 +161,7 @@ class FunctionRun:
         config, second = self._assignment.config, second_argument(function)
         self._resumed = time.perf_counter()
         if second == "checkpoint_dir":
-            returned = function(config, checkpoint_dir=self.checkpoint and self.checkpoint.path)
+            returned = function(config, checkpoint_dir=self.checkpoint and self._downloads.enter_context(self.checkpoint.as_directory()))
         else:
             returned = function(config, report) if second else function(config)
         if inspect.iscoroutine(returned):
@@ -169,6 +173,16 @@ class FunctionRun:
                 report(metrics)
 
 
+def _copy(source: Location, place: Location, name: str) -> None:
+    """Copies a checkpoint to a place in the trial's directory, where it will have a name."""
+    directory, skip = place.parent, list[str]()
+    if not (source.remote or directory.remote) and Path(directory.path).resolve().is_relative_to(real := Path(source.path).resolve()):
+        # The working directory may be given as the checkpoint, and the trial's checkpoints lie in it.
+        own = [n for n, size in directory.entries().items() if size is None and n.startswith("checkpoint_")]
+        skip = [str(Path(directory.path).resolve().relative_to(real) / n) for n in (*own, name, place.name)]
+    source.copy_to(place, skip)
+
+
 @contextlib.contextmanager
 def checkpoint_dir(step: int) -> Iterator[str]:
     """Gives a directory to write a checkpoint into, which goes with the next report. It is the older form of ``report(checkpoint=…)``."""
@@ -177,7 +191,7 @@ def checkpoint_dir(step: int) -> Iterator[str]:
         with tempfile.TemporaryDirectory() as directory:
             yield directory
         return
-    directory = next_checkpoint(str(run.context.trial_dir))
-    os.mkdir(directory)
-    yield directory
-    run.written = directory
+    target = next_checkpoint(run._assignment.location)
+    with target.writing() as directory:
+        yield directory
+    run.written = target

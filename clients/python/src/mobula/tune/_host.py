@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import os
 import sys
 import tempfile
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any, TextIO
 
 from mobula.air import Checkpoint, _session
 from mobula.air._metrics import Metrics
+from mobula.air._replace import recover
 from mobula.tune._assignment import Assignment, next_checkpoint, plain
 from mobula.tune._function import FunctionRun
 from mobula.tune._trainable import Trainable
@@ -58,8 +61,9 @@ class TrialHost:
 
     def start(self, trainable: type[Trainable] | Callable[..., object], assignment: Assignment) -> None:
         """Prepares a trial, from its checkpoint if it has one."""
-        self._assignment = assignment
-        self._move_in(assignment)
+        if assignment.checkpoint is not None:
+            recover(assignment.location)
+        assignment = self._assignment = self._move_in(assignment)
         if not isinstance(trainable, type):
             self._function = FunctionRun(trainable, assignment)
             self._surroundings.enter_context(_session.using(self._function))
@@ -69,7 +73,7 @@ class TrialHost:
             self._clean_up()
         instance = self._instance = trainable(config=assignment.config) if self._instance is None else self._instance
         if assignment.checkpoint is not None:
-            instance.restore(assignment.checkpoint.path)
+            instance.restore(self._surroundings.enter_context(assignment.checkpoint.as_directory()))
 
     def advance(self) -> tuple[list[Metrics], bool]:
         """Returns the next results, and whether the trial has come to its end after them."""
@@ -86,9 +90,11 @@ class TrialHost:
     def save(self) -> str:
         """Saves a Trainable class, and returns the name of the checkpoint."""
         assert self._instance is not None
-        path = next_checkpoint(self._assignment.directory)
-        self._instance.save(path)
-        return os.path.basename(path)
+        target = next_checkpoint(self._assignment.location)
+        with target.writing() as directory:
+            self._instance.save(directory)
+        self._assignment.upload_files(at_checkpoint=True)
+        return target.name
 
     def finish(self, reuse: bool) -> None:
         """Ends the trial. With reuse, an instance stays for the next."""
@@ -104,9 +110,16 @@ class TrialHost:
         if instance is not None:
             instance.stop()
 
-    def _move_in(self, assignment: Assignment) -> None:
-        enter = self._surroundings.enter_context
-        directory = assignment.directory if os.path.isdir(assignment.directory) else enter(tempfile.TemporaryDirectory(prefix="trial_"))
+    def _move_in(self, assignment: Assignment) -> Assignment:
+        """Sets up the working directory and the output of a trial. Returns the assignment with the directory that the user's code sees."""
+        enter, location = self._surroundings.enter_context, assignment.location
+        directory = location.path if not location.remote and location.is_dir() else enter(tempfile.TemporaryDirectory(prefix="trial_"))
+        if location.remote:
+            assignment = dataclasses.replace(assignment, context=dataclasses.replace(assignment.context, trial_dir=directory))
+            self._surroundings.callback(assignment.upload_files, at_checkpoint=False)
+            for name in assignment.output_files or ():
+                if (location / name).is_file():  # the output of an earlier run of this trial is continued
+                    Path(directory, name).write_bytes((location / name).read())
         if assignment.change_directory:
             enter(contextlib.chdir(directory))
         if assignment.output_files:
@@ -114,3 +127,4 @@ class TrialHost:
             tees: list[Any] = [_Tee(sys.stdout, out), _Tee(sys.stderr, err)]
             enter(contextlib.redirect_stdout(tees[0]))
             enter(contextlib.redirect_stderr(tees[1]))
+        return assignment

@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Protocol, TypeAlias
 
-from mobula.air import Checkpoint, Context, RunConfig
+from mobula.air import Checkpoint, Context, RunConfig, SyncConfig
 from mobula.air._metrics import Metrics, flatten, sign
 from mobula.tune import _registry
 from mobula.tune._assignment import Assignment
@@ -124,6 +124,11 @@ class Plan:
         """How many trials may run at a time."""
         return min(filter(None, (self.tune.max_concurrent_trials, getattr(self.search, "max_concurrent", None))), default=None)
 
+    @property
+    def adaptive(self) -> bool:
+        """Whether results decide which trials run, or for how long: there is a searcher, a scheduler or a stopper that may remember them."""
+        return not isinstance(self.search, BasicVariantGenerator) or type(self.scheduler) is not FIFOScheduler or callable(self.run.stop)
+
     def assignment(self, trial: Trial, experiment_name: str) -> Assignment:
         """Returns what a process needs to run a trial from its latest checkpoint."""
         checkpoint, result = trial.checkpoints.kept[-1] if trial.checkpoint else (self.origin, {})
@@ -134,10 +139,14 @@ class Plan:
                 trial_name=str(trial),
                 trial_dir=trial.path,
                 trial_resources=trial.placement_group_factory,
+                _storage=trial.location,
             ),
             directory=trial.path,
+            filesystem=trial.location.filesystem,
+            sync=self.run.sync_config or SyncConfig(),
             config=trial.config,
             checkpoint=checkpoint,
+            checkpoint_names={kept.location.name for kept, _ in trial.checkpoints.kept},
             counts=Progress.after(result).counts(),
             limits=self.limits,
             watched=type(self.scheduler) is not FIFOScheduler or callable(self.run.stop) or bool(self.callbacks),

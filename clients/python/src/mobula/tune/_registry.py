@@ -9,6 +9,8 @@ from collections.abc import Callable, Mapping
 from typing import Any, Protocol, TypeAlias, TypeVar
 
 import mobula
+from mobula._annotations import read_signature
+from mobula._options import BRIDGE_ADVICE
 from mobula.air import PlacementGroupFactory, ScalingConfig
 from mobula.air._metrics import Metrics
 from mobula.tune._errors import TuneError
@@ -51,7 +53,7 @@ def get_trainable_cls(trainable_name: str) -> Runnable:
     if trainable_name in _registered:
         return _registered[trainable_name]
     if trainable_name not in _ALGORITHMS:
-        raise TuneError(f"no trainable is registered as {trainable_name!r}, only {', '.join([*_registered, *_ALGORITHMS])}")
+        raise TuneError(f"no trainable is registered as {trainable_name!r}, only {', '.join([*_registered, *_ALGORITHMS])}; {BRIDGE_ADVICE}")
     algorithm: Runnable = importlib.import_module("mobula.rl").algorithm_class(trainable_name)
     return algorithm
 
@@ -100,7 +102,7 @@ def _wrapped(trainable: Any, refs: Mapping[str, mobula.ObjectRef[Any]]) -> Any:
     def call(*args: object, **more: object) -> object:
         return trainable(*args, **values(), **more)
 
-    signature = inspect.signature(trainable)
+    signature = read_signature(trainable)
     try:
         signature.bind_partial({}, **refs)
     except TypeError as e:

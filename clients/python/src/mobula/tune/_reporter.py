@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from time import monotonic
 
 from mobula.air._metrics import Metrics, lookup, number, sign
-from mobula.tune._expected import own_metrics
+from mobula.tune._metric_check import own_metrics
 from mobula.tune._text import shown
 from mobula.tune._trial import Trial
 

@@ -5,10 +5,11 @@ from __future__ import annotations
 import dataclasses
 import datetime
 import inspect
-import os
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Literal, TypedDict, Unpack
 
+from mobula._annotations import read_signature
+from mobula._options import unsupported
 from mobula.air import Checkpoint, CheckpointConfig, FailureConfig, RunConfig, SyncConfig, get_context
 from mobula.air._metrics import Metrics
 from mobula.air._storage import StrPath
@@ -87,7 +88,7 @@ class Experiment:
         spec, space = dict(spec), space_of(spec.get("config"))
         if "env" in spec:
             space["env"] = spec.pop("env")
-        drawn = {path: sample_from(f) for path, f in _space.leaves(space) if inspect.isfunction(f) and inspect.getfullargspec(f).args == ["spec"]}
+        drawn = {path: sample_from(f) for path, f in _space.leaves(space) if inspect.isfunction(f) and _positional_names(f) == ["spec"]}
         spec["config"] = _space.replaced(space, drawn)
         return cls(name, **spec)
 
@@ -95,7 +96,7 @@ class Experiment:
 def run(run_or_experiment: Tunable | Experiment, name: str | None = None, **options: Unpack[Options]) -> ExperimentAnalysis:
     """Runs an experiment, as ``Tuner.fit``. Raises TuneError if a trial has failed, unless raise_on_failed_trial is False."""
     analysis = _conduct(run_or_experiment, name, dict(options))
-    _raise_failures(analysis.trials, options)
+    _raise_failures(analysis.trials, analysis.trials if _raises(run_or_experiment, options) else [])
     return analysis
 
 
@@ -108,14 +109,19 @@ def run_experiments(
     if isinstance(experiments, Mapping):
         experiments = [Experiment.from_json(name, spec) for name, spec in experiments.items()]
     listed = [experiments] if isinstance(experiments, Experiment) else experiments
-    trials = [trial for experiment in listed for trial in _conduct(experiment, None, dict(options)).trials]
-    _raise_failures(trials, options)
+    results = [(experiment, _conduct(experiment, None, dict(options)).trials) for experiment in listed]
+    trials = [trial for _, own in results for trial in own]
+    _raise_failures(trials, [trial for experiment, own in results if _raises(experiment, options) for trial in own])
     return trials
 
 
-def _raise_failures(trials: list[Trial], options: Options) -> None:
-    failed = [trial for trial in trials if trial.error is not None]
-    if failed and options.get("raise_on_failed_trial", True):
+def _raises(experiment: Tunable | Experiment, options: Options) -> bool:
+    own = experiment.spec if isinstance(experiment, Experiment) else {}
+    return bool({**options, **own}.get("raise_on_failed_trial", True))
+
+
+def _raise_failures(trials: list[Trial], required: list[Trial]) -> None:
+    if failed := [trial for trial in required if trial.error is not None]:
         raise TuneError(f"{summary(failed)}\nTrials did not complete: {len(failed)} of {len(trials)}") from failed[0].error
 
 
@@ -123,7 +129,8 @@ def _conduct(trainable: Tunable | Experiment, name: str | None, options: Metrics
     if isinstance(trainable, Experiment):
         return _conduct(trainable.run_identifier, name or trainable.name, {**options, **trainable.spec})
     if unknown := [option for option, value in options.items() if option not in Options.__annotations__ and value is not None]:
-        raise TypeError(f"an experiment has no option {', '.join(unknown)}; there are {', '.join(sorted(Options.__annotations__))}")
+        advice = f"an experiment has no option {', '.join(unknown)}; there are {', '.join(sorted(Options.__annotations__))}"
+        raise unsupported(", ".join(unknown), advice, error=TypeError)
     options.update(name=name, checkpoint_config=_checkpoint_config(options), failure_config=_filled(FailureConfig, options))
     origin = Checkpoint(options["restore"]) if options.get("restore") else None
     plan = Plan(trainable, options.get("config"), _filled(TuneConfig, options), _filled(RunConfig, options), origin)
@@ -156,10 +163,10 @@ def _resume(resume: bool | str | None, config: RunConfig) -> Resume | None:
     which = text.removeprefix("AUTO").removeprefix("LOCAL").removeprefix("+")
     if which not in _RESUMES:
         raise ValueError(f'resume is True, "AUTO", or "AUTO+" and one of {", ".join(filter(None, _RESUMES))}, not {resume!r}')
-    if config.name and _journal.events(os.path.join(str(config.storage_path), config.name)):
+    if config.name and _journal.events(config.storage / config.name):
         return _RESUMES[which]
     if not text.startswith("AUTO"):
-        raise ValueError(f'{config.storage_path} has no experiment named {config.name!r} to resume; resume="AUTO" would begin one')
+        raise ValueError(f'{config.storage} has no experiment named {config.name!r} to resume; resume="AUTO" would begin one')
     return None
 
 
@@ -181,3 +188,7 @@ def get_trial_name() -> str | None:
 def get_trial_dir() -> str | None:
     """Returns the directory of the calling trial."""
     return get_context().trial_dir
+
+
+def _positional_names(function: Callable[..., object]) -> list[str]:
+    return [p.name for p in read_signature(function).parameters.values() if p.kind <= p.POSITIONAL_OR_KEYWORD]

@@ -10,16 +10,19 @@ import time
 from dataclasses import dataclass
 
 import mobula
-from mobula.air import Checkpoint, PlacementGroupFactory
+from mobula.air import PlacementGroupFactory
+from mobula.air._checkpoint import checkpoint_at
 from mobula.air._metrics import Metrics, flatten, lookup
-from mobula.tune import _expected, _files, _registry
+from mobula.tune import _files, _metric_check, _registry
 from mobula.tune._assignment import next_checkpoint
+from mobula.tune._commit import Committer
 from mobula.tune._display import Display
 from mobula.tune._errors import TuneError, headline
+from mobula.tune._generator import TrialGenerator
 from mobula.tune._journal import Journal
 from mobula.tune._plan import Plan
 from mobula.tune._pool import CallError, Pool, Process, Steps
-from mobula.tune._supply import Supply
+from mobula.tune._snapshot import Unfinished
 from mobula.tune._text import warn
 from mobula.tune._trial import Trial
 from mobula.tune.schedulers import FIFOScheduler, TrialScheduler
@@ -45,13 +48,16 @@ class _Run:
     verdict: str | None = None  # PAUSE or STOP, once that is decided
     saved: bool = True  # the trial's latest checkpoint is the one to go on from
     wants_checkpoint: bool = False
+    interrupted: bool = False  # the verdict is PAUSE only because the experiment is interrupted
+    reported_all: bool = False  # it has given its last result, and is cleaning up
 
 
 class Runner:
     """Runs the trials of a plan. It is the Controller that schedulers see. One thread uses it."""
 
-    def __init__(self, plan: Plan, directory: str, supply: Supply, journal: Journal, display: Display) -> None:
-        self._plan, self._name, self._supply, self._journal, self._display = plan, os.path.basename(directory), supply, journal, display
+    def __init__(self, plan: Plan, name: str, generator: TrialGenerator, journal: Journal, committer: Committer, display: Display) -> None:
+        self._plan, self._name, self._generator, self._journal, self._display = plan, name, generator, journal, display
+        self._committer = committer
         self._pool = Pool(plan.name, plan.concurrency, plan.run.worker_runtime_env)
         self._trainable = mobula.put(plan.trainable)
         self.trials: list[Trial] = []
@@ -60,6 +66,12 @@ class Runner:
         self._runs: dict[Trial, _Run] = {}
         self._spare: list[Process] = []  # with reuse_actors
         self._usual: PlacementGroupFactory | None = None  # what the latest trial needed
+        self._interrupted: list[Trial] = []  # they go on before any other trial is made or started
+        self.exact = plan.adaptive
+        """Whether the experiment is adaptive and has run one trial at a time so far. ``_commit`` says what follows from that."""
+        self._snapshot_wanted = False
+        self._warned: set[str] = set()
+        self._raised: BaseException | None = None  # with fail_fast="raise"
         self._turns = 0
         self._checked = self._ending = False
         self._fill_at = 0.0  # when to look for room again, by the monotonic clock
@@ -76,7 +88,7 @@ class Runner:
     def stop_trial(self, trial: Trial) -> None:
         """Ends a trial: at once if it waits, else at its next result."""
         if trial in self._runs:
-            self._runs[trial].verdict = _STOP
+            self._runs[trial].verdict, self._runs[trial].interrupted = _STOP, False
         elif trial in self._live:
             self._enter(trial)
             self._plan.scheduler.on_trial_remove(self, trial)
@@ -92,23 +104,30 @@ class Runner:
     def clone(self, trial: Trial, donor: Trial, config: Metrics) -> None:
         """Gives a trial a new configuration and a copy of another's latest checkpoint, which that one may soon delete."""
         checkpoint, result = donor.checkpoints.kept[-1]
-        path = shutil.copytree(checkpoint.path, next_checkpoint(trial.path), copy_function=_link)
+        target = next_checkpoint(trial.location)
+        checkpoint.location.copy_to(target, copy_local=_link)
         trial.config, trial.placement_group_factory = config, None
         trial.evaluated_params = {name: lookup(config, name, value) for name, value in donor.evaluated_params.items()}
-        _files.write_config(trial)
-        self._keep(trial, {**result, "trial_id": trial.trial_id, "checkpoint_dir_name": os.path.basename(path)})
+        _files.write_config(trial, self._generator.objects.origins(config))
+        self._keep(trial, {**result, "trial_id": trial.trial_id, "checkpoint_dir_name": target.name})
 
-    def adopt(self, trials: list[Trial], known: list[Trial]) -> None:
-        """Takes the trials of an earlier run. known are those that scheduler and searcher take to be unfinished."""
-        self.trials += trials
-        self._live = {trial: None for trial in trials if not trial.is_finished()}
+    def adopt(self, trials: list[Trial], unfinished: Unfinished) -> None:
+        """Takes the trials of an earlier run, and tells scheduler and searcher what has happened since their snapshot."""
+        self._fresh = unfinished.fresh
+        self.trials += [*trials, *filter(None, [self._fresh])]
+        self._live = {trial: None for trial in self.trials if not trial.is_finished()}
+        self._interrupted = [trial for trial in self._live if trial.trial_id in unfinished.interrupted]
         self._checked = any(trial.last_result for trial in trials)
-        for trial in known:
-            if trial.is_finished():
+        for trial in filter(Trial.is_finished, unfinished.live):
+            if trial.error is not None:
+                self._plan.scheduler.on_trial_error(self, trial)
+            elif unfinished.outcomes.get(trial.trial_id) == _STOP:
+                self._plan.scheduler.on_trial_complete(self, trial, trial.last_result)
+            else:
                 self._plan.scheduler.on_trial_remove(self, trial)
-                self._supply.on_end(trial)
+            self._generator.on_end(trial)
         for trial in self._live:
-            if trial not in known:
+            if trial not in unfinished.live:
                 self._plan.scheduler.on_trial_add(self, trial)
 
     def turn(self) -> bool:
@@ -121,7 +140,7 @@ class Runner:
         while self._spare:
             process = self._spare.pop()
             self._pool.run(process, self._finish(process, reuse=False))
-        more = self._pool.busy or not (self._ending or (self._supply.exhausted and not self._live))
+        more = self._pool.busy or not (self._ending or (self._generator.exhausted and not self._live))
         if self._pool.busy:
             self._pool.turn(_TURN_S)
             self._active_at = time.monotonic()
@@ -129,6 +148,9 @@ class Runner:
             self._idle()
         self._tell("on_step_end")
         self._turns += 1
+        self.commit()
+        if self._raised is not None:
+            raise self._raised
         return more
 
     def wind_down(self, verdict: str) -> None:
@@ -137,17 +159,28 @@ class Runner:
             return
         self._ending = True
         if (fresh := self._fresh) is not None:
-            self._fresh, fresh.status = None, Trial.ERROR
             self.trials.remove(fresh)
             del self._live[fresh]
-            self._plan.scheduler.on_trial_remove(self, fresh)
-            self._supply.on_end(fresh)
+            if verdict == _STOP:  # otherwise the snapshot keeps it for the restored experiment
+                self._fresh, fresh.status = None, Trial.ERROR
+                self._plan.scheduler.on_trial_remove(self, fresh)
+                self._generator.on_end(fresh)
         for run in self._runs.values():
             if run.verdict is None:
-                run.verdict = verdict
+                run.verdict, run.interrupted = verdict, verdict == _PAUSE
                 run.process.allow(_LAST_RESULT_S)
         for trial in list(self._live) if verdict == _STOP else ():
             self.stop_trial(trial)
+
+    def commit(self, *, snapshot: bool = False) -> None:
+        """Stores what has happened so far."""
+        snapshot, self._snapshot_wanted = snapshot or self._snapshot_wanted, False
+        self._committer.commit(self._unfinished, exact=self.exact, snapshot=snapshot)
+
+    def _unfinished(self) -> Unfinished:
+        outcomes = {trial.trial_id: str(run.verdict) for trial, run in self._runs.items() if run.reported_all and not run.interrupted}
+        live = list(dict.fromkeys([*self._live, *filter(None, [self._fresh])]))
+        return Unfinished(live, self._fresh, outcomes, [trial.trial_id for trial in self._interrupted], self.exact)
 
     def close(self) -> None:
         """Kills what still runs."""
@@ -162,10 +195,12 @@ class Runner:
 
     def _fill(self) -> None:
         """Starts trials until there is no room, or nothing to start."""
-        while True:
+        while self._interrupted and (self._interrupted[0].is_finished() or self._launch(self._interrupted[0])):
+            del self._interrupted[0]
+        while not self._interrupted:
             # A searcher is asked as late as possible, when it knows the most.
-            wanted = self._supply.searcher is None or self._usual is None or self._spare or self._pool.has_room(self._usual)
-            if wanted and self._fresh is None and not self._supply.exhausted and (trial := self._supply.next()) is not None:
+            wanted = self._generator.searcher is None or self._usual is None or self._spare or self._pool.has_room(self._usual)
+            if wanted and self._fresh is None and not self._generator.exhausted and (trial := self._generator.next()) is not None:
                 self._fresh, self._live[trial] = trial, None
                 self.trials.append(trial)
                 self._plan.scheduler.on_trial_add(self, trial)
@@ -184,14 +219,17 @@ class Runner:
         self._enter(trial)
         self._runs[trial] = _Run(process)
         self._set(trial, Trial.RUNNING)
+        self.exact = self.exact and len(self._runs) == 1
+        self.commit()
         self._pool.run(process, self._attend(trial, self._runs[trial]))
         return True
 
     def _enter(self, trial: Trial) -> None:
         if trial is self._fresh:
             self._fresh = None
-            _files.write_config(trial)
+            _files.write_config(trial, self._generator.objects.origins(trial.config))
             self._journal.trial(trial)
+            self._snapshot_wanted |= self._generator.searcher is not None
 
     def _attend(self, trial: Trial, run: _Run) -> Steps:
         """Follows a trial from its start until its process is free again."""
@@ -207,6 +245,7 @@ class Runner:
             self._fail(trial, error)
         elif run.verdict == _PAUSE:
             self._set(trial, Trial.PAUSED)
+            self._interrupted += [trial] * run.interrupted
         else:
             self._plan.scheduler.on_trial_complete(self, trial, trial.last_result)
             self._end(trial, Trial.TERMINATED)
@@ -220,50 +259,72 @@ class Runner:
             if assignment.checkpoint is not None:
                 self._tell("on_trial_restore", trial=trial)
             while run.verdict is None:
+                if self._committer.surplus:
+                    self.commit()
                 results, ended = yield host.advance.remote()
                 for result in results:
-                    self._take(trial, run, result, logs)
+                    self._take(trial, run, result)
+                    try:
+                        if self._plan.can_save:  # the row is written after the checkpoint, so that it has its name
+                            yield from self._save_if_wanted(trial, run, result)
+                    finally:
+                        logs.add(result)
+                    if result.get("checkpoint_dir_name"):
+                        self._tell_saved(trial)
                 logs.flush()
                 if ended:
-                    run.verdict = _STOP
-                wanted = run.wants_checkpoint or run.verdict == _PAUSE or (run.verdict == _STOP and self._plan.save_at_end)
-                if wanted and self._plan.can_save and not run.saved:
-                    run.process.deadline = math.inf
-                    trial.last_result["checkpoint_dir_name"] = yield host.save.remote()
-                    self._keep(trial, trial.last_result)
-                    self._tell_saved(trial)
-                run.wants_checkpoint = False
+                    run.verdict, run.interrupted = _STOP, False
+        run.reported_all = True
+        self._snapshot_wanted |= self.exact
 
-    def _take(self, trial: Trial, run: _Run, result: Metrics, logs: _files.Logs) -> None:
-        """Decides what follows a result, and logs it."""
+    def _save_if_wanted(self, trial: Trial, run: _Run, result: Metrics) -> Steps:
+        wanted = run.wants_checkpoint or run.verdict == _PAUSE or (run.verdict == _STOP and self._plan.save_at_end)
+        if wanted and not run.saved:
+            run.process.deadline = math.inf
+            result["checkpoint_dir_name"] = yield run.process.host.save.remote()
+            self._keep(trial, result)
+        run.wants_checkpoint = False
+
+    def _take(self, trial: Trial, run: _Run, result: Metrics) -> None:
+        """Decides what follows a result."""
         plan = self._plan
         result["config"] = trial.config
         if not self._checked:
-            _expected.check_first(plan, trial, result)
+            _metric_check.check_first(plan, trial, result)
             self._checked = True
         trial.last_result, run.saved = result, False
         if result.get("checkpoint_dir_name"):
             self._keep(trial, result)
         if plan.stopper(trial.trial_id, result) or result.get("done"):
-            run.verdict = _STOP
-        elif run.verdict is None and type(plan.scheduler) is not FIFOScheduler:
-            decision = plan.scheduler.on_trial_result(self, trial, {**result, **flatten(result)})
-            if decision not in (_CONTINUE, _PAUSE, _STOP):
-                raise TypeError(f"{type(plan.scheduler).__name__}.on_trial_result() must return CONTINUE, PAUSE or STOP, not {decision!r}")
-            run.verdict = run.verdict or (None if decision == _CONTINUE else decision)
+            run.verdict, run.interrupted = _STOP, False
+        elif (run.verdict is None or run.interrupted) and type(plan.scheduler) is not FIFOScheduler:
+            self._ask_scheduler(trial, run, result)
         if run.verdict == _STOP:
             result["done"] = True
         else:
-            self._supply.on_result(trial, result)
+            self._generator.on_result(trial, result)
         self._tell("on_trial_result", trial=trial, result=result)
-        logs.add(result)
-        if result.get("checkpoint_dir_name"):
-            self._tell_saved(trial)
+        if result.get("should_checkpoint") and not run.saved:
+            run.wants_checkpoint = True
+            if not plan.can_save:
+                self._warn_once("should_checkpoint", "should_checkpoint needs a class with save_checkpoint(); a function reports its checkpoints")
+
+    def _ask_scheduler(self, trial: Trial, run: _Run, result: Metrics) -> None:
+        scheduler, flat = self._plan.scheduler, {**result, **flatten(result)}
+        decision = scheduler.on_trial_result(self, trial, flat)
+        if decision not in (_CONTINUE, _PAUSE, _STOP):
+            raise TypeError(f"{type(scheduler).__name__}.on_trial_result() must return CONTINUE, PAUSE or STOP, not {decision!r}")
+        if flat.get("should_checkpoint"):
+            result["should_checkpoint"] = True
+        if decision != _CONTINUE and run.verdict != _STOP:
+            run.verdict, run.interrupted = decision, False
 
     def _keep(self, trial: Trial, result: Metrics) -> None:
-        checkpoint = Checkpoint(os.path.join(trial.path, result["checkpoint_dir_name"]))
+        checkpoint = checkpoint_at(trial.location / result["checkpoint_dir_name"])
         self._journal.checkpoint(trial, checkpoint, result)
-        trial.checkpoints.add(checkpoint, result)
+        self._committer.surplus += trial.checkpoints.add(checkpoint, result)
+        if "score" not in self._warned and (problem := trial.checkpoints.score_problem):
+            self._warn_once("score", problem)
         if trial in self._runs:
             self._runs[trial].saved = True
 
@@ -288,18 +349,19 @@ class Runner:
     def _fail(self, trial: Trial, error: BaseException) -> None:
         failures = self._plan.run.failure_config
         trial.num_failures += 1
-        _files.write_error(trial, error)
+        _files.write_failure(trial, error)
         if not self._ending and (failures.max_failures < 0 or trial.num_failures <= failures.max_failures):
             self._set(trial, Trial.PENDING)
             self._display.retried(trial, error)
             self._tell("on_trial_recover", trial=trial)
             return
         trial.error = error
+        _files.write_error(trial, error)
         self._plan.scheduler.on_trial_error(self, trial)
         self._end(trial, Trial.ERROR)
         if isinstance(failures.fail_fast, str):
-            raise error
-        if failures.fail_fast:
+            self._raised = error
+        elif failures.fail_fast:
             self.wind_down(_PAUSE)
 
     def _end(self, trial: Trial, status: str) -> None:
@@ -307,13 +369,18 @@ class Runner:
         if status == Trial.TERMINATED and trial.last_result:
             trial.last_result = {**trial.last_result, "done": True, "experiment_tag": trial.experiment_tag}
         self._set(trial, status)
-        self._supply.on_end(trial)
+        self._generator.on_end(trial)
         self._display.ended(trial)
         self._tell("on_trial_error" if status == Trial.ERROR else "on_trial_complete", trial=trial)
 
     def _set(self, trial: Trial, status: str) -> None:
         trial.status = status
         self._journal.status(trial)
+
+    def _warn_once(self, topic: str, text: str) -> None:
+        if topic not in self._warned:
+            self._warned.add(topic)
+            warn(text)
 
     def _tell_saved(self, trial: Trial) -> None:
         self._tell("on_checkpoint", trial=trial, checkpoint=trial.checkpoint)

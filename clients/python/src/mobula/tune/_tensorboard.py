@@ -7,7 +7,7 @@ import math
 import struct
 from collections.abc import Mapping
 
-_FLOAT32_MAX = 3.4e38
+_FLOAT32_MAX = 3.4028234663852886e38
 
 
 def _remainder(byte: int) -> int:
@@ -46,6 +46,11 @@ def _value_head(name: str) -> bytes:
     return b"\x0a" + _varint(len(head) + 4) + head
 
 
+def _float32(value: float) -> float:
+    """Returns a value that struct can pack. One that is too large becomes infinite, as in any conversion to float32."""
+    return math.inf if value > _FLOAT32_MAX else -math.inf if value < -_FLOAT32_MAX else value
+
+
 def _record(wall_time: float, fields: bytes) -> bytes:
     event = b"\x09" + struct.pack("<d", wall_time) + fields
     return _length(len(event)) + _checked(event)
@@ -58,5 +63,5 @@ def opening(wall_time: float) -> bytes:
 
 def scalars(wall_time: float, step: int, values: Mapping[str, float]) -> bytes:
     """Returns the record of an Event with step (field 2) and summary (5)."""
-    summary = b"".join([_value_head(name) + struct.pack("<f", value if abs(value) < _FLOAT32_MAX else math.nan) for name, value in values.items()])
+    summary = b"".join([_value_head(name) + struct.pack("<f", _float32(value)) for name, value in values.items()])
     return _record(wall_time, b"\x10" + _varint(step % 2**64) + b"\x2a" + _varint(len(summary)) + summary)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import inspect
 import json
 import os
 import tempfile
@@ -12,12 +11,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-import cloudpickle
-
+from mobula import _cloudpickle
+from mobula._annotations import read_signature
 from mobula.air import Checkpoint, PlacementGroupFactory, get_context
-from mobula.air._checkpoint import DICT_FILE
+from mobula.air._checkpoint import DICT_FILE, checkpoint_at
+from mobula.air._location import Location, locate
 from mobula.air._metrics import Metrics
-from mobula.air._storage import StrPath, local_path, write_whole
+from mobula.air._storage import StrPath, write_whole
 from mobula.tune._progress import Progress
 
 _STATE_FILE = ".trainable.json"
@@ -31,8 +31,13 @@ class Saved:
     checkpoint: Checkpoint
     metrics: Metrics
 
+    @property
+    def location(self) -> Location:
+        """Where the checkpoint is."""
+        return self.checkpoint.location
+
     def __fspath__(self) -> str:
-        return self.checkpoint.path
+        return os.fspath(self.checkpoint)
 
 
 class Trainable:
@@ -56,7 +61,7 @@ class Trainable:
         self._trial_progress = Progress()
         self._last_result: Metrics = {}
         setup: Any = self.setup
-        if inspect.signature(setup).parameters:
+        if read_signature(setup).parameters:
             setup(self.config)
         else:
             setup()  # of the first generation
@@ -80,6 +85,9 @@ class Trainable:
         """Makes this object fit for another trial, and reports whether it could. With ``reuse_actors`` that saves a ``setup``."""
         return False
 
+    def log_result(self, result: Metrics) -> None:
+        """Is called in the trial's process with the result of each step."""
+
     def cleanup(self) -> None:
         """Gives back what ``setup`` took."""
 
@@ -96,34 +104,39 @@ class Trainable:
             raise TypeError(f"{type(self).__name__}.step() must return a dict of metrics, not {type(metrics).__name__}")
         self._last_result = self._trial_progress.stamp(metrics, time.perf_counter() - start, self.trial_id)
         self._last_result.setdefault("config", self.config)
+        self.log_result(self._last_result)
         return self._last_result
 
     def save(self, checkpoint_dir: StrPath | None = None) -> Saved:
-        """Writes a checkpoint into the directory, or into a new one below ``logdir``."""
-        directory = local_path(checkpoint_dir or os.path.join(self.logdir, f"checkpoint_{self.iteration:06d}"))
-        os.makedirs(directory, exist_ok=True)
+        """Writes a checkpoint into the directory, which may be a URI, or into a new one below ``logdir``."""
+        target = locate(checkpoint_dir or os.path.join(self.logdir, f"checkpoint_{self.iteration:06d}"))
+        with target.writing() as directory:
+            self._write_checkpoint(directory)
+        return Saved(checkpoint_at(target), self._last_result)
+
+    def _write_checkpoint(self, directory: str) -> None:
         state = self._trial_progress.counts()
         saved = self.save_checkpoint(directory)
         if isinstance(saved, dict):
-            write_whole(os.path.join(directory, DICT_FILE), cloudpickle.dumps(saved))
+            write_whole(os.path.join(directory, DICT_FILE), _cloudpickle.dumps(saved))
         elif isinstance(saved, str | os.PathLike) and Path(directory, saved).is_relative_to(directory):
             state["file"] = os.path.relpath(Path(directory, saved), directory)
         elif saved is not None:
             raise ValueError(f"save_checkpoint() must return None, a dict or a path within {directory}, not {saved!r}")
         write_whole(os.path.join(directory, _STATE_FILE), json.dumps(state, default=float).encode())
-        return Saved(Checkpoint(directory), self._last_result)
 
     def restore(self, checkpoint_path: StrPath) -> None:
         """Goes on from a checkpoint: a path, a Checkpoint, or what ``save`` returned."""
-        checkpoint = Checkpoint(checkpoint_path)
-        with checkpoint.as_directory() as directory:
+        with Checkpoint(checkpoint_path).as_directory() as directory:
             file = Path(directory, _STATE_FILE)
             try:
                 state = json.loads(file.read_bytes()) if file.exists() else {}
             except ValueError as e:
                 raise ValueError(f"the checkpoint {directory} is cut off or damaged: {e}") from e
             self._trial_progress = Progress.after(state)
-            self.load_checkpoint(checkpoint.to_dict() if Path(directory, DICT_FILE).exists() else str(Path(directory, state.get("file", ""))))
+            self.load_checkpoint(
+                Checkpoint(directory).to_dict() if Path(directory, DICT_FILE).exists() else str(Path(directory, state.get("file", "")))
+            )
 
     def reset(self, new_config: Metrics) -> bool:
         """Starts anew with another configuration, if ``reset_config`` can."""

@@ -9,6 +9,7 @@ from typing import ClassVar
 
 from mobula.air import Checkpoint, CheckpointConfig, PlacementGroupFactory
 from mobula.air._keeper import Keeper
+from mobula.air._location import Location, locate
 from mobula.air._metrics import Metrics
 from mobula.tune._progress import AUTO_RESULT_KEYS
 
@@ -23,7 +24,7 @@ def scalars(flat: Metrics) -> dict[str, float]:
 
 
 class _Series:
-    """What is remembered of the finite values of a metric."""
+    """What is remembered of the values of a metric."""
 
     __slots__ = ("count", "greatest", "least", "recent", "total")
 
@@ -41,6 +42,12 @@ class _Series:
         self.recent.append(value)
         del self.recent[:-10]
 
+    def add_diverged(self, value: float) -> None:
+        """Takes a value that is not finite. It is never the least or the greatest, but no mean that includes it is finite."""
+        self.count += 1
+        self.total += value
+        self.recent = [*self.recent[-9:], value]
+
     def analysis(self) -> dict[str, float]:
         means = {f"last-{n}-avg": sum(self.recent[-n:]) / len(self.recent[-n:]) for n in (5, 10)}
         return {"min": self.least, "max": self.greatest, "avg": self.total / self.count, "last": self.recent[-1], **means}
@@ -53,7 +60,7 @@ class Trial:
     Attributes:
         evaluated_params: the values of config that were searched, by the names of their paths.
         experiment_tag: its number and those values.
-        path: its directory.
+        path: its directory in the storage.
         placement_group_factory: what it holds while it runs.
     """
 
@@ -77,13 +84,18 @@ class Trial:
     placement_group_factory: PlacementGroupFactory | None = None
     checkpoints: Keeper = field(default_factory=lambda: Keeper(CheckpointConfig()))
     _series: dict[str, _Series] = field(default_factory=dict)
+    _filesystem: object = None  # of remote storage
+    _staging: str | None = None  # with remote storage, where the driver writes the files of the trial
 
     def note(self, result: Metrics, numbers: dict[str, float]) -> None:
         """Takes a result, and its ``scalars``."""
         self.last_result = result
         for name, value in numbers.items():
+            series = self._series.get(name)
             if -1e308 < value < 1e308:
-                (self._series.get(name) or self._series.setdefault(name, _Series())).add(value)
+                (series or self._series.setdefault(name, _Series())).add(value)
+            elif series:  # before its first finite value, NaN means that a metric has not been measured yet
+                series.add_diverged(math.inf if value > 0 else -math.inf if value < 0 else math.nan)
 
     def forget(self) -> None:
         """Drops all results, for a start from the beginning."""
@@ -95,7 +107,7 @@ class Trial:
 
     @property
     def metric_analysis(self) -> dict[str, dict[str, float]]:
-        """For each metric the "min", "max", "avg", "last", "last-5-avg" and "last-10-avg" of its finite values."""
+        """For each metric the "min" and "max" of its finite values, and the "avg", "last", "last-5-avg" and "last-10-avg" of all."""
         return {name: series.analysis() for name, series in self._series.items()}
 
     @property
@@ -109,9 +121,14 @@ class Trial:
         return None if self.error is None else os.path.join(self.path, ERROR_FILE)
 
     @property
+    def location(self) -> Location:
+        """``path`` together with its file system."""
+        return locate(self.path, self._filesystem)
+
+    @property
     def local_path(self) -> str:
-        """Another name of ``path``."""
-        return self.path
+        """The same as ``path``, unless the storage is remote. Then it is a local directory whose files are uploaded while the experiment runs."""
+        return self._staging or self.path
 
     logdir = local_path
 

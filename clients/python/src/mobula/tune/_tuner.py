@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import dataclasses
-import os
 import pickle
-from pathlib import Path
 
 from mobula.air import RunConfig
-from mobula.air._storage import StrPath, local_path
+from mobula.air._location import locate
+from mobula.air._storage import StrPath
 from mobula.tune import _journal
 from mobula.tune._analysis import ExperimentAnalysis, ResultGrid
 from mobula.tune._errors import TuneError
@@ -22,6 +21,8 @@ def _completed(run: RunConfig, of_trainer: RunConfig) -> RunConfig:
     callbacks = [callback for callback in of_trainer.callbacks or () if not hasattr(callback, "after_report")]
     default = RunConfig()
     given = {field.name: getattr(run, field.name) for field in dataclasses.fields(run) if getattr(run, field.name) != getattr(default, field.name)}
+    if "storage_path" in given:  # a path belongs to the file system that was given with it
+        given["storage_filesystem"] = run.storage_filesystem
     return dataclasses.replace(dataclasses.replace(of_trainer, callbacks=callbacks), **given)
 
 
@@ -57,12 +58,14 @@ class Tuner:
             return self._results
         if self._resume is None:
             raise RuntimeError("there are no results before fit()")
-        return ResultGrid(ExperimentAnalysis(os.path.join(str(self._run.storage_path), str(self._run.name))))
+        directory = self._run.storage / str(self._run.name)
+        return ResultGrid(ExperimentAnalysis(directory.path, storage_filesystem=directory.filesystem))
 
     @classmethod
-    def can_restore(cls, path: StrPath) -> bool:
+    def can_restore(cls, path: StrPath, storage_filesystem: object = None) -> bool:
         """Reports whether a directory is that of an experiment."""
-        return Path(local_path(path), SETTINGS_FILE).exists() and bool(_journal.events(local_path(path)))
+        directory = locate(path, storage_filesystem)
+        return (directory / SETTINGS_FILE).is_file() and bool(_journal.events(directory))
 
     @classmethod
     def restore(
@@ -73,26 +76,28 @@ class Tuner:
         resume_errored: bool = False,
         restart_errored: bool = False,
         param_space: Space | None = None,
+        storage_filesystem: object = None,
     ) -> Tuner:
         """Returns the experiment of a directory; ``fit`` does what is left of it. It reads pickles, so the directory must be trusted.
 
         Args:
-            path: the directory of the experiment, which may have been moved.
+            path: the directory or URI of the experiment, which may have been moved.
             trainable: what it ran.
             resume_unfinished: unfinished trials go on from their latest checkpoints, and the remaining ones are made.
             resume_errored: failed trials go on from their latest checkpoints.
             restart_errored: failed trials start from the beginning.
             param_space: the same space again, if it has refs or other things that ended with the earlier program.
+            storage_filesystem: a file system of pyarrow, within which path lies.
         """
-        directory = local_path(path)
-        if not cls.can_restore(directory):
+        directory = locate(path, storage_filesystem)
+        if not cls.can_restore(directory.path, directory.filesystem):
             raise TuneError(f"{directory} has no experiment to restore: that is the directory with {SETTINGS_FILE} and {_journal.FILE}")
         try:
-            space, tune, run = pickle.loads(Path(directory, SETTINGS_FILE).read_bytes())
+            space, tune, run = pickle.loads((directory / SETTINGS_FILE).read())
             param_space = pickle.loads(space) if param_space is None else param_space
         except Exception as e:  # unpickling runs the user's code
-            raise TuneError(f"the settings in {os.path.join(directory, SETTINGS_FILE)} cannot be read: {e!r}") from e
-        run.storage_path, run.name = os.path.split(directory)
+            raise TuneError(f"the settings in {directory / SETTINGS_FILE} cannot be read: {e!r}") from e
         tuner = cls(trainable, param_space=param_space, tune_config=tune, run_config=run)
+        tuner._run = dataclasses.replace(run, storage_path=directory.parent.path, storage_filesystem=directory.filesystem, name=directory.name)
         tuner._resume = Resume(resume_unfinished, resume_errored, restart_errored)
         return tuner

@@ -1,4 +1,6 @@
-"""Small environments whose best play is known, and small settings."""
+"""Small environments whose best play is known, and small settings. checkpoint_format_2 refers to some by name."""
+
+import random
 
 import gymnasium
 import numpy as np
@@ -69,6 +71,28 @@ class Guess(gymnasium.Env):
 
 def guesses(algorithm, signs=(0, 1)):
     return [algorithm.compute_single_action(sign, explore=False) for sign in signs] == [0, 1]
+
+
+class Noisy(gymnasium.Env):
+    """Episodes of random length that draw from the environment's generator and from the global ones."""
+
+    observation_space, action_space = spaces.Box(-np.inf, np.inf, (4,)), spaces.Discrete(2)
+
+    def reset(self, *, seed=None, options=None):
+        super().reset(seed=seed)
+        return self.np_random.normal(size=4), {}
+
+    def step(self, action):
+        return self.np_random.normal(size=4), action + random.random() * np.random.random(), self.np_random.random() < 0.3, False, {}
+
+
+def log_episode(episode, metrics_logger):
+    metrics_logger.log_value("games", 1, reduce="lifetime_sum")
+    metrics_logger.log_value("recent", episode.get_return(), window=50)
+
+
+def log_iteration(metrics_logger):
+    metrics_logger.log_value("results", 1, reduce="lifetime_sum")
 
 
 class Turns(rl.MultiAgentEnv):

@@ -71,3 +71,16 @@ class Zoo(pettingzoo.ParallelEnv):
 def test_pettingzoo_with_a_shared_policy(name, env):
     algorithm = small(name, env, evaluation_config={"explore": False}).build()
     train_until(algorithm, lambda _: algorithm.evaluate()["episode_reward_mean"] == 6)
+
+
+@pytest.mark.parametrize("wrap", [rl.ParallelPettingZooEnv, lambda env: rl.PettingZooEnv(parallel_to_aec(env))], ids=["together", "in turns"])
+def test_pettingzoo_gets_the_seed_and_the_options(wrap):
+    given = []
+
+    class Recording(Zoo):
+        def reset(self, seed=None, options=None):
+            given.append((seed, options))
+            return super().reset()
+
+    wrap(Recording()).reset(seed=3, options={"level": 1})
+    assert given == [(3, {"level": 1})]

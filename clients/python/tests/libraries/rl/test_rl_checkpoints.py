@@ -5,9 +5,11 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+from pyarrow import fs
 from rl_worlds import ALGORITHMS, small, weights
 
 from mobula import rl
+from mobula.air import Checkpoint
 
 STATES = np.random.default_rng(0).normal(0, 0.1, (50, 4)).astype(np.float32)
 
@@ -34,6 +36,14 @@ def test_it_plays_and_counts_on_as_before(name, tmp_path):
     assert (second["training_iteration"], second["timesteps_total"]) == (2, first["timesteps_total"] + second["timesteps_this_iter"])
 
 
+def test_a_checkpoint_may_be_in_a_file_system_of_pyarrow(tmp_path):
+    checkpoint = Checkpoint("saved", filesystem=fs.SubTreeFileSystem(str(tmp_path), fs.LocalFileSystem()))
+    algorithm = small().build()
+    assert algorithm.save_to_path(checkpoint) == "saved" and (tmp_path / "saved" / "algorithm.pkl").exists()
+    for policy in (rl.Algorithm.from_checkpoint(checkpoint).get_policy(), rl.Policy.from_checkpoint(checkpoint)["default_policy"]):
+        np.testing.assert_equal(policy.get_weights(), algorithm.get_policy().get_weights())
+
+
 def test_restoring_keeps_the_new_settings(tmp_path):
     other = small(lr=0.5).build()
     other.restore_from_path(small().build().save_to_path(tmp_path))
@@ -56,6 +66,30 @@ def test_a_checkpoint_of_the_first_format_opens():
     assert algorithm.train()["training_iteration"] == 21
 
 
+def test_a_checkpoint_of_the_first_format_with_a_users_module_restores_everything():
+    directory = Path(__file__).parent / "checkpoint_format_1_module"
+    stored = pickle.loads((directory / "algorithm.pkl").read_bytes())
+    algorithm = rl.Algorithm.from_checkpoint(directory)
+    state = algorithm.get_state()
+    assert type(algorithm) is rl.DQN
+    assert state["counts"] == {"steps": 100, "agent_steps": 200, "episodes": 100}
+    # The Q-values that the version that wrote the checkpoint computed.
+    for name, expected in {"a": [[0.97588, 0.05882], [-0.00312, 1.02133]], "b": [[1.00953, -0.00457], [0.03965, 1.01659]]}.items():
+        for policy in (algorithm.get_policy(name), rl.Policy.from_checkpoint(directory)[name]):
+            np.testing.assert_allclose(policy.compute_actions([{"sign": 0}, {"sign": 1}])[2]["q_values"], expected, atol=1e-5)
+        for part, value in stored["policies"][name]["weights"].items():
+            np.testing.assert_equal(state["policies"][name]["weights"][part], value)
+        learner, stored_learner = state["learners"][name], stored["learners"][name]
+        assert (learner["updates"], learner["target_at"]) == (81, stored_learner["target_at"])
+        for key in ("mean", "squares"):  # that format also had entries for the 8 numbers in the buffers of "a"
+            np.testing.assert_equal(learner[key], stored_learner[key][: -8 if name == "a" else None])
+        np.testing.assert_equal(learner["replay"]["columns"], stored_learner["replay"]["columns"])
+    result = algorithm.train()
+    assert (result["training_iteration"], result["timesteps_total"], result["learners"]["b"]["cur_lr"]) == (3, 150, pytest.approx(0.02))
+    assert algorithm.get_state()["learners"]["a"]["updates"] == 81 + 50
+    assert algorithm.evaluate()["episode_reward_mean"] == 2
+
+
 def test_what_does_not_fit_is_said(tmp_path):
     with pytest.raises(FileNotFoundError, match="is not a checkpoint"):
         rl.Algorithm.from_checkpoint(tmp_path)
@@ -65,7 +99,7 @@ def test_what_does_not_fit_is_said(tmp_path):
     with pytest.raises(ValueError, match="of another network"):
         small(model={"fcnet_hiddens": [3]}).build().restore(tmp_path)
     file = tmp_path / "algorithm.pkl"
-    for content, said in ((file.read_bytes()[:-100], "cut off"), (pickle.dumps({"format": 2}), "has format 2")):
+    for content, said in ((file.read_bytes()[:-100], "cut off"), (pickle.dumps({"format": 3}), "has format 3")):
         file.write_bytes(content)
         with pytest.raises(ValueError, match=said):
             rl.Algorithm.from_checkpoint(tmp_path)

@@ -109,3 +109,8 @@ def test_nothing_large_is_imported_before_it_is_needed():
         assert not {"torch", "pandas"} & set(sys.modules) and not mobula.is_initialized()
     """
     subprocess.run([sys.executable, "-c", program], check=True)
+
+
+def test_an_algorithm_that_is_missing_leads_to_rays_libraries():
+    with pytest.raises(AttributeError, match=r"mobula\.rl\.SACConfig.*--libraries=ray"):
+        _ = rl.SACConfig

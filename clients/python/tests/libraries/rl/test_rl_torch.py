@@ -47,7 +47,8 @@ class Model(TorchModelV2, nn.Module):
 
 @pytest.mark.parametrize("name", ALGORITHMS)
 def test_a_module_learns_and_is_restored(name, tmp_path):
-    algorithm = small(name, Guess, rl_module_spec=rl.RLModuleSpec(Module, model_config={"outputs": 2})).build()
+    spec = rl.RLModuleSpec(module_class=Module, model_config={"outputs": 2})
+    algorithm = small(name, Guess, rl_module_spec=spec, env_to_module_connector=rl.FlattenObservations).build()
     algorithm.get_policy().model.pi.weight.data.zero_()  # or it might guess right by luck
     train_until(algorithm, lambda _: guesses(algorithm))
     assert guesses(rl.Algorithm.from_checkpoint(algorithm.save(tmp_path)))
@@ -82,7 +83,7 @@ def test_a_network_in_numpy_can_be_read_and_written_through_torch():
 
 def test_a_wrong_number_of_outputs_is_said():
     with pytest.raises(ValueError, match=r"Module gives the shape \(2, 5\)"):
-        small(env=Guess, rl_module_spec=rl.RLModuleSpec(Module, model_config={"outputs": 5})).build()
+        small(env=Guess, rl_module_spec=rl.RLModuleSpec(Module, model_config={"outputs": 5}), env_to_module_connector=rl.FlattenObservations).build()
 
 
 @pytest.mark.parametrize(("env", "stretch"), [("CartPole-v1", 1), ("Pendulum-v1", 2)])

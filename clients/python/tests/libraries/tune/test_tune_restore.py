@@ -1,15 +1,18 @@
 """An experiment goes on from its directory."""
 
+import random
 import shutil
 from pathlib import Path
 
 import pytest
+import stored_search
 from tuning import counting, last, logged, run
 
 import mobula
 from mobula import tune
+from mobula.tune import _snapshot
 from mobula.tune.schedulers import ASHAScheduler, HyperBandScheduler
-from mobula.tune.search import BasicVariantGenerator
+from mobula.tune.search import BasicVariantGenerator, Repeater
 from mobula.tune.search.optuna import OptunaSearch
 
 pytestmark = pytest.mark.usefixtures("node")
@@ -90,7 +93,8 @@ def test_scheduler_and_searcher_remember(tmp_path, monkeypatch):
 
 
 def test_a_scheduler_with_an_old_snapshot_takes_up_paused_trials(tmp_path, monkeypatch):
-    monkeypatch.setattr("mobula.tune._snapshot._EVERY_S", 1e9)
+    save = _snapshot.Snapshots.save
+    monkeypatch.setattr(_snapshot.Snapshots, "save", lambda self, unfinished, *journal: unfinished.live or save(self, unfinished, *journal))
     results = crashed_and_restored(tmp_path, 5, range(7), scheduler=HyperBandScheduler(max_t=9))
     assert results.num_terminated == 7 and results.get_best_result().metrics["step"] == 9
 
@@ -119,3 +123,29 @@ def test_a_directory_of_format_1_opens_and_one_of_a_later_format_is_refused(tmp_
         tune.ExperimentAnalysis(stored)
     with pytest.raises(tune.TuneError, match="no experiment to restore"):
         tune.Tuner.restore(tmp_path, counting)
+
+
+def test_an_unfinished_experiment_of_format_1_is_restored_and_finished(tmp_path, capsys):
+    """The stored experiment has a Repeater over Optuna, HyperBand and two stoppers. Two trials are paused, one runs and one is still to come."""
+    stored = shutil.copytree(Path(__file__).with_name("unfinished_format_1"), tmp_path / "e")
+    tuner = tune.Tuner.restore(stored, counting)
+    assert [result.checkpoint and result.checkpoint.to_dict()["score"] for result in tuner.get_results()] == [2, 7, None]
+    results = tuner.fit()
+    assert [(result.config["x"], logged(result, "score")) for result in results] == [(2, [2]), (7, [7, 14, 21]), (4, [4]), (9, [9, 18, 27])]
+    assert results[1].metrics["iterations_since_restore"] == 2 and "tune:" not in capsys.readouterr().err
+    assert tune.ExperimentAnalysis(stored).best_checkpoint.to_dict() == {"step": 3, "score": 27}
+    searcher = Repeater(OptunaSearch())
+    searcher.restore_from_dir(stored)
+    assert [trial.value for trial in searcher.searcher.study.trials] == [2, 21, 4, 27]
+
+
+def test_an_unfinished_experiment_of_format_2_goes_on_to_the_trials_of_an_uninterrupted_search(tmp_path, capsys):
+    def outcome(results):
+        return [(result.config["x"], logged(result, "score")) for result in results]
+
+    stored = shutil.copytree(Path(__file__).with_name("unfinished_format_2"), tmp_path / "stored")
+    random.seed(2)  # the restore must replace this state
+    restored = outcome(tune.Tuner.restore(stored, counting).fit())
+    assert "tune:" not in capsys.readouterr().err
+    assert restored == outcome(stored_search.search(tmp_path))
+    assert [(x, len(scores)) for x, scores in restored] == [(13, 4), (62, 4), (26, 1), (75, 4), (49, 2)]

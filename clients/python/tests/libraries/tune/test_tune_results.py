@@ -100,7 +100,7 @@ def one(config):
         (one, {"resources_per_trial": {"cpu": 5}}, tune.TuneError, "needs 5 CPU, but this node has 4 CPU"),
         (one, {"resources_per_trial": {"cpu": -1}}, ValueError, "not negative"),
         (one, {"storage_path": "/dev/null/results"}, OSError, "choose another storage_path"),
-        (one, {"storage_path": "s3://bucket"}, ValueError, "mount the storage"),
+        (one, {"storage_path": "nowhere://bucket"}, ValueError, "Unrecognized filesystem type"),
         (one, {"trial_dirname_creator": lambda trial: "../up"}, ValueError, "not the path"),
         (one, {"config": {"lock": threading.Lock()}}, TypeError, "search space cannot be sent"),
         (one, {"config": {"y": tune.uniform(0, 1)}, "search_alg": OptunaSearch({"x": tune.uniform(0, 1)})}, ValueError, "space of its own"),
@@ -113,7 +113,7 @@ def one(config):
         (one, {"resume": True}, ValueError, "no experiment named"),
         (lambda config, data: 1, {}, ValueError, "with_parameters"),
         (mobula.remote(one), {}, TypeError, "must not be decorated"),
-        ("nobody", {}, tune.TuneError, "no trainable is registered"),
+        ("nobody", {}, tune.TuneError, "no trainable is registered.*--libraries=ray"),
     ],
     ids=lambda value: value[:30] if isinstance(value, str) else "",
 )
@@ -137,6 +137,6 @@ def test_two_experiments_cannot_run_in_one_directory(tmp_path):
 @pytest.mark.parametrize("library", ["mobula.ray.tune", "mobula.ray.air"])
 def test_every_module_path_of_ray_has_its_names(library):
     for name in _library.modules(library):
-        if not name.endswith(("lightning", "xgboost", "lightgbm")):  # tests/third_party has those packages
+        if not name.endswith("lightning"):  # it takes long to import
             module = importlib.import_module(name)
             assert all(hasattr(module, attribute) for attribute in module.__all__)

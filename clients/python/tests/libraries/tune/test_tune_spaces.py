@@ -60,7 +60,7 @@ def test_given_points_come_first_and_random_values_can_be_held_over_a_grid():
         (tune.qloguniform(0.5, 1.5, 0.5), {0.5, 1.0, 1.5}),
         (tune.choice([(1, 2), None]), {(1, 2), None}),
     ],
-    ids=repr,
+    ids=lambda value: repr(sorted(value, key=repr) if isinstance(value, set) else value),  # The order of a set differs between processes.
 )
 def test_a_domain_has_exactly_its_values_also_under_optuna(domain, values):
     searcher = OptunaSearch({"n": {"x": domain}}, "loss", "min", seed=0)

@@ -57,22 +57,24 @@ class Loss(NamedTuple):
         }
 
 
-class _Lesson(NamedTuple):
+class _Gradients(NamedTuple):
     gradient: Array
     figures: dict[str, float]
     moments: Moments
+    buffers: dict[str, Array]
+    """The buffers of the runner's network, which computing the gradient has updated."""
 
 
-def _lessons(runner: EnvRunner, losses: dict[PolicyID, Loss]) -> tuple[dict[PolicyID, _Lesson], Report]:
+def _compute_gradients(runner: EnvRunner, losses: dict[PolicyID, Loss]) -> tuple[dict[PolicyID, _Gradients], Report]:
     length = runner.config.rollout_fragment_length
     rollout = runner.sample(_FRAGMENT if length == "auto" else length)
-    lessons = {}
+    by_policy = {}
     for name, loss in losses.items():
         if own := [trajectory for trajectory in rollout.trajectories if trajectory.policy == name]:
             policy = runner.policies[name]
             steps = assess(own, policy, loss.gamma, loss.lambda_)
-            lessons[name] = _Lesson(*loss.gradient(policy, steps), policy.measure([steps.observations]))
-    return lessons, rollout.report
+            by_policy[name] = _Gradients(*loss.gradient(policy, steps), policy.measure([steps.observations]), policy.network.get_buffers())
+    return by_policy, rollout.report
 
 
 class A3C(Algorithm):
@@ -83,14 +85,15 @@ class A3C(Algorithm):
     def training_step(self) -> None:
         """Applies gradients until they have covered ``train_batch_size`` steps."""
         losses = {name: self._loss(learner.config) for name, learner in self._learners.items()}
-        goal = self._tally.steps + self.config.train_batch_size
-        while self._tally.steps < goal:
-            lessons, report = self.env_runner_group.first(_lessons, losses)
-            self._tally.add(report)
-            for name, lesson in lessons.items():
-                self._learners[name].descend(lesson.gradient, self._tally.steps, lesson.figures)
-                self._policies[name].moments += lesson.moments
+        goal = self._aggregator.steps + self.config.train_batch_size
+        while self._aggregator.steps < goal:
+            by_policy, report = self.env_runner_group.first(_compute_gradients, losses)
+            self._aggregator.add(report)
+            for name, gradients in by_policy.items():
+                self._learners[name].descend(gradients.gradient, self._aggregator.steps, gradients.figures)
+                self._policies[name].moments += gradients.moments
+                self._policies[name].network.set_buffers(gradients.buffers)
 
     def _loss(self, config: A3CConfig) -> Loss:
-        entropy_coeff = scheduled(config.entropy_coeff_schedule or config.entropy_coeff, self._tally.steps)
+        entropy_coeff = scheduled(config.entropy_coeff_schedule or config.entropy_coeff, self._aggregator.steps)
         return Loss(config.gamma, config.lambda_ if config.use_gae else 1.0, config.vf_loss_coeff, entropy_coeff)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, ClassVar, Literal, Self
@@ -9,6 +10,7 @@ from typing import Any, ClassVar, Literal, Self
 import numpy as np
 from gymnasium import spaces
 
+from mobula._options import unsupported
 from mobula.rl._algorithm import Algorithm
 from mobula.rl._algorithms.replay import Replay, Transitions
 from mobula.rl._config import AlgorithmConfig
@@ -22,6 +24,7 @@ from mobula.rl._types import Array, Schedule, Settings, State
 
 _REPLAY = {"type": "PrioritizedEpisodeReplayBuffer", "capacity": 50_000, "alpha": 0.6, "beta": 0.4, "eps": 1e-6}
 _REPLAY_ALIASES = {"buffer_size": "capacity", "prioritized_replay_alpha": "alpha", "prioritized_replay_beta": "beta", "prioritized_replay_eps": "eps"}
+_REPLAY_FIXED = {"_enable_replay_buffer_api": (False, True), "replay_sequence_length": (1,), "storage_unit": ("timesteps",)}
 _REPLAY_TYPES = [f"{a}{b}{c}ReplayBuffer" for a in ("", "MultiAgent") for b in ("", "Prioritized") for c in ("", "Episode")]
 _EXPLORATION = {"initial_epsilon": 1.0, "final_epsilon": 0.02, "warmup_timesteps": 0, "epsilon_timesteps": 10_000}
 
@@ -63,6 +66,11 @@ class DQNConfig(AlgorithmConfig):
         super().update_from_dict(settings)
         return super().update_from_dict({"replay_buffer_config": replay}) if replay else self
 
+    def _implied(self) -> Settings:
+        given = self.replay_buffer_config if isinstance(self.replay_buffer_config, dict) else {}
+        replay = _REPLAY | {_REPLAY_ALIASES.get(name, name): value for name, value in given.items()}
+        return super()._implied() | {old: replay[new] for old, new in _REPLAY_ALIASES.items()}
+
     def validate(self) -> None:
         """Raises ValueError for a value that cannot be used."""
         super().validate()
@@ -84,8 +92,7 @@ def _epsilon(config: DQNConfig) -> Schedule:
 
 
 def _replay(config: DQNConfig) -> Replay:
-    fixed = {"_enable_replay_buffer_api": (False, True), "replay_sequence_length": (1,), "storage_unit": ("timesteps",)}
-    own = _REPLAY | canonical("replay_buffer_config", config.replay_buffer_config, _REPLAY, aliases=_REPLAY_ALIASES, fixed=fixed)
+    own = _REPLAY | canonical("replay_buffer_config", config.replay_buffer_config, _REPLAY, aliases=_REPLAY_ALIASES, fixed=_REPLAY_FIXED)
     check_choice("the type of the replay buffer", own["type"], *_REPLAY_TYPES)
     alpha = number("alpha", own["alpha"]) if config.prioritized_replay and "Prioritized" in str(own["type"]) else 0.0
     return Replay(whole("capacity", own["capacity"], 1), alpha, number("beta", own["beta"]), number("eps", own["eps"]))
@@ -104,6 +111,11 @@ class DQNLearner(Learner[DQNConfig]):
         self._warm_up = config.num_steps_sampled_before_learning_starts  # steps still to play before the first
         self._epsilon = _epsilon(config)
         policy.noise = scheduled(self._epsilon, 0)
+
+    def reconfigure(self, changes: Settings, sampled: int) -> None:
+        super().reconfigure(changes, sampled)
+        self._epsilon = _epsilon(self.config)
+        self.policy.noise = scheduled(self._epsilon, sampled)
 
     def learn(self, trajectories: list[Trajectory], played: int, sampled: int) -> None:
         """Remembers the trajectories of ``played`` steps, which make ``sampled`` in all, and does the updates that are due."""
@@ -126,7 +138,16 @@ class DQNLearner(Learner[DQNConfig]):
             self.replay.rate(places, errors)
         if sampled - self._target_at >= config.target_network_update_freq:
             self._target_at = sampled
-            self.target.network.weights += config.tau * (policy.network.weights - self.target.network.weights)
+            self._move_target(config.tau)
+
+    def _move_target(self, tau: float) -> None:
+        target, online = self.target.network, self.policy.network
+        target.weights[:] += tau * (online.weights - target.weights)
+        old, buffers = target.get_buffers(), online.get_buffers()
+        for name, new in buffers.items():
+            if tau < 1 and new.dtype.kind == "f" and name in old and old[name].shape == new.shape:
+                buffers[name] = (1 - tau) * old[name] + tau * new
+        target.set_buffers(buffers)
 
     def gradient(self, batch: Transitions, weights: Array) -> tuple[Array, dict[str, float], Array]:
         """Returns the gradient of the loss, its figures, and the error of each transition."""
@@ -156,16 +177,19 @@ class DQNLearner(Learner[DQNConfig]):
 
     def get_state(self) -> State:
         replay = self.replay.get_state() if self.config.store_buffer_in_checkpoints else None
-        return super().get_state() | {"target": self.target.get_weights(), "target_at": self._target_at, "replay": replay}
+        counts = {"target_at": self._target_at, "owed": self._owed, "warm_up": replay and self._warm_up}
+        return super().get_state() | counts | {"target": self.target.get_weights(), "replay": replay}
 
     def set_state(self, state: State) -> None:
         super().set_state(state)
         self.target.set_weights(state["target"])
-        self._target_at = state["target_at"]
+        self._target_at, self._owed = state["target_at"], state.get("owed", 0.0)
         if state["replay"] is not None:
             self.replay.set_state(state["replay"])
         # Many updates on a buffer that has only begun to fill again would ruin the restored policy.
         self._warm_up = self.config.num_steps_sampled_before_learning_starts - len(self.replay)
+        if state.get("warm_up") is not None:
+            self._warm_up = state["warm_up"]
 
 
 class DQN(Algorithm):
@@ -173,6 +197,7 @@ class DQN(Algorithm):
 
     config_class = DQNConfig
     learner_class = DQNLearner
+    _per_policy = Algorithm._per_policy | {"train_batch_size"}
 
     def _blueprint(self, config: DQNConfig) -> Blueprint:
         if not isinstance(config.action_space, spaces.Discrete):
@@ -183,10 +208,26 @@ class DQN(Algorithm):
         heads = blueprint.model["head_fcnet_hiddens"] or config.hiddens
         return replace(blueprint, kind="dueling_q" if config.dueling else "q", model=blueprint.model | {"head_fcnet_hiddens": heads})
 
+    def _check_training(self) -> None:
+        super()._check_training()
+        has_built_in = any(policy.blueprint.model_class is None for policy in self._policies.values())
+        if not has_built_in and list(self.config.hiddens or ()) not in ([], DQNConfig().hiddens):
+            raise unsupported("hiddens with a network of your own", "that network returns the Q-values, so add the layers to it")
+        own = [(learner.config, learner.policy.blueprint) for learner in self._learners.values()]
+        heads = [(list(config.hiddens or ()), list(built.model["head_fcnet_hiddens"] or ())) for config, built in own if built.model_class is None]
+        if heads and all(hiddens not in ([], DQNConfig().hiddens, used) for hiddens, used in heads):
+            raise unsupported("hiddens together with other head_fcnet_hiddens", "both set the layers of the head, so give only one")
+        if any(config.dueling and built.model_class is not None for config, built in own):
+            # It is not refused, because it is the default.
+            message = "dueling adds no head to a network of your own, whose outputs are the Q-values; dueling=False turns this warning off"
+            logging.getLogger("mobula.rl").warning(message)
+
     def training_step(self) -> None:
         """Plays a few steps, and learns from remembered ones."""
         config: DQNConfig = self.config
-        length, before = config.rollout_fragment_length, self._tally.steps
+        length, before = config.rollout_fragment_length, self._aggregator.steps
         trajectories = self._sample(config.n_step if length == "auto" else length, overlap=config.n_step - 1)
         for name, learner in self._learners.items():
-            learner.learn([trajectory for trajectory in trajectories if trajectory.policy == name], self._tally.steps - before, self._tally.steps)
+            learner.learn(
+                [trajectory for trajectory in trajectories if trajectory.policy == name], self._aggregator.steps - before, self._aggregator.steps
+            )

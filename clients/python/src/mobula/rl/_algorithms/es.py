@@ -15,6 +15,7 @@ from typing import ClassVar, Literal, NamedTuple
 import numpy as np
 
 import mobula
+from mobula._options import unsupported
 from mobula.rl._algorithm import Algorithm
 from mobula.rl._config import AlgorithmConfig
 from mobula.rl._learner import Learner
@@ -23,7 +24,7 @@ from mobula.rl._models.blueprint import Blueprint
 from mobula.rl._models.observations import Moments
 from mobula.rl._models.policy import Policy
 from mobula.rl._policies import blueprint_of
-from mobula.rl._rollouts.actor import seed_globals
+from mobula.rl._rollouts.generators import seed_globals
 from mobula.rl._rollouts.runner import EnvRunner
 from mobula.rl._settings import check_choice, number
 from mobula.rl._types import Array, Schedule
@@ -77,7 +78,7 @@ class _Table(NamedTuple):
 
 
 @dataclass(slots=True)
-class _Harvest:
+class _Rollouts:
     """What runners have found."""
 
     returns: list[tuple[float, float]] = field(default_factory=list)
@@ -86,8 +87,8 @@ class _Harvest:
     report: Report = field(default_factory=Report)
 
     @staticmethod
-    def join(parts: list[_Harvest]) -> _Harvest:
-        whole = _Harvest()
+    def join(parts: list[_Rollouts]) -> _Rollouts:
+        whole = _Rollouts()
         for part in parts:
             whole.returns += part.returns
             whole.moments += part.moments
@@ -108,23 +109,25 @@ class _Harvest:
         return sum(float(trajectory.rewards.sum()) for trajectory in rollout.trajectories) / rollout.report.episodes
 
 
-def _try_changes(table: _Table, stdev: float, runner: EnvRunner, share: tuple[Array, Array]) -> _Harvest:
+def _try_changes(table: _Table, stdev: float, runner: EnvRunner, share: tuple[Array, Array]) -> _Rollouts:
     """Plays with the changes at some offsets, each of which is also the seed of its episodes, and without change for some more seeds."""
     (policy,), (offsets, seeds) = runner.policies.values(), share
-    noise, weights, harvest = table.read(runner), policy.network.weights, _Harvest()
+    noise, weights, rollouts = table.read(runner), policy.network.weights, _Rollouts()
     center, rng = weights.copy(), policy.rng
     try:
         for seed in seeds:
-            harvest.play(runner, policy, seed, reported=True)
+            rollouts.play(runner, policy, seed, reported=True)
         for offset in offsets:
             change = stdev * noise[offset : offset + len(weights)]
+            for place in policy.network.frozen():
+                change[place] = 0
             weights[:] = center + change
-            added = harvest.play(runner, policy, offset, reported=False)
+            added = rollouts.play(runner, policy, offset, reported=False)
             weights[:] = center - change
-            harvest.returns.append((added, harvest.play(runner, policy, offset, reported=False)))
+            rollouts.returns.append((added, rollouts.play(runner, policy, offset, reported=False)))
     finally:
         weights[:], policy.rng = center, rng
-    return harvest
+    return rollouts
 
 
 def _sum_changes(table: _Table, size: int, runner: EnvRunner, share: tuple[Array, Array]) -> Array:
@@ -162,6 +165,13 @@ class ES(Algorithm):
 
     config_class = ESConfig
     learner_class = ESLearner
+    _per_policy = Algorithm._per_policy | {"train_batch_size"}
+
+    def _check_training(self) -> None:
+        super()._check_training()
+        for learner in self._learners.values():
+            if learner.config.gamma not in (1, ESConfig.gamma):
+                raise unsupported(f"gamma={learner.config.gamma} with ES", "ES learns from undiscounted returns")
 
     def _blueprint(self, config: ESConfig) -> Blueprint:
         return blueprint_of(config, "direct")
@@ -175,27 +185,27 @@ class ES(Algorithm):
         """Tries a batch of changes, and takes one step."""
         (learner,) = self._learners.values()
         config, weights = learner.config, learner.policy.network.weights
-        offsets, harvest = self._try_batch(config, len(weights))
-        self._tally.add(harvest.report)
-        ranks = centered_ranks(np.array(harvest.returns))
+        offsets, rollouts = self._try_batch(config, len(weights))
+        self._aggregator.add(rollouts.report)
+        ranks = centered_ranks(np.array(rollouts.returns))
         shares = self._shares(offsets, (ranks[:, 0] - ranks[:, 1]) / ranks.size)
         ascent = self.env_runner_group.tree(functools.partial(_sum_changes, self._table, len(weights)), shares, _add, config.tree_fan_out)
-        figures = {"weights_norm": float(np.linalg.norm(weights)), "noisy_return_mean": float(np.mean(harvest.returns))}
-        learner.descend(config.l2_coeff * weights - ascent, self._tally.steps, figures)
-        learner.policy.moments += harvest.moments
+        figures = {"weights_norm": float(np.linalg.norm(weights)), "noisy_return_mean": float(np.mean(rollouts.returns))}
+        learner.descend(config.l2_coeff * weights - ascent, self._aggregator.steps, figures)
+        learner.policy.moments += rollouts.moments
 
-    def _try_batch(self, config: ESConfig, size: int) -> tuple[Array, _Harvest]:
+    def _try_batch(self, config: ESConfig, size: int) -> tuple[Array, _Rollouts]:
         work = functools.partial(_try_changes, self._table, config.noise_stdev)
         tried: Array = np.zeros(0, int)
-        harvest = _Harvest()
+        rollouts = _Rollouts()
         count = math.ceil(config.episodes_per_batch / (2 * config.num_envs_per_env_runner))
         while count > 0:
             offsets = self._rng.integers(config.noise_size - size + 1, size=count)
             seeds = self._rng.integers(1 << 63, size=math.ceil(2 * count * config.eval_prob))
-            more = self.env_runner_group.tree(work, self._shares(offsets, seeds), _Harvest.join, config.tree_fan_out)
-            tried, harvest = np.concatenate([tried, offsets]), _Harvest.join([harvest, more])
-            count = math.ceil((config.train_batch_size / harvest.report.steps - 1) * len(tried))
-        return tried, harvest
+            more = self.env_runner_group.tree(work, self._shares(offsets, seeds), _Rollouts.join, config.tree_fan_out)
+            tried, rollouts = np.concatenate([tried, offsets]), _Rollouts.join([rollouts, more])
+            count = math.ceil((config.train_batch_size / rollouts.report.steps - 1) * len(tried))
+        return tried, rollouts
 
     def _shares(self, first: Array, second: Array) -> list[tuple[Array, Array]]:
         runners = self.env_runner_group.size

@@ -123,9 +123,9 @@ class PPO(Algorithm):
         length = config.rollout_fragment_length
         envs = self.env_runner_group.size * config.num_envs_per_env_runner
         trajectories: list[Trajectory] = []
-        goal = self._tally.steps + config.train_batch_size
-        while (missing := goal - self._tally.steps) > 0:
+        goal = self._aggregator.steps + config.train_batch_size
+        while (missing := goal - self._aggregator.steps) > 0:
             trajectories += self._sample(math.ceil(missing / envs) if length == "auto" else length)
         for name, learner in self._learners.items():
             if own := [trajectory for trajectory in trajectories if trajectory.policy == name]:
-                learner.learn(own, self._tally.steps)
+                learner.learn(own, self._aggregator.steps)

@@ -77,12 +77,16 @@ class Replay:
     def get_state(self) -> State:
         """Returns the contents, the oldest first."""
         places: Array = np.arange(self._added - len(self), self._added) % self._capacity
-        return {"columns": [column[places] for column in self._columns], "priorities": self._priorities.take(places)}
+        columns = [column[places] for column in self._columns]
+        return {"columns": columns, "priorities": self._priorities.take(places), "added": self._added, "highest": self._highest}
 
     def set_state(self, state: State) -> None:
         """Replaces the contents."""
-        self._added, self._priorities[:], self._sums[:] = 0, 0, 0
-        if len(state["priorities"]):
+        count = len(state["priorities"])
+        self._priorities[:], self._sums[:], self._highest = 0, 0, state.get("highest", 1.0)
+        # In a full buffer of the same capacity each transition returns to its place, so that the same random numbers draw it.
+        self._added = state.get("added", count) - count if count == self._capacity else 0
+        if count:
             self._prioritize(self.add(Transitions(*state["columns"])), state["priorities"][-self._capacity :])
 
 

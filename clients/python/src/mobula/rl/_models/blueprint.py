@@ -2,20 +2,26 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import importlib.util
-from dataclasses import dataclass
+import logging
+from dataclasses import dataclass, replace
 from typing import Any, Literal, TypeAlias
 
 import numpy as np
 from gymnasium import spaces
 
+from mobula._options import unsupported
 from mobula.rl._models.dense import DenseNetwork
-from mobula.rl._models.network import Layout, Network
+from mobula.rl._models.network import CannotActError, Layout, Network
+from mobula.rl._models.observations import one_hot_columns
 from mobula.rl._types import Settings, Space
 
 Kind: TypeAlias = Literal["actor_critic", "q", "dueling_q", "direct"]
 """What the outputs are: a distribution to draw from (PPO, A3C), the worth of each action (DQN), or the action itself (ES)."""
+InputForm: TypeAlias = Literal["raw", "one_hot", "flat"]
+"""How a network gets an observation: as the environment gave it, in that structure but with one-hot discrete parts, or as one vector."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -28,20 +34,55 @@ class Blueprint:
     model: Settings
     model_class: Any = None
     """The user's network; None for the built-in one."""
+    input_form: InputForm = "one_hot"
     filters: bool = False
     explore: bool = True
     normalize_actions: bool = True
     clip_actions: bool = False
     action_mask_key: str = "action_mask"
 
-    def network(self, outputs: int, rng: np.random.Generator, on_gpu: bool) -> Network:
-        """Returns a new network with so many outputs."""
-        has_value = self.kind in ("actor_critic", "dueling_q")
-        if self.model_class is not None:
-            return self._users_network(outputs, rng, has_value, on_gpu)
+    def build(self, outputs: int, rng: np.random.Generator, on_gpu: bool) -> tuple[Blueprint, Network]:
+        """Returns a new network with so many outputs, and the blueprint with the ``input_form`` that this network uses."""
+        if self.model_class is None:
+            return self, self._built_in_network(outputs, rng, on_gpu)
+        if not hasattr(self.model_class, "_mobula_make"):
+            raise unsupported(
+                f"the network {self.model_class!r}", "a module_class or custom_model must be a subclass of TorchRLModule or TorchModelV2"
+            )
+        seed = int(rng.integers(1 << 31))
+        try:
+            return self, self._users_network(outputs, seed, on_gpu)
+        except Exception as error:
+            # Modules that were written for earlier versions of Mobula, and their checkpoints, expect the form "one_hot".
+            if not self._differs_from_one_hot():
+                raise
+            older = replace(self, input_form="one_hot")
+            try:
+                network = older._users_network(outputs, seed, on_gpu)
+            except Exception:
+                raise error from error.__cause__
+            given = "flattened observations" if self.input_form == "flat" else "discrete observations as integers"
+            message = "%s fails with %s (%s), so it gets observations in the structure of their space, with one-hot discrete parts"
+            logging.getLogger("mobula.rl").warning(message, self.model_class.__name__, given, error)
+            return older, network
+
+    @property
+    def _has_value(self) -> bool:
+        return self.kind in ("actor_critic", "dueling_q")
+
+    @property
+    def _input_space(self) -> Space:
+        if self.input_form != "flat":
+            return self.observation_space
+        return spaces.Box(-np.inf, np.inf, (spaces.flatdim(self.observation_space),), np.float32)
+
+    def _differs_from_one_hot(self) -> bool:
+        return self.input_form == "flat" or (self.input_form == "raw" and bool(one_hot_columns(self.observation_space).any()))
+
+    def _built_in_network(self, outputs: int, rng: np.random.Generator, on_gpu: bool) -> Network:
         if self.model["free_log_std"] and not isinstance(self.action_space, spaces.Box):
             raise ValueError(f"free_log_std is for actions of a Box, not of {self.action_space}")
-        layout = Layout(self.model, self.observation_space, outputs, has_value=has_value)
+        layout = Layout(self.model, self._input_space, outputs, has_value=self._has_value)
         if not layout.image and not on_gpu:
             return DenseNetwork(layout, rng)
         if importlib.util.find_spec("torch") is None:
@@ -49,20 +90,30 @@ class Blueprint:
         from mobula.rl._models.torch_network import BuiltIn, TorchNetwork
 
         module = BuiltIn(layout, rng, scale=1 / 255 if self.observation_space.dtype == np.uint8 and not self.filters else 1.0)
-        return TorchNetwork(module, module, has_value=has_value, on_gpu=on_gpu)
+        return TorchNetwork(module, module, has_value=self._has_value, on_gpu=on_gpu)
 
-    def _users_network(self, outputs: int, rng: np.random.Generator, has_value: bool, on_gpu: bool) -> Network:
-        if not hasattr(self.model_class, "_mobula_make"):
-            raise ValueError(f"a network must be a subclass of TorchRLModule or TorchModelV2, not {self.model_class!r}")
+    def _users_network(self, outputs: int, seed: int, on_gpu: bool) -> Network:
         import torch
 
-        from mobula.rl._models.torch_network import TorchNetwork
+        from mobula.rl._models.torch_network import TorchNetwork, structured
 
+        observe = functools.partial(structured, self._input_space, one_hot=self.input_form != "raw")
         with torch.random.fork_rng(devices=[]):
-            torch.default_generator.manual_seed(int(rng.integers(1 << 31)))
-            module = self.model_class._mobula_make(self.observation_space, self.action_space, outputs, self.model)
-        network = TorchNetwork(module, functools.partial(module._mobula_run, self.observation_space), has_value=has_value, on_gpu=on_gpu)
-        shape = network.infer(np.zeros((2, spaces.flatdim(self.observation_space)), np.float32)).shape
-        if shape != (2, outputs):
-            raise ValueError(f"{self.model_class.__name__} gives the shape {shape} for two observations; {self.action_space} needs {(2, outputs)}")
+            torch.default_generator.manual_seed(seed)
+            module = self.model_class._mobula_make(self._input_space, self.action_space, outputs, self.model)
+            run, act = functools.partial(module._mobula_run, observe), functools.partial(module._mobula_act, observe)
+            network = TorchNetwork(module, run, act, has_value=self._has_value, on_gpu=on_gpu)
+            buffers = network.get_buffers()
+            for explore in (True, False):
+                try:
+                    shape = network.act(np.zeros((2, spaces.flatdim(self.observation_space)), np.float32), explore)[0].shape
+                except CannotActError:
+                    continue
+                if shape != (2, outputs):
+                    needed = f"{self.action_space} needs {(2, outputs)}"
+                    raise ValueError(f"{self.model_class.__name__} gives the shape {shape} for two observations; {needed}")
+            if self._has_value and self._differs_from_one_hot():  # only the value function may read the discrete parts
+                with torch.no_grad(), contextlib.suppress(NotImplementedError):
+                    run(torch.zeros(2, spaces.flatdim(self.observation_space), device="cuda" if on_gpu else "cpu"), True)
+        network.set_buffers(buffers)  # a running mean must not include the observations of the check
         return network

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 
 import numpy as np
@@ -68,6 +68,19 @@ class DenseNetwork:
             [_Layer(f"{stack}.{i}", layer.activation, weights, gradients) for i, layer in enumerate(layers)]
             for stack, layers in layout.stacks.items()
         )
+
+    def frozen(self) -> list[slice]:
+        return []
+
+    def get_buffers(self) -> dict[str, Array]:
+        return {}
+
+    def set_buffers(self, buffers: Mapping[str, Array]) -> None:
+        if buffers:
+            raise ValueError(f"the weights are of another network: this one has no {', '.join(buffers)}")
+
+    def act(self, rows: Array, explore: bool) -> tuple[Array, None]:
+        return self.infer(rows), None
 
     def infer(self, rows: Array) -> Array:
         for layer in self._trunk + self._pi:

@@ -62,7 +62,7 @@ def for_space(space: Space, *, normalize: bool, clip: bool) -> Distribution:
     """Returns the distribution for a space of actions. Raises ValueError if there is none."""
     match space:
         case spaces.Discrete():
-            return _Categorical(int(space.n), int(space.start))
+            return _Categorical(int(space.n), int(space.start), space.dtype.type)
         case spaces.Box():
             return _Gaussian(space, normalize, clip)
         case spaces.MultiDiscrete():
@@ -87,8 +87,8 @@ def _log_softmax(logits: Array) -> Array:
 class _Categorical:
     """One of several choices. The inputs are logits."""
 
-    def __init__(self, choices: int, start: int) -> None:
-        self.input_size, self.action_size, self._start = choices, 1, start
+    def __init__(self, choices: int, start: int, number_type: Callable[[int], Action] = int) -> None:
+        self.input_size, self.action_size, self._start, self._number_type = choices, 1, start, number_type
 
     def sample(self, inputs: Array, rng: np.random.Generator) -> Array:
         return self.mode(inputs + rng.gumbel(size=inputs.shape))
@@ -112,7 +112,7 @@ class _Categorical:
         return Term((p_old * (log_old - log_p)).sum(1), np.exp(log_p) - p_old)
 
     def decode(self, action: Array) -> Action:
-        return np.int64(int(action[0]) + self._start)
+        return self._number_type(int(action[0]) + self._start)
 
 
 class _Gaussian:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 from gymnasium import spaces
 
+from mobula._options import unsupported
 from mobula.air._storage import StrPath
 from mobula.rl._models.observations import Encoder
 from mobula.rl._models.policy import Policy
@@ -44,7 +45,7 @@ class RLModule:
         from mobula.rl._models.torch_distributions import TorchCategorical, TorchDiagGaussian
 
         if not isinstance(self.action_space, spaces.Discrete | spaces.Box):
-            raise ValueError(f'there is no such class for {self.action_space}: take the "actions" that forward_inference returns')
+            raise unsupported(f"an action_dist_cls for {self.action_space}", 'take the "actions" that forward_inference returns')
         return TorchDiagGaussian if isinstance(self.action_space, spaces.Box) else TorchCategorical
 
     get_exploration_action_dist_cls = get_inference_action_dist_cls
@@ -62,11 +63,11 @@ class RLModule:
         return dict(self.policy.model.state_dict())
 
     def get_state(self) -> State:
-        """Returns a copy of the weights, by name."""
+        """Returns a copy of the weights and the buffers, by name."""
         return self.policy.get_weights()
 
     def set_state(self, state: State) -> None:
-        """Replaces the weights."""
+        """Replaces the weights and the buffers."""
         self.policy.set_weights(state)
 
     def save_to_path(self, path: StrPath) -> None:

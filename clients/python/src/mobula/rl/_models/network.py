@@ -21,16 +21,39 @@ _FILTERS = ((16, 8, 4), (32, 4, 2), (64, 3, 2))
 _IMAGE_FEATURES = 256
 
 
+class CannotActError(ValueError):
+    """A network chooses actions in a way that is not supported. It can still be built, so that its checkpoints open."""
+
+
 class Network(Protocol):
     """A function from rows of float32 to outputs and values, which can be differentiated."""
 
-    weights: Array
-    """All weights, as one vector of float32. Whoever changes it in place changes the network."""
     shapes: dict[str, tuple[int, ...]]
-    """The parts of that vector, in order."""
+    """The parts of ``weights``, in order."""
+
+    @property
+    def weights(self) -> Array:
+        """All parameters, as one vector of float32. Whoever changes it in place changes the network."""
+        ...
+
+    def frozen(self) -> list[slice]:
+        """Returns the parts of ``weights`` that training must not change."""
+        ...
+
+    def get_buffers(self) -> dict[str, Array]:
+        """Returns copies of the state that is not learnt by gradients, such as running means and counters."""
+        ...
+
+    def set_buffers(self, buffers: Mapping[str, Array]) -> None:
+        """Replaces some buffers. Raises ValueError, before it changes any, for a buffer that the network does not have."""
+        ...
 
     def infer(self, rows: Array) -> Array:
-        """Returns the outputs alone."""
+        """Returns the outputs alone, without exploration."""
+        ...
+
+    def act(self, rows: Array, explore: bool) -> tuple[Array, Array | None]:
+        """Returns the outputs, and encoded actions if the network chooses them itself."""
         ...
 
     def forward(self, rows: Array) -> tuple[Array, Array]:
@@ -49,7 +72,7 @@ class Network(Protocol):
 def views(vector: Array, shapes: Mapping[str, tuple[int, ...]]) -> dict[str, Array]:
     """Returns the parts of a vector, which share its memory."""
     parts = np.split(vector, np.cumsum([math.prod(shape) for shape in shapes.values()])[:-1])
-    return {name: part.reshape(shape) for (name, shape), part in zip(shapes.items(), parts, strict=True)}
+    return {name: part.reshape(shape) for (name, shape), part in zip(shapes.items(), parts[: len(shapes)], strict=True)}
 
 
 @dataclass(frozen=True, slots=True)

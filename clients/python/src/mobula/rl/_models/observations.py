@@ -46,6 +46,13 @@ def columns(space: Space) -> dict[str | int, slice]:
     return found
 
 
+def one_hot_columns(space: Space) -> Array:
+    """Returns, for each number in the vectors of a space, whether it belongs to a Discrete or MultiDiscrete part."""
+    if isinstance(space, spaces.Dict | spaces.Tuple):
+        return np.concatenate([one_hot_columns(space[key]) for key in columns(space)])
+    return np.full(spaces.flatdim(space), isinstance(space, spaces.Discrete | spaces.MultiDiscrete))
+
+
 @dataclass(frozen=True, slots=True)
 class Moments:
     """The mean and the variance of vectors. Those of two sets add up to those of their union."""

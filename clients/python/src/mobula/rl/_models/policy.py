@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
@@ -10,12 +11,13 @@ from typing import TYPE_CHECKING
 import numpy as np
 from gymnasium import spaces
 
-from mobula.air._storage import StrPath, local_path
+from mobula.air import Checkpoint
+from mobula.air._storage import StrPath
 from mobula.rl import _files
 from mobula.rl._models import distributions
 from mobula.rl._models.blueprint import Blueprint
 from mobula.rl._models.network import views
-from mobula.rl._models.observations import Encoder, Moments, columns
+from mobula.rl._models.observations import Encoder, Moments, columns, one_hot_columns
 from mobula.rl._types import Action, Array, Observation, PolicyID, State
 
 if TYPE_CHECKING:
@@ -30,6 +32,7 @@ class Snapshot:
     """What changes in a policy as it learns."""
 
     weights: Array
+    buffers: dict[str, Array]
     moments: Moments
     noise: float
 
@@ -38,11 +41,13 @@ class Policy:
     """A network with the encoding, filter and action mask that it was trained with. It needs no cluster and no environment, and can be pickled."""
 
     def __init__(self, blueprint: Blueprint, rng: np.random.Generator | None = None, *, on_gpu: bool = False) -> None:
-        self.blueprint, self.rng = blueprint, np.random.default_rng(rng)
+        self.rng = np.random.default_rng(rng)
         self.observation_space, self.action_space = blueprint.observation_space, blueprint.action_space
         self.encoder = Encoder(self.observation_space)
         self.distribution = distributions.for_space(self.action_space, normalize=blueprint.normalize_actions, clip=blueprint.clip_actions)
-        self.network = blueprint.network(self.distribution.input_size, self.rng, on_gpu)
+        self.blueprint, self.network = blueprint.build(self.distribution.input_size, self.rng, on_gpu)
+        # These columns are turned back into integers for the network, so the filter must leave them unchanged.
+        self._unfiltered = one_hot_columns(self.observation_space) if self.blueprint.input_form == "raw" else None
         self.moments = Moments()
         """Of the observations so far, if they are filtered."""
         self.noise = 0.0
@@ -74,7 +79,13 @@ class Policy:
     def act(self, rows: Array, explore: bool) -> tuple[Array, Array]:
         """Returns encoded actions for encoded observations, and the outputs that they were chosen by."""
         kind = self.blueprint.kind
-        outputs = self.forward(rows)[0] if kind == "dueling_q" else self._masked(self.network.infer(self._filtered(rows)), rows)
+        if kind == "dueling_q":
+            outputs = self.forward(rows)[0]
+        else:
+            outputs, chosen = self.network.act(self._filtered(rows), explore)
+            outputs = self._masked(outputs, rows)
+            if chosen is not None:
+                return chosen, outputs
         if explore and kind == "actor_critic":
             return self.distribution.sample(outputs, self.rng), outputs
         actions = self.distribution.mode(outputs)
@@ -99,7 +110,10 @@ class Policy:
         return self.network.backward(np.asarray(by_outputs, np.float32), np.asarray(by_values, np.float32))
 
     def _filtered(self, rows: Array) -> Array:
-        return np.asarray(self.moments.normalize(rows) if self.moments.count else rows, np.float32)
+        if self.moments.count:
+            normalized = self.moments.normalize(rows)
+            rows = normalized if self._unfiltered is None else np.where(self._unfiltered, rows, normalized)
+        return np.asarray(rows, np.float32)
 
     def _masked(self, outputs: Array, rows: Array) -> Array:
         return np.where(rows[:, self._mask] > 0, outputs, _FORBIDDEN) if self._mask else outputs
@@ -110,11 +124,12 @@ class Policy:
 
     def snapshot(self) -> Snapshot:
         """Returns what ``adopt`` takes. The weights are not copied."""
-        return Snapshot(self.network.weights, self.moments, self.noise)
+        return Snapshot(self.network.weights, self.network.get_buffers(), self.moments, self.noise)
 
     def adopt(self, snapshot: Snapshot) -> None:
         """Becomes equal to another policy of the same blueprint."""
         self.network.weights[:], self.moments, self.noise = snapshot.weights, snapshot.moments, snapshot.noise
+        self.network.set_buffers(snapshot.buffers)
 
     @property
     def model(self) -> nn.Module:
@@ -122,14 +137,18 @@ class Policy:
         return self.network.as_torch()
 
     def get_weights(self) -> dict[str, Array]:
-        """Returns a copy of the weights, by name."""
-        return views(self.network.weights.copy(), self.network.shapes)
+        """Returns a copy of the weights and the buffers, by name."""
+        return views(self.network.weights.copy(), self.network.shapes) | self.network.get_buffers()
 
     def set_weights(self, weights: Mapping[str, Array]) -> None:
-        """Replaces the weights. Raises ValueError if they are of another network."""
-        shapes = {name: np.shape(part) for name, part in weights.items()}
-        if shapes != self.network.shapes:
+        """Replaces the weights and the buffers. Raises ValueError if they are of another network."""
+        shapes = {name: tuple(np.shape(part)) for name, part in weights.items()}
+        if any(shapes.get(name) != shape for name, shape in self.network.shapes.items()):
             raise ValueError(f"the weights are of another network: they have the shapes {shapes}, and this one has {self.network.shapes}")
+        missing = [name for name in self.network.get_buffers() if name not in weights and not name.endswith("num_batches_tracked")]
+        self.network.set_buffers({name: part for name, part in weights.items() if name not in self.network.shapes})
+        if missing:  # checkpoints of format 1 have no buffers of integers
+            logging.getLogger("mobula.rl").warning("the weights lack the buffers %s, which keep their present values", ", ".join(missing))
         for name, part in views(self.network.weights, self.network.shapes).items():
             part[...] = weights[name]
 
@@ -156,11 +175,13 @@ class Policy:
     @classmethod
     def from_checkpoint(cls, checkpoint: StrPath) -> Policy | dict[PolicyID, Policy]:
         """Returns the policy in a directory; for the checkpoint of an algorithm, all its policies by name."""
-        directory = Path(local_path(checkpoint))
-        if (directory / _files.ALGORITHM).exists():
-            directory /= _files.POLICY_FOLDERS[0]
-        several = {file.parent.name: cls.from_state(_files.read(file.parent, file.name)) for file in sorted(directory.glob(f"*/{_files.POLICY}"))}
-        return several or cls.from_state(_files.read(directory, _files.POLICY))
+        with Checkpoint(checkpoint).as_directory() as local:
+            directory = Path(local)
+            if (directory / _files.ALGORITHM).exists():
+                directory /= _files.POLICY_FOLDERS[0]
+            files = sorted(directory.glob(f"*/{_files.POLICY}"))
+            several = {file.parent.name: cls.from_state(_files.read(file.parent, file.name)) for file in files}
+            return several or cls.from_state(_files.read(directory, _files.POLICY))
 
     def __reduce__(self) -> tuple[object, tuple[State]]:
         return Policy.from_state, (self.get_state(),)

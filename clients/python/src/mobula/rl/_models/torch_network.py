@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import itertools
+from collections.abc import Callable, Mapping
 from typing import Any
 
 import numpy as np
@@ -10,39 +11,87 @@ import torch
 from gymnasium import spaces
 from torch import Tensor, nn
 
+from mobula._options import unsupported
 from mobula.rl._models.network import Layout
 from mobula.rl._models.observations import columns
+from mobula.rl._settings import refuse_hooks
 from mobula.rl._types import Array, Space
 
 Run = Callable[[Tensor, bool], tuple[Tensor, Tensor | None]]
 """Returns the outputs for rows of observations and, if the flag asks for them, their values."""
+Act = Callable[[Tensor, bool], tuple[Tensor, Tensor | None]]
+"""Returns the outputs for rows of observations, and the actions if the module chooses them. The flag asks for exploration."""
 
 
 class TorchNetwork:
-    """A Network around a module, whose parameters and buffers become views of one vector."""
+    """A Network around a module, whose parameters become views of one vector. Buffers stay in the module, which may replace them."""
 
-    def __init__(self, module: nn.Module, run: Run, *, has_value: bool, on_gpu: bool) -> None:
+    def __init__(self, module: nn.Module, run: Run, act: Act | None = None, *, has_value: bool, on_gpu: bool) -> None:
         if on_gpu and not torch.cuda.is_available():
             raise ValueError("num_gpus asks for a GPU, and torch finds none")
         self._device = "cuda" if on_gpu else "cpu"
         self.module, self._run, self._has_value = module.to(self._device, torch.float32), run, has_value
-        named = {name: tensor for name, tensor in (*module.named_parameters(), *module.named_buffers()) if tensor.is_floating_point()}
+        self._act = act or (lambda rows, explore: run(rows, False))
+        named = {name: tensor for name, tensor in module.named_parameters() if tensor.is_floating_point()}
         self.shapes = {name: tuple(tensor.shape) for name, tensor in named.items()}
         self._tensors = list(named.values())
-        self._vector = torch.cat([tensor.detach().flatten() for tensor in self._tensors])
+        self._vector = torch.cat([torch.zeros(0, device=self._device), *(tensor.detach().flatten() for tensor in self._tensors)])
+        self._places = [slice(*ends) for ends in itertools.pairwise(itertools.accumulate(map(torch.numel, self._tensors), initial=0))]
         nn.utils.vector_to_parameters(self._vector, self._tensors)
+        self._addresses = [tensor.data_ptr() for tensor in self._tensors]
         self._host = self._vector.cpu()  # without a GPU the same tensor, and copies between the two do nothing
-        self.weights = self._host.numpy()
+        self._weights: Array = self._host.numpy()
+
+    @property
+    def weights(self) -> Array:
+        self._relink()
+        return self._weights
+
+    def _relink(self) -> None:
+        """Makes a parameter a view of the vector again after the program has assigned to its ``data``."""
+        for tensor, place, address in zip(self._tensors, self._places, self._addresses, strict=True):
+            if tensor.data_ptr() != address:
+                self._host[place] = self._vector[place].copy_(tensor.detach().flatten())
+                tensor.data = self._vector[place].view_as(tensor)
+
+    def frozen(self) -> list[slice]:
+        return [place for tensor, place in zip(self._tensors, self._places, strict=True) if not tensor.requires_grad]
+
+    def _buffers(self) -> dict[str, Tensor]:
+        integer_parameters = {name: tensor for name, tensor in self.module.named_parameters() if not tensor.is_floating_point()}
+        return dict(self.module.named_buffers()) | integer_parameters
+
+    def get_buffers(self) -> dict[str, Array]:
+        return {name: tensor.numpy(force=True).copy() for name, tensor in self._buffers().items()}
+
+    def set_buffers(self, buffers: Mapping[str, Array]) -> None:
+        if not buffers:
+            return
+        present, modules = self._buffers(), dict(self.module.named_modules())
+        places = {name: (modules.get(name.rpartition(".")[0]), name.rpartition(".")[2]) for name in buffers}
+        # A buffer that was registered as None is not among those present.
+        if unknown := [name for name, (owner, key) in places.items() if name not in present and key not in getattr(owner, "_buffers", ())]:
+            raise ValueError(f"the weights are of another network: this one has no {', '.join(unknown)}")
+        for name, array in buffers.items():
+            new, old = torch.tensor(np.asarray(array), device=self._device), present.get(name)
+            if old is not None and old.shape == new.shape and old.is_contiguous() and not old.requires_grad:
+                old.copy_(new)  # in place, because layers may share a buffer
+            else:
+                setattr(*places[name], new)
 
     def infer(self, rows: Array) -> Array:
+        return self.act(rows, explore=False)[0]
+
+    def act(self, rows: Array, explore: bool) -> tuple[Array, Array | None]:
         with torch.no_grad():
-            return self._call(rows, training=False)[0].cpu().numpy()
+            outputs, actions = self._act(self._prepare(rows, training=False), explore)
+        return outputs.numpy(force=True), None if actions is None else actions.numpy(force=True)
 
     def forward(self, rows: Array) -> tuple[Array, Array]:
         with torch.enable_grad():
-            outputs, values = self._call(rows, training=True)
+            outputs, values = self._run(self._prepare(rows, training=True), self._has_value)
             self._results = outputs, outputs.new_zeros(len(rows)) if values is None else values.reshape(len(rows))
-        self._host.copy_(self._vector)  # buffers, such as those of batch normalisation, may have changed
+        self._host.copy_(self._vector)  # the module may have changed its parameters
         return outputs.numpy(force=True), self._results[1].numpy(force=True)
 
     def backward(self, by_outputs: Array, by_values: Array) -> Array:
@@ -55,11 +104,12 @@ class TorchNetwork:
     def as_torch(self) -> nn.Module:
         return self.module
 
-    def _call(self, rows: Array, training: bool) -> tuple[Tensor, Tensor | None]:
+    def _prepare(self, rows: Array, training: bool) -> Tensor:
+        self._relink()
         self._vector.copy_(self._host)
         if self.module.training != training:
             self.module.train(training)
-        return self._run(torch.tensor(rows, device=self._device), training and self._has_value)
+        return torch.tensor(rows, device=self._device)
 
 
 class BuiltIn(nn.Module):
@@ -101,9 +151,22 @@ class BuiltIn(nn.Module):
         return x
 
 
-def structured(space: Space, rows: Tensor) -> Any:
-    """Returns rows of observations in the structure of their space. Discrete parts stay one-hot."""
+def check_trainable(module: Any) -> None:
+    """Raises ValueError for a network of the user's that has methods that training would not call."""
+    refuse_hooks(type(module), module._mobula_uncalled)
+    if any(type(part).get_extra_state is not nn.Module.get_extra_state for part in module.modules()):
+        raise unsupported(f"get_extra_state in {type(module).__name__}", "keep that state in buffers, which reach the runners and the checkpoints")
+
+
+def structured(space: Space, rows: Tensor, one_hot: bool) -> Any:
+    """Returns rows of observations in the structure of their space. Discrete parts stay one-hot, or become integers again."""
     if isinstance(space, spaces.Dict | spaces.Tuple):
-        parts = {key: structured(space[key], rows[:, place]) for key, place in columns(space).items()}
+        parts = {key: structured(space[key], rows[:, place], one_hot) for key, place in columns(space).items()}
         return parts if isinstance(space, spaces.Dict) else tuple(parts.values())
-    return rows.reshape(-1, *space.shape) if isinstance(space, spaces.Box) else rows
+    if isinstance(space, spaces.Box) or (isinstance(space, spaces.MultiBinary) and not one_hot):
+        return rows.reshape(-1, *space.shape)
+    if one_hot or not isinstance(space, spaces.Discrete | spaces.MultiDiscrete):
+        return rows
+    sizes = np.ravel(space.n if isinstance(space, spaces.Discrete) else space.nvec).tolist()
+    choices = torch.stack([part.argmax(1) for part in rows.split(sizes, dim=1)], dim=1)
+    return choices.reshape(-1, *space.shape) + choices.new_tensor(np.asarray(space.start, np.int64))

@@ -8,10 +8,9 @@ from __future__ import annotations
 
 import functools
 import logging
-import random
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Generic, TypeAlias, TypeVar
+from typing import Any, Generic, NamedTuple, TypeAlias, TypeVar
 
 import numpy as np
 
@@ -19,13 +18,21 @@ import mobula
 from mobula.rl._config import AlgorithmConfig
 from mobula.rl._models.blueprint import Blueprint
 from mobula.rl._models.policy import Policy, Snapshot
+from mobula.rl._rollouts.generators import seed_globals
 from mobula.rl._rollouts.runner import EnvRunner, make_envs
-from mobula.rl._types import EnvCreator, PolicyID
+from mobula.rl._types import EnvCreator, PolicyID, State
 
 S = TypeVar("S")
 T = TypeVar("T")
-Snapshots: TypeAlias = Mapping[PolicyID, Snapshot]
 Handle: TypeAlias = "mobula.ActorHandle[RunnerActor]"
+
+
+class Update(NamedTuple):
+    """What has changed in the algorithm since it created its runners."""
+
+    snapshots: Mapping[PolicyID, Snapshot]
+    settings: Mapping[str, tuple[int, object]]
+    """The version and the value of each setting that has changed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +42,7 @@ class TreeCall(Generic[S, T]):
     work: Callable[[EnvRunner, S], T]
     combine: Callable[[list[T]], T]
     fan_out: int
-    snapshots: mobula.ObjectRef[Snapshots]
+    update: mobula.ObjectRef[Update]
 
     def send(self, shares: Sequence[tuple[Handle, S]]) -> list[mobula.ObjectRef[T]]:
         """Divides runners into branches, and calls the first of each with the rest of it. Results keep the order of the shares."""
@@ -44,18 +51,12 @@ class TreeCall(Generic[S, T]):
         return [head.branch.remote(self, share, below) for (head, share), *below in branches]
 
 
-def seed_globals(rng: np.random.Generator) -> None:
-    """Seeds the generators that environments use when they have none of their own."""
-    seed = int(rng.integers(1 << 31))
-    random.seed(seed)
-    np.random.seed(seed)
-
-
 class RunnerActor:
     """The class of the actors."""
 
     def __init__(self, config: AlgorithmConfig, creator: EnvCreator, blueprints: Mapping[PolicyID, Blueprint], index: int, seed: int) -> None:
         self._config, self._creator, self._blueprints, self._index, self._seed = config, creator, blueprints, index, seed
+        self._versions: dict[str, int] = {}
         logging.getLogger("mobula.rl").setLevel(config.log_level)
 
     @functools.cached_property
@@ -71,16 +72,23 @@ class RunnerActor:
     def ready(self) -> None:
         """Returns when the actor has its resources and its process."""
 
-    def call(self, snapshots: Snapshots, work: Callable[..., T], *args: Any) -> T:
+    def call(self, update: Update, work: Callable[..., T], *args: Any) -> T:
         """Returns ``work(runner, *args)``."""
-        for name, snapshot in snapshots.items():
+        for setting, (version, value) in update.settings.items():
+            if self._versions.get(setting) != version:  # only once, so that a later change of this runner's own settings stays
+                self._config[setting], self._versions[setting] = value, version
+        for name, snapshot in update.snapshots.items():
             self._runner.policies[name].adopt(snapshot)
         return work(self._runner, *args)
 
     def branch(self, tree: TreeCall[S, T], share: S, below: Sequence[tuple[Handle, S]]) -> T:
         """Returns the combined results of this runner and those below it."""
         others = tree.send(below)
-        return tree.combine([self.call(mobula.get(tree.snapshots), tree.work, share), *mobula.get(others)])
+        return tree.combine([self.call(mobula.get(tree.update), tree.work, share), *mobula.get(others)])
+
+    def get_generators(self) -> State | None:
+        """Returns the states of the runner's generators, or None before its first call."""
+        return self._runner.get_generators() if "_runner" in vars(self) else None
 
     def close(self) -> None:
         """Closes the environments."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import copy
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import numpy as np
 
@@ -14,10 +14,12 @@ from mobula.air import PlacementGroupFactory
 from mobula.exceptions import RayError
 from mobula.rl._config import AlgorithmConfig
 from mobula.rl._models.policy import Policy
-from mobula.rl._rollouts.actor import Handle, RunnerActor, Snapshots, TreeCall
+from mobula.rl._rollouts.actor import Handle, RunnerActor, TreeCall, Update
 from mobula.rl._rollouts.runner import EnvRunner, make_envs
 from mobula.rl._rollouts.vector import VectorEnv
-from mobula.rl._types import Env, EnvCreator, PolicyID
+from mobula.rl._scopes import ChangeTracker
+from mobula.rl._settings import attribute_or_advice
+from mobula.rl._types import Env, EnvCreator, PolicyID, Settings, State
 
 S = TypeVar("S")
 T = TypeVar("T")
@@ -26,6 +28,8 @@ _RETRIES = 3
 """How often one call is repeated when the process of its runner dies."""
 _CLOSE_S = 5.0
 """How long runners have to close their environments."""
+_GENERATORS_S = 30.0
+"""How long a checkpoint waits for the states of the runners' generators."""
 
 
 def runner_resources(config: AlgorithmConfig) -> dict[str, float]:
@@ -52,20 +56,49 @@ class EnvRunnerGroup:
         self._local = None if envs is None else EnvRunner(config, envs, policies, 0, rng)
         self._actors: list[Handle] = []
         self._running: dict[mobula.ObjectRef[Any], Handle] = {}  # the calls of first()
+        self._tracker = ChangeTracker(config)
+        self._changed: dict[str, tuple[int, object]] = {}  # see Update.settings
+        self._restored: list[State | None] = []  # the states of generators that the runners have not received yet
+
+    if not TYPE_CHECKING:
+        __getattr__ = attribute_or_advice
+
+    def reconfigure(self, changes: Settings) -> None:
+        """Has the next call bring these settings to the runners, with those that the program has changed in ``config``."""
+        for name, value in self._tracker.take(self.config.update_from_dict(changes)).items():
+            self._changed[name] = self._changed.get(name, (0,))[0] + 1, value
+
+    def get_generators(self) -> State:
+        """Returns the states of the runners' generators. A runner that is busy, lost or not started has None."""
+        runners: list[State | None] = list(self._restored)
+        if not runners and not self.config.num_env_runners and self._local is not None:
+            runners = [self._local.get_generators()]
+        elif not runners and self._actors and mobula.is_initialized():
+            with contextlib.suppress(RayError):  # a checkpoint matters most when runners fail
+                refs = [None if actor in self._running.values() else actor.get_generators.remote() for actor in self._actors]
+                asked = [ref for ref in refs if ref is not None]
+                ready = mobula.wait(asked, num_returns=len(asked), timeout=_GENERATORS_S)[0] if asked else []
+                runners = [mobula.get(ref) if ref is not None and ref in ready else None for ref in refs]
+        return {"rng": self._rng.bit_generator.state, "runners": runners}
+
+    def set_generators(self, state: State) -> None:
+        """Has the runners continue from those states at their next call, if their number is the same."""
+        self._rng.bit_generator.state = state["rng"]
+        self._restored = list(state["runners"]) if len(state["runners"]) == self.size else []
 
     def each(self, work: Callable[[EnvRunner, S], T], shares: Sequence[S]) -> list[T]:
         """Returns ``work(runner, share)`` of all runners, with one share for each."""
         if not self.config.num_env_runners:
             return [work(self.local_env_runner, shares[0])]
-        actors, snapshots = self._started(), mobula.put(self._snapshots())
-        return self._results([actor.call.remote(snapshots, work, share) for actor, share in zip(actors, shares, strict=True)])
+        actors, update = self._prepared(), mobula.put(self._update())
+        return self._results([actor.call.remote(update, work, share) for actor, share in zip(actors, shares, strict=True)])
 
     def first(self, work: Callable[[EnvRunner, S], T], argument: S) -> T:
         """Sets every idle runner to work, and returns the result that comes first. The others work on, for later calls."""
         if not self.config.num_env_runners:
             return work(self.local_env_runner, argument)
-        for actor in set(self._started()).difference(self._running.values()):
-            self._running[actor.call.remote(self._snapshots(), work, argument)] = actor
+        for actor in set(self._prepared()).difference(self._running.values()):
+            self._running[actor.call.remote(self._update(), work, argument)] = actor
         (ready,), _ = self._wait(list(self._running))
         del self._running[ready]
         result: T = mobula.get(ready)
@@ -75,8 +108,8 @@ class EnvRunnerGroup:
         """Returns what ``combine`` makes of the results of ``each``, while no process talks to more than ``fan_out`` below it."""
         if not self.config.num_env_runners:
             return work(self.local_env_runner, shares[0])
-        assigned = list(zip(self._started(), shares, strict=True))
-        return combine(self._results(TreeCall(work, combine, fan_out, mobula.put(self._snapshots())).send(assigned)))
+        assigned = list(zip(self._prepared(), shares, strict=True))
+        return combine(self._results(TreeCall(work, combine, fan_out, mobula.put(self._update())).send(assigned)))
 
     def abandon(self) -> None:
         """Drops the results that ``first`` has not returned yet."""
@@ -88,6 +121,8 @@ class EnvRunnerGroup:
         if self._local is None:
             envs = make_envs(self.config, self._creator, 0, self.config.num_envs_per_env_runner)
             self._local = EnvRunner(self.config, envs, self._policies, 0, self._rng)
+        if self._restored and not self.config.num_env_runners:
+            self._local.set_generators(self._restored.pop())
         return self._local
 
     def local_worker(self) -> EnvRunner:
@@ -97,6 +132,7 @@ class EnvRunnerGroup:
     def foreach_env_runner(self, func: Callable[[EnvRunner], T], *, local_env_runner: bool = True) -> list[T]:
         """Returns the result of a function for each runner, the local one first."""
         local = [func(self.local_env_runner)] if local_env_runner else []
+        self.reconfigure({})  # the function may have changed the local runner's settings, which are those of the group
         return local + (self.each(lambda runner, _: func(runner), range(self.size)) if self.config.num_env_runners else [])
 
     foreach_worker = foreach_env_runner
@@ -121,8 +157,15 @@ class EnvRunnerGroup:
         if local is not None:
             local.env.close()
 
-    def _snapshots(self) -> Snapshots:
-        return {name: policy.snapshot() for name, policy in self._policies.items()}
+    def _update(self) -> Update:
+        return Update({name: policy.snapshot() for name, policy in self._policies.items()}, self._changed)
+
+    def _prepared(self) -> list[Handle]:
+        actors = self._started()
+        states, self._restored = self._restored, []
+        if states:
+            self.each(EnvRunner.set_generators, states)
+        return actors
 
     def _started(self) -> list[Handle]:
         if self._actors:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import logging
 import math
 from collections.abc import Callable, Mapping, Sequence
@@ -17,9 +18,10 @@ from mobula.rl._models.module import RLModule
 from mobula.rl._models.policy import Policy
 from mobula.rl._rollouts.envs import EnvContext
 from mobula.rl._rollouts.episode import Episode
+from mobula.rl._rollouts.generators import get_globals, set_globals
 from mobula.rl._rollouts.trajectory import Track, Trajectory
 from mobula.rl._rollouts.vector import VectorEnv
-from mobula.rl._types import DEFAULT_POLICY_ID, AgentID, Array, Env, EnvCreator, MultiAgentDict, PolicyID
+from mobula.rl._types import DEFAULT_POLICY_ID, AgentID, Array, Env, EnvCreator, MultiAgentDict, PolicyID, State
 
 T = TypeVar("T")
 
@@ -53,17 +55,39 @@ class EnvRunner:
         """A large array that the algorithm uses here at every call."""
         self._hooks = Hooks(config.callbacks_class, config.callback_functions)
         self._remembers = any(f"on_episode_{event}" in self._hooks for event in ("start", "step", "end"))
-        self._choose_policy = tolerant(config.policy_mapping_fn or (lambda: next(iter(policies))))
+        self._read_mapping()
         self._episodes: dict[int, Episode] = {}  # those under way, by environment
         self._played = Rollout([], Report())
         self._failures = 0
-        self.seed(rng)
+        self._rng = rng
+        self._unseeded: set[int] = set()  # the environments whose next reset gets a seed from _rng
+        self._restart_seeds: dict[int, int] = {}  # for the environments whose generators could not be restored
+        if config.seed is not None:  # otherwise an environment keeps the seed that it gave itself
+            self.seed(rng)
         context = EnvContext(config.env_config, index, 0, config.num_env_runners)
         self._hooks.call("on_environment_created", env_runner=self, env=env, env_context=context, metrics_logger=self._played.report.logged)
 
     def seed(self, rng: np.random.Generator) -> None:
         """Has the next episode of each environment start with a seed from this generator."""
         self._rng, self._unseeded = rng, set(range(len(self.env.envs)))
+
+    def get_generators(self) -> State:
+        """Returns the states of the generators that later episodes depend on. Runner 0 shares all but its environments' with the algorithm."""
+        envs = [self.env.get_generator(index) for index in range(len(self.env.envs))]
+        own = {"rng": self._rng.bit_generator.state, "globals": get_globals()} if self.worker_index else {}
+        return {"envs": envs, "unseeded": sorted(self._unseeded), **own}
+
+    def set_generators(self, state: State | None) -> None:
+        """Drops the episodes under way and continues from those states, unless they are of a runner with other settings."""
+        if state is None or len(state["envs"]) != len(self.env.envs) or ("rng" in state) != bool(self.worker_index):
+            return
+        self.forget()
+        if self.worker_index:
+            self._rng.bit_generator.state = state["rng"]
+            set_globals(state["globals"])
+        seeds = copy.deepcopy(self._rng).integers(1 << 31, size=len(self.env.envs)).tolist()
+        self._restart_seeds = {index: seeds[index] for index, env in enumerate(state["envs"]) if not self.env.set_generator(index, env)}
+        self._unseeded = set(state["unseeded"])
 
     def sample(self, steps: int, overlap: int = 0) -> Rollout:
         """Takes so many steps in each environment, or with "complete_episodes" at least so many. For ``overlap`` see ``Track.cut``."""
@@ -124,8 +148,9 @@ class EnvRunner:
             raise
 
     def _begin(self, index: int) -> None:
+        restart_seed = self._restart_seeds.pop(index, None)
         try:
-            observations, infos = self.env.reset(index, int(self._rng.integers(1 << 31)) if index in self._unseeded else None)
+            observations, infos = self.env.reset(index, int(self._rng.integers(1 << 31)) if index in self._unseeded else restart_seed)
         except Exception as error:
             self._recover(index, error)
             return
@@ -197,12 +222,18 @@ class EnvRunner:
     def _observe(self, episode: Episode, observations: MultiAgentDict) -> None:
         for agent, observation in observations.items():
             if agent not in episode.policies:
+                if self._mapping is not self.config.policy_mapping_fn:
+                    self._read_mapping()
                 name = episode.policies[agent] = self._choose_policy(agent, episode, worker=self)
                 if name not in self.policies:
                     raise ValueError(f"policy_mapping_fn gave {name!r} for the agent {agent!r}, and the policies are {list(self.policies)}")
                 episode.tracks[agent] = Track(name)
             if (track := episode.tracks.get(agent)) is not None:
                 track.observations.append(self.policies[track.policy].encoder.encode(observation))
+
+    def _read_mapping(self) -> None:
+        self._mapping = self.config.policy_mapping_fn
+        self._choose_policy = tolerant(self._mapping or (lambda: next(iter(self.policies))))
 
     def _recover(self, index: int, error: Exception) -> None:
         """Replaces an environment that has raised, or else raises its error."""
@@ -211,7 +242,8 @@ class EnvRunner:
             raise error
         _logger.warning("environment %d of runner %d is made anew after %r", index, self.worker_index, error)
         self._episodes.pop(index, None)
-        self._unseeded.add(index)
+        if self.config.seed is not None:
+            self._unseeded.add(index)
         self.env.replace(index)
 
     def _announce(self, event: str, index: int) -> None:

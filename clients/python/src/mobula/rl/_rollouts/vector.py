@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 
 import gymnasium
+import numpy as np
 
+from mobula._annotations import read_signature
 from mobula.rl._callbacks import tolerant
 from mobula.rl._rollouts.multi_agent import MultiAgentEnv
-from mobula.rl._types import DEFAULT_AGENT_ID, AgentID, Env, MultiAgentDict, MultiAgentStep, Space
+from mobula.rl._types import DEFAULT_AGENT_ID, AgentID, Env, MultiAgentDict, MultiAgentStep, Space, State
+
+_TIME_LIMIT = "TimeLimit.truncated"
 
 
 class VectorEnv:
@@ -45,6 +49,9 @@ class VectorEnv:
 
     def reset(self, index: int, seed: int | None) -> tuple[MultiAgentDict, MultiAgentDict]:
         """Starts an episode, and returns observations and infos."""
+        env = self.envs[index]
+        if seed is not None and callable(getattr(env, "seed", None)) and "seed" not in read_signature(env.reset).parameters:
+            env.seed(seed)  # the older form
         result = self._resets[index](seed=seed, options=None)
         observation, info = result if _has_info(result) else (result, {})
         return (observation, info) if self.is_multi_agent else ({DEFAULT_AGENT_ID: observation}, {DEFAULT_AGENT_ID: info})
@@ -54,11 +61,27 @@ class VectorEnv:
         result: Env = self.envs[index].step(actions if self.is_multi_agent else actions[DEFAULT_AGENT_ID])
         if not isinstance(result, tuple | list) or len(result) not in (4, 5):
             raise ValueError(f"step() must return (observation, reward, terminated, truncated, info), not {result!r}")
-        observation, reward, terminated, info = result[0], result[1], result[2], result[-1]
-        truncated = result[3] if len(result) == 5 else {}
+        if len(result) == 4:
+            split = _split_dones if self.is_multi_agent else _split_done
+            result = (result[0], result[1], *split(result[2], result[3]), result[3])
+        observation, reward, terminated, truncated, info = result
         if self.is_multi_agent:
             return observation, reward, terminated, truncated, info
         return {DEFAULT_AGENT_ID: observation}, {DEFAULT_AGENT_ID: reward}, {"__all__": terminated}, {"__all__": truncated}, {DEFAULT_AGENT_ID: info}
+
+    def get_generator(self, index: int) -> State | None:
+        """Returns the state of an environment's ``np_random``, or None if it has not used one."""
+        env = self.envs[index]
+        generator = getattr(getattr(env, "unwrapped", env), "_np_random", None)
+        return dict(generator.bit_generator.state) if isinstance(generator, np.random.Generator) else None
+
+    def set_generator(self, index: int, state: State | None) -> bool:
+        """Sets the state of an environment's ``np_random``, and reports whether it could."""
+        generator = state and getattr(self.envs[index], "np_random", None)
+        if not (state and isinstance(generator, np.random.Generator) and type(generator.bit_generator).__name__ == state["bit_generator"]):
+            return False
+        generator.bit_generator.state = state
+        return True
 
     def replace(self, index: int) -> None:
         """Makes an environment anew."""
@@ -72,6 +95,24 @@ class VectorEnv:
         for env in self.envs:
             if hasattr(env, "close"):
                 env.close()
+
+
+def _split_done(done: object, info: object) -> tuple[bool, bool]:
+    """Returns "terminated" and "truncated" for the ``done`` of the older ``step``. The info says whether a time limit was the reason."""
+    truncated = bool(done) and isinstance(info, Mapping) and bool(info.get(_TIME_LIMIT))
+    return bool(done) and not truncated, truncated
+
+
+def _split_dones(dones: MultiAgentDict, infos: MultiAgentDict) -> tuple[MultiAgentDict, MultiAgentDict]:
+    """Does the same for several agents. The time limit may be noted for each agent, or once for all."""
+    over, infos = bool(dones.get("__all__")), infos or {}
+    terminated, truncated = {}, {}
+    for agent in {*dones, *infos} - {"__all__", _TIME_LIMIT}:
+        own, truncated[agent] = _split_done(over or dones.get(agent), infos if infos.get(_TIME_LIMIT) else infos.get(agent))
+        terminated[agent] = own and bool(dones.get(agent))
+    truncated["__all__"] = over and (any(truncated.values()) or bool(infos.get(_TIME_LIMIT)))
+    terminated["__all__"] = over and not truncated["__all__"]
+    return terminated, truncated
 
 
 def _has_info(result: object) -> bool:

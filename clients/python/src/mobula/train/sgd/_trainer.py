@@ -13,18 +13,19 @@ from typing import Any, Literal, TypeVar
 
 import mobula
 from mobula._calls.refs import _deliver
+from mobula._options import unsupported
 from mobula._session.process import session
 from mobula.air import Context, ScalingConfig
 from mobula.air._metrics import Metrics
 from mobula.air._storage import StrPath, write_whole
 from mobula.exceptions import RayActorError
+from mobula.train._deadline import say
 from mobula.train._errors import WorkerGroupError
 from mobula.train._group import WorkerGroup
-from mobula.train._patience import say
 from mobula.train._reservation import Demand, Reservation
 from mobula.train.sgd._operator import BATCH_SIZE, Settings, TrainingOperator, mean
 from mobula.train.torch import TorchConfig
-from mobula.util.own import Own
+from mobula.util.writable_copy import WritableCopy
 
 T = TypeVar("T")
 
@@ -72,7 +73,7 @@ class TorchTrainer:
         **creators: Any,
     ) -> None:
         if use_fp16:
-            raise ValueError("use_fp16 is not supported: use torch.autocast in the operator's train_batch")
+            raise unsupported("use_fp16", "use torch.autocast in the operator's train_batch")
         if scheduler_step_freq not in (None, "batch", "epoch", "manual"):
             raise ValueError(f'scheduler_step_freq is "batch", "epoch" or "manual", not {scheduler_step_freq!r}')
         operator = training_operator_cls.from_creators(**creators) if creators else training_operator_cls
@@ -82,7 +83,7 @@ class TorchTrainer:
         self._demand.check()
         self.config = config or {}
         divided = {BATCH_SIZE: max(1, self.config[BATCH_SIZE] // num_workers)} if BATCH_SIZE in self.config else {}
-        self._make = Own(partial(operator, {**self.config, **divided}, Settings(wrap_ddp, add_dist_sampler, use_tqdm, scheduler_step_freq)))
+        self._make = WritableCopy(partial(operator, {**self.config, **divided}, Settings(wrap_ddp, add_dist_sampler, use_tqdm, scheduler_step_freq)))
         self._reservation = _reservation  # of a trial of Tune
         self._hook = initialization_hook
         self._torch = TorchConfig(None if backend == "auto" else backend, timeout_s=timeout_s)
@@ -102,7 +103,7 @@ class TorchTrainer:
             group.execute(self._hook)
         group.execute(_set_up, self._make)
         if self._state is not None:
-            group.execute(_apply, TrainingOperator._load, Own(self._state))
+            group.execute(_apply, TrainingOperator._load, WritableCopy(self._state))
         return group
 
     def _on_workers(self, action: Callable[[WorkerGroup], T]) -> T:
@@ -152,7 +153,7 @@ class TorchTrainer:
         return self._on_workers(lambda group: group.execute(_apply, fn))
 
     def _of_first(self, function: Callable[[TrainingOperator], object]) -> Any:
-        return self._on_workers(lambda group: group.execute_single(0, _apply, lambda operator: Own(function(operator))))
+        return self._on_workers(lambda group: group.execute_single(0, _apply, lambda operator: WritableCopy(function(operator))))
 
     def get_model(self) -> Any:
         """Returns a copy of the model on the CPU, or a list if there are several."""
@@ -165,7 +166,7 @@ class TorchTrainer:
 
     def load_state_dict(self, state_dict: Metrics, blocking: bool = True) -> None:
         """Gives every worker such a state. They have it when this returns, whether or not that is asked for."""
-        self._on_workers(lambda group: group.execute(_apply, TrainingOperator._load, Own(state_dict)))
+        self._on_workers(lambda group: group.execute(_apply, TrainingOperator._load, WritableCopy(state_dict)))
         self._state = state_dict
 
     def save(self, checkpoint: StrPath) -> StrPath:

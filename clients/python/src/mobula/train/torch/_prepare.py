@@ -52,7 +52,8 @@ def prepare_data_loader(
     """Returns a loader of this rank's share of the data, whose batches are on this worker's device.
 
     The batch size is that of one rank. A loader that shuffles does so anew after ``loader.sampler.set_epoch(epoch)``. One over an
-    IterableDataset, or with a DistributedSampler, is not divided. With auto_transfer, copies from pinned memory do not block.
+    IterableDataset, or with a sampler that already gives each rank its own rows, is not divided. With auto_transfer, copies from pinned
+    memory do not block.
     """
     loader: Any = _divided(data_loader) if add_dist_sampler and get_context().world_size > 1 else data_loader
     if move_to_device and (device := get_device()).type != "cpu":
@@ -69,11 +70,11 @@ def _divided(loader: DataLoader[T]) -> DataLoader[T]:
     size, rank = get_context().world_size, get_context().world_rank
     sampler: Any = loader.sampler
     if batches is not None and loader.batch_size is None:  # the user's own batch_sampler
-        sampler = batches = Share(batches, size, rank)
+        sampler = batches = Share(batches, loader, size, rank)
     else:
         shuffles = type(sampler) is data.RandomSampler and not sampler.replacement and sampler.num_samples == len(sampler.data_source)
         plain = (shuffles or type(sampler) is data.SequentialSampler) and sampler.data_source is loader.dataset
-        sampler = data.DistributedSampler(loader.dataset, size, rank, shuffle=shuffles) if plain else Share(sampler, size, rank)
+        sampler = data.DistributedSampler(loader.dataset, size, rank, shuffle=shuffles) if plain else Share(sampler, loader, size, rank)
         batches = None if loader.batch_size is None else data.BatchSampler(sampler, loader.batch_size, loader.drop_last)
     # A copy keeps the class and every other option, which a call of the constructor would have to know.
     divided = copy.copy(loader)

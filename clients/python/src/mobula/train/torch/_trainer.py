@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import datetime
-import fcntl
 import os
 import shutil
 import socket
@@ -18,14 +17,13 @@ from mobula.air import Checkpoint, RunConfig, ScalingConfig, get_context
 from mobula.air._metrics import Metrics
 from mobula.train._backend import Backend, BackendConfig
 from mobula.train._datasets import DataConfig, Datasets
-from mobula.train._group import WorkerGroup, listen
+from mobula.train._group import WorkerGroup
+from mobula.train._network import interface_of, listen
 from mobula.train._trainer import DataParallelTrainer
 from mobula.train.torch._devices import get_device
 
 if TYPE_CHECKING:
     import torch
-
-_SIOCGIFADDR = 0x8915
 
 
 @dataclass
@@ -73,16 +71,6 @@ def _listen() -> tuple[int, int]:
     return listener.getsockname()[1], listener.detach()
 
 
-def _interface(address: str) -> str | None:
-    """Returns the network interface that has an IPv4 address."""
-    with socket.socket() as probe:
-        for _, name in socket.if_nameindex():
-            with contextlib.suppress(OSError):  # it has no such address
-                if socket.inet_ntoa(fcntl.ioctl(probe, _SIOCGIFADDR, name.encode().ljust(40, b"\0"))[20:24]) == address:
-                    return name
-    return None
-
-
 def _connect(config: TorchConfig, port: int, descriptor: int) -> None:
     from torch import distributed
 
@@ -91,7 +79,7 @@ def _connect(config: TorchConfig, port: int, descriptor: int) -> None:
     os.environ.update(MASTER_PORT=str(port), ACCELERATE_TORCH_DEVICE=str(device))
     if device.type == "cpu":
         os.environ.setdefault("ACCELERATE_USE_CPU", "true")  # or Accelerate trains a model of its own on each rank
-    if interface := _interface(os.environ["NODE_ADDR"]):
+    if interface := interface_of(os.environ["NODE_ADDR"]):
         os.environ.setdefault("GLOO_SOCKET_IFNAME", interface)  # gloo would go by the host's name, which often means loopback
     timeout = datetime.timedelta(seconds=config.timeout_s)
     store = distributed.TCPStore(os.environ["MASTER_ADDR"], port, size, rank == 0, timeout, master_listen_fd=descriptor if rank == 0 else None)
@@ -170,19 +158,21 @@ class TorchCheckpoint(Checkpoint):
 
     @classmethod
     def _of(cls, value: object) -> Self:
-        import cloudpickle
         import torch
+
+        from mobula import _cloudpickle
 
         checkpoint = cls(tempfile.mkdtemp(prefix="checkpoint_"))
         weakref.finalize(checkpoint, shutil.rmtree, checkpoint.path, ignore_errors=True)
-        torch.save(value, os.path.join(checkpoint.path, cls.MODEL_FILENAME), pickle_module=cloudpickle)
+        torch.save(value, os.path.join(checkpoint.path, cls.MODEL_FILENAME), pickle_module=_cloudpickle)
         return checkpoint
 
     def get_model(self, model: torch.nn.Module | None = None) -> torch.nn.Module:
         """Returns the stored model, or the given one with the stored weights. Like any pickle, the file must be trusted."""
         import torch
 
-        stored = torch.load(os.path.join(self.path, self.MODEL_FILENAME), map_location="cpu", weights_only=False)
+        with self.as_directory() as directory:
+            stored = torch.load(os.path.join(directory, self.MODEL_FILENAME), map_location="cpu", weights_only=False)
         if isinstance(stored, torch.nn.Module):
             return stored
         if model is None:

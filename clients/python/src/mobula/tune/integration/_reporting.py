@@ -7,8 +7,9 @@ import tempfile
 from collections.abc import Callable, Mapping, Sequence
 from typing import TypeAlias
 
-from mobula.air import Checkpoint, report
+from mobula.air import Checkpoint, get_context, report
 from mobula.air._metrics import Metrics
+from mobula.tune._text import warn
 
 Names: TypeAlias = str | Sequence[str] | Mapping[str, str] | None
 """Which of a library's metrics are reported: all, some, or a dict from Tune's names to the library's."""
@@ -35,6 +36,7 @@ class BoosterReporter:
     """Reports each round of boosting, with metrics named as "eval-logloss". It saves the model every frequency rounds, and after the last."""
 
     CHECKPOINT_NAME = ""
+    _warned = False
 
     def __init__(
         self,
@@ -51,4 +53,10 @@ class BoosterReporter:
         return self._frequency > 0 and rounds % self._frequency == 0
 
     def _report(self, logged: Metrics, save: Callable[[str], object] | None) -> None:
-        report_with_file(self._postprocess(chosen(logged, self._names)), self._filename, save)
+        names = [self._names] if isinstance(self._names, str) else self._names or ()
+        missing = [name for name in (names.values() if isinstance(names, Mapping) else names) if name not in logged]
+        if missing and not self._warned:
+            self._warned = True
+            warn(f"{', '.join(missing)} cannot be reported: the model has logged {', '.join(logged) or 'nothing'}")
+        # In a distributed training every rank has the same model, so rank 0 saves it.
+        report_with_file(self._postprocess(chosen(logged, self._names)), self._filename, None if get_context().world_rank else save)

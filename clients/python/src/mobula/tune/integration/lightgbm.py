@@ -7,6 +7,7 @@ import os
 import lightgbm
 
 from mobula.air import Checkpoint
+from mobula.air._metrics import Metrics
 from mobula.tune.integration._reporting import BoosterReporter
 
 __all__ = ["TuneReportCallback", "TuneReportCheckpointCallback"]
@@ -16,17 +17,32 @@ class TuneReportCheckpointCallback(BoosterReporter):
     """A callback of LightGBM that reports metrics and checkpoints."""
 
     CHECKPOINT_NAME = "model.txt"
+    _unsaved: Metrics | None = None
 
     @classmethod
     def get_model(cls, checkpoint: Checkpoint, filename: str = CHECKPOINT_NAME) -> lightgbm.Booster:
         """Returns the model of a checkpoint."""
-        return lightgbm.Booster(model_file=os.path.join(checkpoint.path, filename))
+        with checkpoint.as_directory() as directory:
+            return lightgbm.Booster(model_file=os.path.join(directory, filename))
 
     def __call__(self, env: lightgbm.callback.CallbackEnv) -> None:
-        """Reports a round."""
+        """Reports a round. In cross validation, "valid-l2" also comes as "valid-l2-mean" and "valid-l2-stdv"."""
         rounds = env.iteration + 1
         due = self._due(rounds) or (self._at_end and rounds == env.end_iteration)
-        self._report({f"{data}-{name}": value for data, name, value, *_ in env.evaluation_result_list}, env.model.save_model if due else None)
+        logged = {}
+        for data, metric, value, _, *spread in env.evaluation_result_list or ():
+            name = metric.replace(" ", "-", 1) if data == "cv_agg" else f"{data}-{metric}"  # before version 4.6, the metric names its data
+            logged[name] = value
+            if spread and spread[0] is not None:
+                logged.update({f"{name}-mean": value, f"{name}-stdv": spread[0]})
+        self._unsaved = None if due else logged
+        self._report(logged, env.model.save_model if due else None)
+
+    def after_training(self, model: lightgbm.Booster) -> None:
+        """Reports the last round once more with the model, if it was not saved. LightGBM tells no callback when it stops early, so call this."""
+        if self._at_end and self._unsaved is not None:
+            self._report(self._unsaved, model.save_model)
+            self._unsaved = None
 
 
 TuneReportCallback = TuneReportCheckpointCallback

@@ -40,7 +40,7 @@ class WandbLoggerCallback(LoggerCallback):
         if trial.trial_id not in self._runs:
             group = self._group or os.path.basename(os.path.dirname(trial.path))
             config = {name: value for name, value in trial.config.items() if name not in self._excludes}
-            options = {"id": trial.trial_id, "name": str(trial), "group": group, "config": config, "dir": trial.path, "resume": "allow"}
+            options = {"id": trial.trial_id, "name": str(trial), "group": group, "config": config, "dir": trial.local_path, "resume": "allow"}
             self._runs[trial.trial_id] = importlib.import_module("wandb").init(**{**options, **self._options, "reinit": "create_new"})
 
     def log_trial_result(self, iteration: int, trial: Trial, result: Metrics) -> None:
@@ -51,7 +51,8 @@ class WandbLoggerCallback(LoggerCallback):
     def log_trial_save(self, trial: Trial) -> None:
         """Uploads a checkpoint, if that is wanted."""
         if self._upload and trial.checkpoint:
-            self._runs[trial.trial_id].log_artifact(trial.checkpoint.path, name=f"checkpoint_{trial.trial_id}", type="model")
+            with trial.checkpoint.as_directory() as directory:
+                self._runs[trial.trial_id].log_artifact(directory, name=f"checkpoint_{trial.trial_id}", type="model")
 
     def log_trial_end(self, trial: Trial, failed: bool = False) -> None:
         """Ends the trial's run."""

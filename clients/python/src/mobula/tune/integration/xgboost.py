@@ -22,7 +22,8 @@ class TuneReportCheckpointCallback(BoosterReporter, xgboost.callback.TrainingCal
     @classmethod
     def get_model(cls, checkpoint: Checkpoint, filename: str = CHECKPOINT_NAME) -> xgboost.Booster:
         """Returns the model of a checkpoint."""
-        return xgboost.Booster(model_file=os.path.join(checkpoint.path, filename))
+        with checkpoint.as_directory() as directory:
+            return xgboost.Booster(model_file=os.path.join(directory, filename))
 
     def after_iteration(self, model: xgboost.Booster, epoch: int, evals_log: Metrics) -> bool:
         """Reports a round."""

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-import inspect
 from collections.abc import Callable
 
+from mobula._annotations import read_signature
+from mobula._options import unsupported
 from mobula.tune.schedulers._asha import ASHAScheduler
 from mobula.tune.schedulers._hyperband import HyperBandScheduler
 from mobula.tune.schedulers._median import MedianStoppingRule
@@ -30,8 +31,10 @@ _BY_NAME: dict[str, Callable[..., TrialScheduler]] = {
 
 
 def create_scheduler(scheduler: str, **options: object) -> TrialScheduler:
-    """Returns a scheduler by its name, made with those of the options that it has."""
+    """Returns a scheduler by its name, made with those of the options that it has. An option that no scheduler has is refused."""
     kind = _BY_NAME.get(scheduler.lower().replace("_", ""))
     if kind is None:
-        raise ValueError(f"there is no scheduler {scheduler!r}, only {', '.join(_BY_NAME)}")
-    return kind(**{key: options[key] for key in inspect.signature(kind).parameters if key in options})
+        raise unsupported(f"the scheduler {scheduler!r}", f"there are only {', '.join(_BY_NAME)}")
+    if unknown := set(options).difference(*(read_signature(other).parameters for other in _BY_NAME.values())):
+        raise unsupported(f"the option {', '.join(sorted(unknown))} of a scheduler", error=TypeError)
+    return kind(**{key: options[key] for key in read_signature(kind).parameters if key in options})

@@ -187,7 +187,7 @@ def _log(trial: Trial, donor: Trial, config: Metrics) -> None:
     """Adds a change to the list of all, and to the trial's policy: the changes that its state has gone through, the donor's included."""
     iterations = [one.last_result.get("training_iteration") for one in (trial, donor)]
     line = to_json([trial.experiment_tag, donor.experiment_tag, *iterations, donor.config, config]) + "\n"
-    directory = os.path.dirname(trial.path)
+    directory = os.path.dirname(trial.local_path)
     with open(os.path.join(directory, "pbt_global.txt"), "a") as file:
         file.write(line)
     inherited = Path(directory, f"pbt_policy_{donor.trial_id}.txt")

@@ -1,10 +1,11 @@
-"""How configurations are chosen. The searchers that need another package are in ``search.optuna`` and ``search.hyperopt``."""
+"""How configurations are chosen. The searchers that need another package are in ``search.optuna``, ``search.hyperopt`` and ``search.bayesopt``."""
 
 from __future__ import annotations
 
 import importlib
-import inspect
 
+from mobula._annotations import read_signature
+from mobula._options import unsupported
 from mobula.tune.search._searcher import TRIAL_INDEX, ConcurrencyLimiter, Repeater, Searcher
 from mobula.tune.search._variants import BasicVariantGenerator
 from mobula.tune.search.sample import grid_search
@@ -16,14 +17,17 @@ _BY_NAME = {
     "variant_generator": ("_variants", "BasicVariantGenerator"),
     "optuna": ("optuna", "OptunaSearch"),
     "hyperopt": ("hyperopt", "HyperOptSearch"),
+    "bayesopt": ("bayesopt", "BayesOptSearch"),
 }
 
 
 def create_searcher(search_alg: str, **options: object) -> Searcher | BasicVariantGenerator:
-    """Returns a searcher by its name, made with those of the options that it has."""
+    """Returns a searcher by its name, made with those of the options that it has. An option that no searcher has is refused."""
     if search_alg.lower() not in _BY_NAME:
-        raise ValueError(f"there is no searcher {search_alg!r}, only {', '.join(_BY_NAME)}")
-    module, name = _BY_NAME[search_alg.lower()]
-    kind = getattr(importlib.import_module(f"{__name__}.{module}"), name)
-    searcher: Searcher | BasicVariantGenerator = kind(**{key: options[key] for key in inspect.signature(kind).parameters if key in options})
+        raise unsupported(f"the searcher {search_alg!r}", f"there are only {', '.join(_BY_NAME)}")
+    kinds = {key: getattr(importlib.import_module(f"{__name__}.{module}"), name) for key, (module, name) in _BY_NAME.items()}
+    if unknown := set(options).difference(*(read_signature(kind).parameters for kind in kinds.values())):
+        raise unsupported(f"the option {', '.join(sorted(unknown))} of a searcher", error=TypeError)
+    kind = kinds[search_alg.lower()]
+    searcher: Searcher | BasicVariantGenerator = kind(**{key: options[key] for key in read_signature(kind).parameters if key in options})
     return searcher

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-import inspect
+import math
 import os
 import pickle
+import tempfile
 from pathlib import Path
 from typing import Final
 
-import cloudpickle
-
-from mobula.air._metrics import Metrics, number
-from mobula.air._storage import StrPath, local_path
+from mobula import _cloudpickle
+from mobula._annotations import read_signature
+from mobula.air._location import locate
+from mobula.air._metrics import Metrics, lookup, number
+from mobula.air._storage import StrPath
 
 STATE_FILE = "searcher-state.pkl"
 TRIAL_INDEX = "__trial_index__"
@@ -56,20 +58,25 @@ class Searcher:
 
     def save(self, checkpoint_path: str) -> None:
         """Writes the state to a file; by default all attributes, pickled."""
-        Path(checkpoint_path).write_bytes(cloudpickle.dumps(vars(self)))
+        Path(checkpoint_path).write_bytes(_cloudpickle.dumps(vars(self)))
 
     def restore(self, checkpoint_path: str) -> None:
         """Reads what ``save`` wrote."""
         vars(self).update(pickle.loads(Path(checkpoint_path).read_bytes()))
 
     def restore_from_dir(self, checkpoint_dir: StrPath) -> None:
-        """Takes the state that a searcher left in the directory of an experiment."""
-        self.restore(os.path.join(local_path(checkpoint_dir), STATE_FILE))
+        """Takes the state that a searcher left in the directory of an experiment, which may be a URI."""
+        with tempfile.TemporaryDirectory() as directory:
+            Path(directory, STATE_FILE).write_bytes((locate(checkpoint_dir) / STATE_FILE).read())
+            self.restore(os.path.join(directory, STATE_FILE))
+
+    def _renew_space(self, space: Metrics) -> None:
+        """Takes the space of a restored experiment, whose refs replace those in the restored state."""
 
 
 def introduce(searcher: Searcher, metric: str | None, mode: str | None, space: Metrics, **spec: object) -> bool:
     """Calls ``set_search_properties``, which in older searchers takes no further arguments."""
-    takes_more = inspect.getfullargspec(searcher.set_search_properties).varkw is not None
+    takes_more = any(p.kind is p.VAR_KEYWORD for p in read_signature(searcher.set_search_properties).parameters.values())
     return searcher.set_search_properties(metric, mode, space, **(spec if takes_more else {}))
 
 
@@ -85,6 +92,10 @@ class _Wrapper(Searcher):
     def set_search_properties(self, metric: str | None, mode: str | None, config: Metrics, **spec: object) -> bool:
         super().set_search_properties(metric, mode, config)
         return introduce(self.searcher, metric, mode, config, **spec)
+
+    def _renew_space(self, space: Metrics) -> None:
+        if isinstance(self.searcher, Searcher):
+            self.searcher._renew_space(space)
 
 
 class ConcurrencyLimiter(_Wrapper):
@@ -129,7 +140,10 @@ class ConcurrencyLimiter(_Wrapper):
 
 
 class Repeater(_Wrapper):
-    """Runs each suggestion repeat times, and tells the searcher the mean. Every repetition counts as a sample."""
+    """Runs each suggestion repeat times, and tells the searcher the mean. Every repetition counts as a sample.
+
+    A repetition that fails is left out of the mean. If one reports NaN or infinity, the suggestion counts as failed.
+    """
 
     def __init__(self, searcher: Searcher, repeat: int = 1, set_index: bool = True) -> None:
         if repeat < 1:
@@ -155,7 +169,9 @@ class Repeater(_Wrapper):
     def on_trial_complete(self, trial_id: str, result: Metrics | None = None, error: bool = False) -> None:
         """Tells the searcher when the last repetition has ended."""
         metric, group = str(self.metric), self._groups.pop(trial_id)
-        self._scores[trial_id] = number(result or {}, metric)
+        score = number(result or {}, metric)
+        self._scores[trial_id] = math.nan if score is None and lookup(result or {}, metric) is not None else score
         if sum(member in self._scores for member in group) == self.repeat:
             scores = [score for member in group if (score := self._scores.pop(member)) is not None]
-            self.searcher.on_trial_complete(group[0], result={metric: sum(scores) / len(scores)} if scores else None, error=not scores)
+            failed = not scores or any(map(math.isnan, scores))
+            self.searcher.on_trial_complete(group[0], result=None if failed else {metric: sum(scores) / len(scores)}, error=failed)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import copy
 import dataclasses
 import itertools
@@ -89,10 +90,29 @@ def merged(space: Metrics, values: Mapping[str, object]) -> Metrics:
     """Returns the space with values in it that are given as nested dicts or by the names of paths."""
     paths = {name_of(path): path for path in variables(space)}
     for key, value in values.items():
-        if isinstance(value, dict) and isinstance(space.get(key), dict) and key not in paths:
-            value = merged(space[key], value)
-        space = _replaced(space, paths.get(key, (key,)), value)
+        path = paths.get(key) or _path_of(space, key)
+        with contextlib.suppress(LookupError, TypeError):  # the space has nothing there
+            if isinstance(value, dict) and key not in paths and isinstance(inner := at(space, path), dict):
+                value = merged(inner, value)
+        space = _replaced(space, path, value)
     return space
+
+
+def _path_of(node: object, name: object) -> Path:
+    """Returns the path that a name such as "optimizer/lr" stands for. A name that leads into no nested part of the tree is a key by itself."""
+    children = list(_children(node) or ())
+    for key, _ in children:
+        if key == name or str(key) == name:
+            return (key,)
+    for key, child in children:
+        if isinstance(name, str) and name.startswith(f"{key}/") and _children(child) is not None:
+            rest = name.removeprefix(f"{key}/")
+            path = _path_of(child, rest)
+            if any(path[0] == inner for inner, _ in _children(child) or ()):
+                return (key, *path)
+            if isinstance(child, dict):
+                return (key, *rest.split("/"))
+    return (name,)
 
 
 def _grids(space: object) -> dict[Path, list[object]]:

@@ -73,6 +73,9 @@ class HyperOptSearch(Searcher):
             self._axes = axes(config)
         return not self._own
 
+    def _renew_space(self, space: Metrics) -> None:
+        self.set_search_properties(None, None, space)
+
     def suggest(self, trial_id: str) -> Metrics:
         """Asks Hyperopt."""
         if not self._mode:

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import contextlib
+import warnings
 from collections.abc import Callable, Sequence
 from typing import Any
 
+from mobula._options import unsupported
 from mobula.air._metrics import Metrics, flatten, lookup, number, sign
+from mobula.tune._text import warn
 from mobula.tune.search import _space
 from mobula.tune.search._axes import Span, axes
 from mobula.tune.search._searcher import Searcher
@@ -40,6 +44,11 @@ def _distribution(name: str, axis: Span | Categorical) -> object:
     return kinds.FloatDistribution(axis.low, axis.high, log=axis.log, step=step)
 
 
+def _is_unseeded(sampler: object) -> bool:
+    """Reports whether a sampler certainly has no seed. Optuna's own samplers create their generator at once only if they get one."""
+    return getattr(getattr(sampler, "_rng", None), "_rng", "unknown") is None
+
+
 def _listed(value: Any) -> list[Any]:
     return list(value) if isinstance(value, list | tuple) else [value]
 
@@ -55,9 +64,12 @@ class OptunaSearch(Searcher):
         sampler: by default a TPESampler with seed.
         study_name: the name of the study in storage.
         storage: where Optuna keeps the study; by default in memory.
-        seed: for the default sampler.
+        seed: for the default sampler. Together with one of Optuna's samplers that has no seed of its own, it is refused.
         evaluated_rewards: the known results of points_to_evaluate, which are then not run.
     """
+
+    _stopped = False  # the sampler has no more points
+    _keys: frozenset[str] = frozenset()  # at the top of the experiment's space
 
     def __init__(
         self,
@@ -75,6 +87,10 @@ class OptunaSearch(Searcher):
         self._points, self._rewards = list(points_to_evaluate or ()), list(evaluated_rewards or ())
         if self._rewards and len(self._rewards) != len(self._points):
             raise ValueError(f"there are {len(self._rewards)} evaluated_rewards for {len(self._points)} points_to_evaluate")
+        if sampler is not None and seed is not None:
+            if _is_unseeded(sampler):
+                raise unsupported("seed together with a sampler that has no seed", "the search would not repeat, so pass the seed to the sampler")
+            warn("OptunaSearch was given a sampler, which has its own random generator: pass seed to the sampler to repeat the search")
         self._options = {"sampler": sampler or _optuna().samplers.TPESampler(seed=seed), "study_name": study_name or "optuna", "storage": storage}
         self._define = space if callable(space) else None
         self._own: Metrics = {} if callable(space) else space or {}
@@ -92,11 +108,15 @@ class OptunaSearch(Searcher):
     def set_search_properties(self, metric: str | None, mode: str | None, config: Metrics, **spec: object) -> bool:
         """Takes the goal, and the space unless it has one."""
         super().set_search_properties(metric, mode, config)
+        self._keys = frozenset(config or ())
         if self._define or self._own:
             return False
         if config:
             self._search(config)
         return True
+
+    def _renew_space(self, space: Metrics) -> None:
+        self.set_search_properties(None, None, space)
 
     @property
     def study(self) -> Any:
@@ -122,12 +142,14 @@ class OptunaSearch(Searcher):
                 params[name] = _labels(axis)[axis.categories.index(value)]
         return params
 
-    def suggest(self, trial_id: str) -> Metrics:
-        """Asks the study."""
+    def suggest(self, trial_id: str) -> Metrics | str:
+        """Asks the study. The search is finished when a sampler such as GridSampler has stopped the study."""
+        if self._stopped:
+            return self.FINISHED
         trial = self._trials[trial_id] = self.study.ask(self._distributions)
         if self._define:
             constants = self._define(trial)
-            return {**trial.params, **(constants or {})}
+            return self._nested({**trial.params, **(constants or {})})
         params = trial.params
         values = {
             name: axis[_labels(axis).index(params[name])] if isinstance(axis, Categorical) else axis.value(params[name])
@@ -135,11 +157,36 @@ class OptunaSearch(Searcher):
         }
         return _space.merged(_space.replaced(self._own, {path: params[_space.name_of(path)] for path in self._native}), values)
 
+    def _nested(self, values: Metrics) -> Metrics:
+        """Turns names such as "optimizer/lr" into nested dicts. Names that the experiment's space has a place for are put there later."""
+        nested: Metrics = {}
+        for name, value in values.items():
+            parts = tuple(name.split("/"))
+            known = name in self._keys or parts[0] in self._keys
+            clashes = any("/".join(parts[:end]) in values for end in range(1, len(parts)))
+            nested = _space.replaced(nested, {(name,) if known or clashes else parts: value})
+        return nested
+
+    def on_trial_result(self, trial_id: str, result: Metrics) -> None:
+        """Reports an intermediate value, at its training_iteration. Optuna has none for a study with several objectives."""
+        trial, metrics, step = self._trials[trial_id], _listed(self._metric or "_metric"), result.get("training_iteration")
+        value = lookup(result, metrics[0])
+        if len(metrics) > 1 or step is None or not hasattr(value, "__float__"):
+            return
+        # A trial that goes on from a checkpoint repeats steps, which Optuna warns of. A study in a database may have finished the trial already.
+        with warnings.catch_warnings(), contextlib.suppress(getattr(_optuna().exceptions, "UpdateFinishedTrialError", RuntimeError)):
+            warnings.filterwarnings("ignore", "The reported value is ignored")
+            trial.report(float(value), int(step))
+
     def on_trial_complete(self, trial_id: str, result: Metrics | None = None, error: bool = False) -> None:
         """Tells the study; a result without a finite metric is a failure."""
-        trial = self._trials.pop(trial_id)
+        self.on_trial_result(trial_id, result or {})
+        trial, study = self._trials.pop(trial_id), self.study
         values = [number(result or {}, metric) for metric in _listed(self._metric or "_metric")]
-        if error or None in values:
-            self.study.tell(trial, state=_optuna().trial.TrialState.FAIL, skip_if_finished=True)
-        else:
-            self.study.tell(trial, values, skip_if_finished=True)
+        outcome = {"state": _optuna().trial.TrialState.FAIL} if error or None in values else {"values": values}
+        # A sampler calls Study.stop after its last point, and Optuna's own method raises outside Study.optimize.
+        study.stop = lambda: setattr(self, "_stopped", True)
+        try:
+            study.tell(trial, skip_if_finished=True, **outcome)
+        finally:
+            del study.stop

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import copy
-import inspect
 import math
 import random
 import sys
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, ClassVar, Self
+
+from mobula._annotations import read_signature
 
 
 def seed_from(random_state: object = None) -> int:
@@ -246,7 +247,7 @@ class Function(Domain):
     def draw(self, rng: random.Random, config: object = None) -> object:
         """Calls the function."""
         try:
-            inspect.signature(self.func).bind(config)
+            read_signature(self.func).bind(config)
         except (TypeError, ValueError):
             return self.func()
         return self.func(config)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import itertools
 import os
 import random
 import time
@@ -11,26 +10,28 @@ from collections.abc import Iterator
 
 from mobula.air._keeper import Keeper
 from mobula.air._metrics import Metrics, flatten
-from mobula.tune._journal import Past
+from mobula.air._workspace import Workspace
+from mobula.tune._journal import JournalState
 from mobula.tune._plan import Plan
 from mobula.tune._text import file_name
 from mobula.tune._trial import Trial
 from mobula.tune.search import BasicVariantGenerator, Searcher, _space
+from mobula.tune.search._objects import SpaceObjects
 from mobula.tune.search._searcher import introduce
 
 _NAME_MAX = 130
 
 
-class Supply:
+class TrialGenerator:
     """The trials that are still to come."""
 
-    def __init__(self, plan: Plan, directory: str, past: Past) -> None:
-        self._plan, self._directory = plan, directory
-        self._made = len(past.trials)
-        self._prefix = next(iter(past.trials), os.urandom(3).hex())[:5]
-        self._paths = {trial.path for trial in past.trials.values()}
+    def __init__(self, plan: Plan, workspace: Workspace, state: JournalState) -> None:
+        self._plan, self._workspace, self._seed = plan, workspace, state.seed
+        self.objects = SpaceObjects(plan.space)
+        self._made = len(state.trials)
+        self._prefix = next(iter(state.trials), os.urandom(3).hex())[:5]
+        self._paths = {trial.path for trial in state.trials.values()}
         self._variables = _space.variables(plan.space)
-        self._rng = random.Random(past.seed + self._made)
         self._variants: Iterator[Metrics] = iter(())
         self.searcher: Searcher | None = None
         self.awaited: set[str] = set()
@@ -39,7 +40,9 @@ class Supply:
         self.total = None if samples < 0 else samples
         if isinstance(plan.search, BasicVariantGenerator):
             self.total = plan.search.count(plan.space, samples)
-            self._variants = itertools.islice(plan.search.configs(plan.space, samples, past.seed), self._made, None)
+            self._variants = plan.search.configs(plan.space, samples, state.seed)
+            for _ in range(self._made):
+                next(self._variants, None)
             return
         self.searcher = plan.search
         if introduce(plan.search, plan.metric, plan.tune.mode, _space.copied(plan.space), num_samples=samples) is False and self._variables:
@@ -50,6 +53,17 @@ class Supply:
     def exhausted(self) -> bool:
         """Whether no more trials will come."""
         return self.total is not None and self._made >= self.total
+
+    @property
+    def made(self) -> int:
+        """The number of trials so far."""
+        return self._made
+
+    def adopt(self, trial: Trial) -> None:
+        """Takes, as the next trial, one that an earlier run had made but not started."""
+        next(self._variants, None)
+        self._prefix = trial.trial_id[:5]
+        self._place(trial)
 
     def close(self) -> None:
         """Makes no more trials."""
@@ -63,7 +77,8 @@ class Supply:
         values = self.searcher.suggest(trial_id)
         if isinstance(values, dict):
             self.awaited.add(trial_id)
-            return self._trial(trial_id, _space.drawn(_space.merged(self._plan.space, values), self._rng), flatten(values))
+            rng = random.Random(self._seed + self._made)  # each trial has its own, so a restored experiment draws the same values
+            return self._trial(trial_id, _space.drawn(_space.merged(self._plan.space, values), rng), flatten(values))
         if values == Searcher.FINISHED:
             self.close()
         elif values is not None:
@@ -90,18 +105,23 @@ class Supply:
                 searched[_space.name_of(path)] = _space.at(config, path)
         values = ",".join(f"{file_name(name.rpartition('/')[2])}={file_name(searched[name])}" for name in sorted(searched))
         trial = Trial(self._plan.name, trial_id, config, searched, f"{self._made}_{values}".rstrip("_"))
-        trial.checkpoints = Keeper(self._plan.run.checkpoint_config)
         if self._plan.tune.trial_name_creator:
             trial.custom_trial_name = str(self._plan.tune.trial_name_creator(trial))
-        trial.path = self._path(trial)
-        self._paths.add(trial.path)
-        self._made += 1
+        self._place(trial)
         return trial
 
-    def _path(self, trial: Trial) -> str:
+    def _place(self, trial: Trial) -> None:
+        name, storage = self._directory_name(trial), self._workspace.location
+        trial.path, trial.checkpoints = (storage / name).path, Keeper(self._plan.run.checkpoint_config)
+        if storage.remote:
+            trial._filesystem, trial._staging = storage.filesystem, os.path.join(self._workspace.directory, name)
+        self._paths.add(trial.path)
+        self._made += 1
+
+    def _directory_name(self, trial: Trial) -> str:
         creator = self._plan.tune.trial_dirname_creator
         name = str(creator(trial)) if creator else f"{file_name(trial)}_{trial.experiment_tag}"[:_NAME_MAX] + time.strftime("_%Y-%m-%d_%H-%M-%S")
         if name != os.path.basename(name) or name in ("", ".", ".."):
             raise ValueError(f"trial_dirname_creator must return a name, not the path {name!r}")
-        path = os.path.join(self._directory, name)
-        return f"{path}_{trial.trial_id}" if path in self._paths or os.path.exists(path) else path
+        place = self._workspace.location / name
+        return f"{name}_{trial.trial_id}" if place.path in self._paths or place.is_dir() or place.is_file() else name

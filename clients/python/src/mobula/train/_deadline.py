@@ -18,7 +18,7 @@ def say(text: str) -> None:
     print(f"mobula.train: {text}", file=sys.stderr, flush=True)
 
 
-class Patience:
+class Deadline:
     """One wait. Its limit in seconds is in an environment variable, where a negative number means none."""
 
     def __init__(self, variable: str, quiet_s: float) -> None:

@@ -1,0 +1,92 @@
+"""Distributed training with LightGBM. The training function passes ``get_network_params()`` among the parameters of ``lightgbm.train``."""
+
+from __future__ import annotations
+
+import os
+import socket
+from dataclasses import dataclass
+
+import lightgbm
+
+from mobula.air import Checkpoint, get_checkpoint, get_context
+from mobula.air._metrics import Metrics
+from mobula.train._backend import Backend, BackendConfig
+from mobula.train._boosting import TRAIN_DATASET, BoostingTrainer, labelled_tables, train_options
+from mobula.train._group import WorkerGroup
+from mobula.tune.integration.lightgbm import TuneReportCheckpointCallback as RayTrainReportCallback
+
+__all__ = ["LightGBMConfig", "LightGBMTrainer", "RayTrainReportCallback", "get_network_params"]
+
+_reserved: socket.socket | None = None  # holds this worker's port until LightGBM is about to listen on it
+_network_params: Metrics = {}  # of this process, if it is a worker
+
+
+def get_network_params() -> Metrics:
+    """Returns the parameters with which LightGBM finds the other workers. Outside a LightGBMTrainer there are none.
+
+    The function must also set ``tree_learner="data"`` and ``pre_partition=True``. Without them each worker trains a model of its own.
+    """
+    if _reserved is not None:
+        _reserved.close()
+    return dict(_network_params)
+
+
+@dataclass
+class LightGBMConfig(BackendConfig):
+    """Has each worker choose a port, and tells all workers of all ports."""
+
+    @property
+    def backend_cls(self) -> type[Backend]:
+        """Exchanges the addresses."""
+        return _LightGBMBackend
+
+
+class _LightGBMBackend(Backend):
+    def on_start(self, worker_group: WorkerGroup, backend_config: LightGBMConfig) -> None:
+        worker_group.execute(_join, worker_group.execute(_reserve_port))
+
+
+def _reserve_port() -> tuple[str, int]:
+    global _reserved
+    _reserved = socket.socket()
+    _reserved.bind((os.environ["NODE_ADDR"], 0))  # it must not listen, or a faster worker would connect to it
+    return os.environ["NODE_ADDR"], _reserved.getsockname()[1]
+
+
+def _join(addresses: list[tuple[str, int]]) -> None:
+    machines = ",".join(f"{host}:{port}" for host, port in addresses)
+    _network_params.update(machines=machines, num_machines=len(addresses), local_listen_port=addresses[get_context().world_rank][1])
+
+
+def _boost(config: Metrics) -> None:
+    options = train_options(config)
+    model = RayTrainReportCallback.get_model(checkpoint) if (checkpoint := get_checkpoint()) else None
+    sets = {name: lightgbm.Dataset(features, label=labels) for name, features, labels in labelled_tables(config)}
+    callbacks: list[object] = list(options.pop("callbacks", None) or ())
+    if not any(isinstance(callback, RayTrainReportCallback) for callback in callbacks):
+        callbacks.append(RayTrainReportCallback(**config["_checkpoints"]))
+    rounds = config["num_boost_round"] - (model.current_iteration() if model else 0)
+    if rounds > 0:
+        options.update({"init_model": model} if model else {}, valid_sets=list(sets.values()), valid_names=list(sets), callbacks=callbacks)
+        params = {"tree_learner": "data", "pre_partition": True, **config["params"], **get_network_params()}
+        model = lightgbm.train(params, sets[TRAIN_DATASET], rounds, **options)
+        for callback in callbacks:
+            if isinstance(callback, RayTrainReportCallback):
+                callback.after_training(model)
+
+
+class LightGBMTrainer(BoostingTrainer):
+    """A DataParallelTrainer whose workers boost one model together, each on its own rows.
+
+    Without train_loop_per_worker, it calls ``lightgbm.train`` with params and the further keywords. It trains on ``datasets["train"]`` until
+    the model has num_boost_round rounds, evaluates on every dataset, and saves checkpoints as the CheckpointConfig says.
+    The keyword ``lightgbm_config`` takes a `LightGBMConfig`.
+    """
+
+    _backend_keyword, _backend_config_class = "lightgbm_config", LightGBMConfig
+    _built_in = staticmethod(_boost)
+
+    @classmethod
+    def get_model(cls, checkpoint: Checkpoint) -> lightgbm.Booster:
+        """Returns the model of a checkpoint."""
+        return RayTrainReportCallback.get_model(checkpoint)

@@ -1,0 +1,91 @@
+"""Distributed training with XGBoost 2.1 or newer. Within the training function, ``xgboost.train`` uses the rows of all workers."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any
+
+import xgboost
+
+from mobula._options import unsupported
+from mobula.air import Checkpoint, get_checkpoint, get_context
+from mobula.air._metrics import Metrics
+from mobula.train._backend import Backend, BackendConfig
+from mobula.train._boosting import BoostingTrainer, labelled_tables, train_options
+from mobula.train._group import WorkerGroup
+from mobula.tune.integration.xgboost import TuneReportCheckpointCallback as RayTrainReportCallback
+
+__all__ = ["RayTrainReportCallback", "XGBoostConfig", "XGBoostTrainer"]
+
+_tracker: Any = None  # in the process of rank 0, which introduces the ranks to each other
+_communicator_args: Metrics = {}  # of this process, if it is a worker
+
+
+@dataclass
+class XGBoostConfig(BackendConfig):
+    """How the workers communicate, which is always by XGBoost's own "rabit"."""
+
+    xgboost_communicator: str = "rabit"
+
+    def __post_init__(self) -> None:
+        if self.xgboost_communicator != "rabit":
+            raise unsupported(f"xgboost_communicator={self.xgboost_communicator!r}")
+
+    @property
+    def backend_cls(self) -> type[Backend]:
+        """Starts the tracker."""
+        return _XGBoostBackend
+
+    @property
+    def train_func_context(self) -> Callable[[], contextlib.AbstractContextManager[object]]:
+        """Connects to the other ranks. Each thread has its own connection."""
+        return lambda: xgboost.collective.CommunicatorContext(**_communicator_args)
+
+
+class _XGBoostBackend(Backend):
+    def on_start(self, worker_group: WorkerGroup, backend_config: XGBoostConfig) -> None:
+        worker_group.execute(_join, worker_group.execute_single(0, _start_tracker))
+
+
+def _start_tracker() -> Metrics:
+    global _tracker
+    _tracker = xgboost.tracker.RabitTracker(get_context().world_size, os.environ["MASTER_ADDR"], sortby="task")
+    _tracker.start()
+    return dict(_tracker.worker_args())
+
+
+def _join(tracker_args: Metrics) -> None:
+    _communicator_args.update(tracker_args, dmlc_task_id=f"{get_context().world_rank:08d}")  # the tracker ranks workers by this text
+
+
+def _boost(config: Metrics) -> None:
+    options = train_options(config)
+    model = RayTrainReportCallback.get_model(checkpoint) if (checkpoint := get_checkpoint()) else None
+    evals = [(xgboost.DMatrix(features, label=labels), name) for name, features, labels in labelled_tables(config)]
+    callbacks: list[object] = list(options.pop("callbacks", None) or ())
+    if not any(isinstance(callback, RayTrainReportCallback) for callback in callbacks):
+        callbacks.append(RayTrainReportCallback(**config["_checkpoints"]))
+    rounds = config["num_boost_round"] - (model.num_boosted_rounds() if model else 0)
+    if rounds > 0:
+        options = {"verbose_eval": False, **options, **({"xgb_model": model} if model else {})}
+        xgboost.train(config["params"], evals[0][0], rounds, evals=evals, callbacks=callbacks, **options)
+
+
+class XGBoostTrainer(BoostingTrainer):
+    """A DataParallelTrainer whose workers boost one model together, each on its own rows.
+
+    Without train_loop_per_worker, it calls ``xgboost.train`` with params and the further keywords. It trains on ``datasets["train"]`` until
+    the model has num_boost_round rounds, evaluates on every dataset, and saves checkpoints as the CheckpointConfig says.
+    The keyword ``xgboost_config`` takes an `XGBoostConfig`.
+    """
+
+    _backend_keyword, _backend_config_class = "xgboost_config", XGBoostConfig
+    _built_in = staticmethod(_boost)
+
+    @classmethod
+    def get_model(cls, checkpoint: Checkpoint) -> xgboost.Booster:
+        """Returns the model of a checkpoint."""
+        return RayTrainReportCallback.get_model(checkpoint)
