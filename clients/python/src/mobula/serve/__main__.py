@@ -1,4 +1,4 @@
-"""The commands ``mobula serve run``, ``deploy``, ``status`` and ``shutdown``."""
+"""The commands of ``mobula serve``."""
 
 from __future__ import annotations
 
@@ -7,13 +7,24 @@ import contextlib
 import dataclasses
 import json
 import os
+import secrets
 import signal
 import sys
+import time
+from collections.abc import Sequence
+from typing import Any
 
 import mobula
 from mobula import serve
+from mobula._runtime_env import merge, snapshot
 from mobula.serve import _api, _manifest
+from mobula.serve._deploy import deploy_config
+from mobula.serve._specs import AppSpec
+from mobula.serve.config import ProxyLocation
 from mobula.serve.exceptions import RayServeException
+
+_RELOAD_POLL_S = 0.5
+_NOT_WATCHED = (".*", "__pycache__", "*.pyc", "*~", "*.log", "venv", "node_modules")
 
 
 def _argument(text: str) -> tuple[str, str]:
@@ -26,72 +37,214 @@ def _argument(text: str) -> tuple[str, str]:
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="mobula serve")
     commands = parser.add_subparsers(dest="command", required=True)
-    for name in ("run", "deploy", "status", "shutdown"):
-        command = commands.add_parser(name)
-        command.add_argument("--address", help="the node, as mobula up prints it (default: $MOBULA_ADDRESS, else that of a plain mobula up)")
-        if name in ("run", "deploy"):
-            command.add_argument("target", help="module:name of an application or of a function that builds one, or a YAML file")
-            command.add_argument("arguments", nargs="*", default=[], type=_argument, metavar="key=value", help="given to such a function as a dict")
-            command.add_argument("--app-dir", default=".", help="where modules are looked for (default: .)")
-            command.add_argument("--name", help="the application's name (default: default)")
-            command.add_argument("--route-prefix", help="its path (default: /)")
-            command.add_argument("--host", help="the address to listen on (default: 127.0.0.1)")
-            command.add_argument("--port", type=int, help="the port; 0 for any that is free (default: 8000)")
+    run, deploy, build, start, status, config, shutdown = map(
+        commands.add_parser, ("run", "deploy", "build", "start", "status", "config", "shutdown")
+    )
+    for command in (run, deploy, start, status, config, shutdown):
+        command.add_argument("--address", "-a", help="the node, as mobula up prints it (default: $MOBULA_ADDRESS, else that of a plain mobula up)")
+    for command in (run, deploy, build):
+        command.add_argument("--app-dir", "-d", default=".", help="where modules are looked for (default: .)")
+    for command in (run, deploy):
+        command.add_argument("target", help="module:name of an application or of a function that builds one, or a YAML file")
+        command.add_argument("arguments", nargs="*", default=[], type=_argument, metavar="key=value", help="given to such a function as a dict")
+        command.add_argument("--name", help="the application's name (default: default)")
+        command.add_argument("--route-prefix", help="its path (default: /)")
+        command.add_argument("--host", help="the address to listen on (default: 127.0.0.1)")
+        command.add_argument("--port", type=int, help="the port; 0 for any that is free (default: 8000)")
+        command.add_argument("--working-dir", help="a directory or a URI that is sent to all nodes, and in which the application is imported")
+        environment = command.add_mutually_exclusive_group()
+        environment.add_argument("--runtime-env", metavar="FILE", help="a YAML file with the application's runtime environment")
+        environment.add_argument("--runtime-env-json", metavar="JSON", type=json.loads, help="the same as JSON")
+    waiting = run.add_mutually_exclusive_group()
+    waiting.add_argument("--blocking", action="store_true", help="serve until interrupted, and then delete the applications (default)")
+    waiting.add_argument("--non-blocking", action="store_true", help="return when the applications run; this needs a running node")
+    run.add_argument("--reload", "-r", action="store_true", help="deploy again when a file changes in --working-dir, or else in --app-dir")
+    build.add_argument("import_paths", nargs="+", metavar="module:name", help="the applications")
+    build.add_argument("--output-path", "-o", help="the file to write (default: standard output)")
+    start.add_argument("--http-host", help="the address to listen on (default: 127.0.0.1)")
+    start.add_argument("--http-port", type=int, help="the port; 0 for any that is free (default: 8000)")
+    start.add_argument("--proxy-location", choices=[location.value for location in ProxyLocation], help="(default: one proxy, on this node)")
+    for command in (status, config):
+        command.add_argument("--name", "-n", help="show only this application")
+    shutdown.add_argument("--yes", "-y", action="store_true", help="do not ask for confirmation at a terminal")
     return parser
 
 
-def _given(options: argparse.Namespace, *names: str) -> dict[str, object]:
+def _parse(words: Sequence[str]) -> argparse.Namespace:
+    """Parses a command line. Unlike ``parse_args``, it also accepts ``key=value`` after an option."""
+    parser = _parser()
+    options, rest = parser.parse_known_args(words)
+    if unknown := [word for word in rest if "arguments" not in options or word.startswith("-") or "=" not in word]:
+        parser.error(f"unrecognized arguments: {' '.join(unknown)}")
+    if rest:
+        options.arguments = [*options.arguments, *map(_argument, rest)]
+    return options
+
+
+def _given(options: argparse.Namespace, *names: str) -> dict[str, Any]:
     return {name: getattr(options, name) for name in names if getattr(options, name) is not None}
 
 
-def _read_manifest(options: argparse.Namespace) -> _manifest.Manifest:
+def _is_file(options: argparse.Namespace) -> bool:
+    return bool(options.target.endswith((".yaml", ".yml")))
+
+
+def _read_config(options: argparse.Namespace) -> dict[str, Any]:
+    """Returns the content of the file that the command names, or of a file that says the same as the command."""
     named = _given(options, "name", "route_prefix")
-    if not options.target.endswith((".yaml", ".yml")):
-        return _manifest.Manifest([{"import_path": options.target, "args": dict(options.arguments), **named}])
-    if named or options.arguments:
+    if _is_file(options) and (named or options.arguments):
         raise RayServeException("with a YAML file, names, routes and arguments stand in the file")
-    return _manifest.read(options.target)
+    entry = {"import_path": options.target, "args": dict(options.arguments), **named}
+    config: dict[str, Any] = _manifest.read(options.target) if _is_file(options) else {"applications": [entry]}
+    environment = options.runtime_env_json or (options.runtime_env and _manifest.read_yaml(options.runtime_env)) or {}
+    if not isinstance(environment, dict):
+        raise RayServeException(f"a runtime environment is a mapping, not {environment!r}")
+    if environment := environment | _given(options, "working_dir"):
+        for entry in config["applications"]:
+            entry["runtime_env"] = merge(entry.get("runtime_env") or {}, environment)
+    if address := _given(options, "host", "port"):
+        config["http_options"] = {**(config.get("http_options") or {}), **address}
+    try:
+        _manifest.parse_manifest(config)
+    except (TypeError, ValueError) as e:
+        raise RayServeException(str(e)) from None
+    return config
 
 
-def _serve(options: argparse.Namespace) -> None:
-    """Deploys the target; ``run`` then waits for a signal, and takes away what it has added."""
-    sys.path.insert(0, os.path.abspath(options.app_dir))
-    manifest = _read_manifest(options)
-    targets = manifest.targets()
-    stays = options.command == "deploy"
-    if not mobula.is_initialized():  # else the application's module has seen to it
+def _deploy(options: argparse.Namespace, *, stays: bool) -> Sequence[AppSpec | serve.RunTarget]:
+    """Deploys the target of the command, and prints where it is served."""
+    config = _read_config(options)
+    manifest = _manifest.parse_manifest(config)
+    targets: list[serve.RunTarget] = []
+    if not (_is_file(options) or manifest.entries()[0].runtime_env or getattr(options, "reload", False)):
+        # The application is imported here, so it sees this command's environment variables and may call init itself.
+        targets = [serve.RunTarget(entry.application(), entry.name, entry.route_prefix) for entry in manifest.entries()]
+    if not mobula.is_initialized():
         mobula.init(options.address or ("auto" if stays else None))
-    http = {**manifest.http_options, **_given(options, "host", "port")}
-    url = serve.start(manifest.proxy_location, http, logging_config=manifest.logging_config).root_url
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    serve.run_many(targets)
-    with contextlib.suppress(KeyboardInterrupt):
-        for target in targets:
-            print(f"{target.name} is ready" + (f" at {url}{target.route_prefix}" if url and target.route_prefix else ""), flush=True)
-        if not stays:
-            _api.wait_for_shutdown()
+    if targets:
+        serve.start(http_options=manifest.http_options)
+        serve.run_many(targets)
+        return targets
+    if not _is_file(options):  # As with `serve.run`, the code is taken to be new.
+        return deploy_config(config, declarative=False, revision=secrets.token_hex(8))
+    watched = _watched_files(options) if getattr(options, "reload", False) else {}
+    others = {path: changed for path, changed in watched.items() if os.path.abspath(path) != os.path.abspath(options.target)}
+    return deploy_config(config, path=options.target, revision=repr(others) if others else "")
+
+
+def _announce(applications: Sequence[AppSpec | serve.RunTarget]) -> None:
+    url = serve.connect().root_url
+    for app in applications:
+        print(f"{app.name} is ready" + (f" at {url}{app.route_prefix}" if url and app.route_prefix else ""), flush=True)
+
+
+def _watched_files(options: argparse.Namespace) -> dict[str, int]:
+    """Returns the modification times of the files whose change causes a reload."""
+    times = {}
+    paths = [options.target] if _is_file(options) else []
+    with contextlib.suppress(OSError):  # A directory was removed during the walk, and the next walk sees the result.
+        paths += [entry.path for entry in snapshot.walk(options.working_dir or options.app_dir, _NOT_WATCHED) if entry.size >= 0]
+    for path in paths:
+        with contextlib.suppress(OSError):
+            times[path] = os.stat(path).st_mtime_ns
+    return times
+
+
+def _run(options: argparse.Namespace) -> None:
+    """Deploys the target, waits for a signal, and deletes what it has deployed."""
+    if options.reload and options.non_blocking:
+        raise RayServeException("--reload keeps the command running, so it cannot be combined with --non-blocking")
+    if options.reload and not os.path.isdir(options.working_dir or options.app_dir):
+        raise RayServeException(f"--reload needs a local directory, not {options.working_dir or options.app_dir}")
+    if options.non_blocking:
+        _announce(_deploy(options, stays=True))
         return
-    for target in targets:
-        serve.delete(target.name)
+    seen = _watched_files(options) if options.reload else {}
+    applications = _deploy(options, stays=False)
+    with contextlib.suppress(KeyboardInterrupt):
+        _announce(applications)
+        while options.reload and _api.call_if_running("endpoints") is not None:
+            time.sleep(_RELOAD_POLL_S)
+            if (files := _watched_files(options)) != seen:
+                seen = files
+                try:
+                    _announce(applications := _deploy(options, stays=False))
+                except RayServeException as e:
+                    print(f"mobula serve: the last working version keeps serving. {e}", file=sys.stderr, flush=True)
+        _api.wait_for_shutdown()
+        return
+    for app in applications:
+        serve.delete(app.name)
     if not serve.status().applications:
         serve.shutdown()
 
 
+def _build(options: argparse.Namespace) -> None:
+    text = "# This file was written by `mobula serve build`.\n\n" + _manifest.to_yaml(_manifest.generate(options.import_paths))
+    if options.output_path is None:
+        print(text, end="")
+        return
+    try:
+        with open(options.output_path, "w", encoding="utf-8") as file:
+            file.write(text)
+    except OSError as e:
+        raise RayServeException(str(e)) from None
+
+
+def _start(options: argparse.Namespace) -> None:
+    mobula.init(options.address or "auto")
+    try:
+        url = serve.start(options.proxy_location, http_host=options.http_host, http_port=options.http_port).root_url
+    except ValueError as e:
+        raise RayServeException(str(e)) from None
+    print(f"Serve listens at {url}" if url else "Serve runs without HTTP")
+
+
+def _status(options: argparse.Namespace) -> None:
+    mobula.init(options.address or "auto")
+    status = serve.status()
+    if options.name is not None and options.name not in status.applications:
+        raise RayServeException(f"there is no application {options.name!r}")
+    print(json.dumps(dataclasses.asdict(status if options.name is None else status.applications[options.name]), indent=2))
+
+
+def _config(options: argparse.Namespace) -> None:
+    mobula.init(options.address or "auto")
+    entries = [entry for name, entry in (_api.call_if_running("entries") or {}).items() if options.name in (None, name)]
+    if options.name is not None and not entries:
+        raise RayServeException(f"no application {options.name!r} has been deployed from a file")
+    print("---\n".join(map(_manifest.to_yaml, entries)) or "# No application has been deployed from a file.\n", end="")
+
+
+def _shutdown(options: argparse.Namespace) -> None:
+    mobula.init(options.address or "auto")
+    if not options.yes and sys.stdin.isatty() and input("Delete all Serve applications of this cluster? [y/N] ").strip().lower() not in ("y", "yes"):
+        raise RayServeException("nothing was deleted")
+    serve.shutdown()
+
+
+_COMMANDS = {
+    "run": _run,
+    "deploy": lambda options: _announce(_deploy(options, stays=True)),
+    "build": _build,
+    "start": _start,
+    "status": _status,
+    "config": _config,
+    "shutdown": _shutdown,
+}
+
+
 def main() -> None:
     """Runs the command that the arguments name."""
-    options = _parser().parse_args()
+    options = _parse(sys.argv[1:])
+    if "app_dir" in options:
+        sys.path.insert(0, os.path.abspath(options.app_dir))
     try:
-        if options.command in ("run", "deploy"):
-            _serve(options)
-            return
-        mobula.init(options.address or "auto")
-        if options.command == "status":
-            print(json.dumps(dataclasses.asdict(serve.status()), indent=2))
-        else:
-            serve.shutdown()
+        _COMMANDS[options.command](options)
     except (RayServeException, ConnectionError) as e:
         sys.exit(f"mobula serve: {e}")
-    except KeyboardInterrupt:
+    except (KeyboardInterrupt, EOFError):
         sys.exit(128 + signal.SIGINT)
 
 

@@ -6,6 +6,8 @@ import asyncio
 import contextlib
 import dataclasses
 import os
+import secrets
+import time
 import warnings
 from collections.abc import Mapping, Sequence
 from types import EllipsisType
@@ -15,21 +17,30 @@ import mobula
 from mobula import ActorHandle, ObjectRef
 from mobula._program.node import find_binary
 from mobula.exceptions import RayActorError, RayTaskError
-from mobula.serve import _router
+from mobula.serve import _actors, _local, _router, _store
 from mobula.serve._context import ReplicaContext
-from mobula.serve._controller import ServeController
+from mobula.serve._controller import NOT_RUNNING, create_controller
 from mobula.serve._deployment import Application, Deployment, check_name, flatten
-from mobula.serve._fleet import ServeLauncher
-from mobula.serve._specs import CALLS_MAX, CONTROLLER, NAMESPACE, AppSpec, DeploymentSpec
-from mobula.serve.config import HTTPOptions, LoggingConfig, ProxyLocation, check_route, parse
+from mobula.serve._replica_set import ServeLauncher
+from mobula.serve._specs import CALLS_MAX, AppSpec, DeploymentSpec, Settings
+from mobula.serve.config import HTTPOptions, LoggingConfig, check_route, parse
 from mobula.serve.exceptions import RayServeException
 from mobula.serve.handle import DeploymentHandle
 from mobula.serve.schema import ServeStatus
-from mobula.util.scheduling_strategies import NodeAffinitySchedulingStrategy
+
+_CONTROLLER_DEATHS_MAX = 100
+"""How often one call is repeated because the controller has died or cannot be reached."""
+
+
+class ServeOwner:
+    """An actor that exits with its program. Serve shuts down when it is gone, if that program has called ``start(detached=False)``."""
+
+
+_owners: list[ActorHandle[Any]] = []  # keeps the owner alive
 
 
 def answer(ref: ObjectRef[Any]) -> Any:
-    """Returns what the controller answers. What it refuses is raised as if it had been refused here."""
+    """Returns what one of Serve's actors answers. What it refuses is raised as if it had been refused here."""
     try:
         return mobula.get(ref) if ReplicaContext.current is None else ref.future().result()  # get would warn of the event loop
     except RayTaskError as e:
@@ -38,61 +49,90 @@ def answer(ref: ObjectRef[Any]) -> Any:
         raise
 
 
-def _running() -> ActorHandle[Any] | None:
-    """Returns the controller if there is one. It starts no node to find that out."""
+def _controller() -> ActorHandle[Any] | None:
+    """Returns the controller, or None if Serve does not run. If Serve runs and its controller is gone for good, creates a new one."""
+    return _actors.find(_actors.CONTROLLER) or (create_controller() if _store.read(_store.STATE)[1] else None)
+
+
+def call(method: str, *args: object, starts: bool = False) -> Any:
+    """Calls a method of the controller, and repeats the call if the controller dies. Raises RayServeException if Serve does not run."""
+    deaths = 0
+    while True:
+        if (controller := create_controller() if starts else _controller()) is None:
+            raise _NotRunning(NOT_RUNNING)
+        try:
+            return answer(getattr(controller, method).remote(*args))
+        except RayActorError as e:
+            if isinstance(e, RayTaskError) or (deaths := deaths + 1) > _CONTROLLER_DEATHS_MAX:
+                raise
+        time.sleep(0.2)
+
+
+class _NotRunning(RayServeException):
+    pass
+
+
+def call_if_running(method: str, *args: object) -> Any:
+    """Calls a method of the controller, or returns None if Serve does not run. It starts no node to find that out."""
     try:
         if not mobula.is_initialized():
             mobula.init("auto", ignore_reinit_error=True)
-        return _router.find_controller()
-    except (ConnectionError, RayServeException):
+        return call(method, *args)
+    except (ConnectionError, _NotRunning):
         return None
 
 
-def _node_for(location: str | None) -> str:
-    """Returns the id of the node of controller and proxy: this one, unless the head is asked for."""
-    nodes = [node for node in mobula.nodes() if node["Alive"]] if location else []
-    if location == ProxyLocation.EveryNode and len(nodes) > 1:
-        raise ValueError("Mobula runs one proxy for a cluster, not one on every node: leave proxy_location out, or say 'HeadOnly'")
-    heads = [node["NodeID"] for node in nodes if "node:__internal_head__" in node["Resources"]]
-    return str(heads[0] if heads else mobula.get_runtime_context().get_node_id())
-
-
-def open_controller(http: HTTPOptions | None = None, logging_config: LoggingConfig | None = None, *, detached: bool = True) -> ActorHandle[Any]:
-    """Returns the controller, which is started with these options if there is none."""
-    controller: ActorHandle[Any]
+def start_serve(http: HTTPOptions | None, logging_config: LoggingConfig | None, *, detached: bool = True) -> HTTPOptions:
+    """Starts Serve with these options unless it runs, and returns the HTTP options in force."""
+    create_controller()  # It opens the session if necessary.
+    node = mobula.get_runtime_context().get_node_id()
+    settings = Settings(http or HTTPOptions(), logging_config, os.path.abspath(find_binary()), node, detached)
     try:
-        controller = _router.find_controller()
+        started = None
+        while started is None:
+            if not detached and not _store.read(_store.STATE)[1]:
+                _owners[:] = [_actors.create(ServeOwner, _actors.OWNER, {"lifetime": None, "get_if_exists": True})]
+            started = call("start", settings, starts=True)
     except RayServeException:
-        controller = mobula.ActorClass(
-            ServeController,
-            {
-                "name": CONTROLLER,
-                "namespace": NAMESPACE,
-                "get_if_exists": True,
-                "lifetime": "detached" if detached else None,
-                "num_cpus": 0,
-                "max_concurrency": CALLS_MAX,
-                "scheduling_strategy": NodeAffinitySchedulingStrategy(_node_for(http.location if http else None), soft=False),
-            },
-        ).remote(os.path.abspath(find_binary()), http or HTTPOptions(), logging_config)
-    try:
-        in_force = answer(controller.start.remote())
-    except RayServeException:
-        mobula.kill(controller)
+        if not _store.read(_store.STATE)[1]:
+            _actors.kill(_actors.CONTROLLER)
         raise
+    in_force: Settings = started[0]
+    for problem in started[1]:
+        warnings.warn(problem, stacklevel=4)
+    return in_force.http
+
+
+def open_serve(http: HTTPOptions | None = None, logging_config: LoggingConfig | None = None, *, detached: bool = True) -> None:
+    """Starts Serve with these options unless it runs. If it runs with other HTTP options, warns."""
+    in_force = start_serve(http, logging_config, detached=detached)
     if http is not None and http.ssl_certfile and not in_force.ssl_certfile:
         raise RayServeException("Serve runs already, without TLS: call serve.shutdown() first to serve HTTPS")
     if http is not None and http != in_force:
         warnings.warn(f"Serve runs already, and keeps its {in_force}: call serve.shutdown() first to change them", stacklevel=3)
-    return controller
 
 
-def submit(controller: ActorHandle[Any], name: str, route_prefix: str | None, deployments: list[DeploymentSpec]) -> ObjectRef[None]:
-    """Gives an application to the controller; the ref is ready when it runs."""
-    options = {"lifetime": "detached", "num_cpus": 0, "max_restarts": -1, "scheduling_strategy": "DEFAULT"}
-    launcher = mobula.ActorClass(ServeLauncher, options).remote(controller)
-    deployed: ObjectRef[None] = controller.deploy.remote(AppSpec(name, route_prefix, deployments, launcher))
-    return deployed
+def create_launcher(runtime_env: Mapping[str, Any] | None = None) -> tuple[str, ActorHandle[Any]]:
+    """Creates the launcher of an application, and returns its name and its handle."""
+    name = _actors.LAUNCHER + secrets.token_hex(4)
+    return name, _actors.create(ServeLauncher, name, {"max_restarts": -1, "max_concurrency": CALLS_MAX, "runtime_env": runtime_env})
+
+
+def with_launcher(name: str, route_prefix: str | None, deployments: list[DeploymentSpec]) -> AppSpec:
+    """Returns the spec of an application of this program, with a new launcher."""
+    launcher_name, launcher = create_launcher()
+    if any(value.refs for spec in deployments for value in spec.stored_values()):
+        answer(launcher.hold.remote(deployments))
+    return AppSpec(name, route_prefix, deployments, launcher_name, secrets.token_hex(8))
+
+
+def deploy(specs: list[AppSpec], config: dict[str, Any] | None = None) -> None:
+    """Gives applications to the controller, and returns when they run. ``config`` is the configuration file that they come from, if any."""
+    removed = call("submit", specs, config)
+    for spec in specs:
+        call("wait", spec.name, spec.id)
+    for name in removed:
+        delete(name)
 
 
 @dataclasses.dataclass(frozen=True)
@@ -122,6 +162,7 @@ def run(
     *,
     host: str | None = None,
     port: int | None = None,
+    _local_testing_mode: bool = False,
 ) -> DeploymentHandle:
     """Runs an application, or updates the one of that name, and returns a handle of its ingress when all replicas are ready.
 
@@ -133,65 +174,66 @@ def run(
         logging_config: for the deployments that have none.
         host: the proxy's address, if this call starts it.
         port: the proxy's port, likewise.
+        _local_testing_mode: run one instance of each deployment in this process, without a cluster and without HTTP.
 
     Raises:
         DeployError: a constructor raised, the route is taken, or the cluster has no room. A former version of the application goes on serving.
     """
     default = target.deployment._options.get("route_prefix", "/") if isinstance(target, Application) else "/"
     checked = RunTarget(target, name, default if isinstance(route_prefix, EllipsisType) else route_prefix, logging_config)
+    if _local_testing_mode:
+        return _local.run(checked.target, name)
     if address := {option: value for option, value in (("host", host), ("port", port)) if value is not None}:
-        open_controller(parse(HTTPOptions, address))
+        open_serve(parse(HTTPOptions, address))
     return run_many([checked], blocking)[0]
 
 
 def run_many(targets: Sequence[RunTarget], blocking: bool = False) -> list[DeploymentHandle]:
     """Is `run` for several applications, which start side by side."""
-    controller = open_controller()
-    handles, pending = [], []
-    for t in targets:
-        logging_config = None if t.logging_config is None else parse(LoggingConfig, t.logging_config)
-        deployments = flatten(t.target, t.name, logging_config, routed=t.route_prefix is not None)
-        pending.append(submit(controller, t.name, t.route_prefix, deployments))
-        handles.append(DeploymentHandle(deployments[-1].name, t.name))
-    for deployed in pending:
-        answer(deployed)
+    open_serve()
+    specs = []
+    with contextlib.ExitStack() as undo:
+        for t in targets:
+            logging_config = None if t.logging_config is None else parse(LoggingConfig, t.logging_config)
+            deployments = flatten(t.target, t.name, logging_config, routed=t.route_prefix is not None)
+            for value in (value for deployment in deployments for value in deployment.stored_values()):
+                undo.callback(value.delete)
+            specs.append(with_launcher(t.name, t.route_prefix, deployments))
+            undo.callback(_actors.kill, specs[-1].launcher)
+        undo.pop_all()
+    deploy(specs)
     if blocking:
         with contextlib.suppress(KeyboardInterrupt):
             wait_for_shutdown()
-    return handles
+    return [DeploymentHandle(spec.deployments[-1].name, spec.name) for spec in specs]
 
 
 def wait_for_shutdown() -> None:
     """Returns when another program has shut Serve down."""
-    controller = _router.find_controller()
-    while not answer(controller.ended.remote()):
+    while call_if_running("ended") is False:
         pass
 
 
 def status() -> ServeStatus:
     """Returns the state of all applications; of none when Serve does not run."""
-    controller = _running()
-    return ServeStatus() if controller is None else answer(controller.status.remote())
+    return call_if_running("status") or ServeStatus()
 
 
 def delete(name: str, _blocking: bool = True) -> None:
     """Ends an application, if there is one of that name, once its requests are answered."""
-    if (controller := _running()) is not None:
-        deleted = controller.delete.remote(name)
-        if _blocking:
-            answer(deleted)
-            _router.forget(name)
+    call_if_running("delete", name, _blocking)
+    if _blocking:
+        _router.forget(name)
 
 
 def shutdown() -> None:
     """Deletes all applications and closes the port. Does nothing when Serve does not run."""
-    if (controller := _running()) is not None:
-        try:
-            with contextlib.suppress(RayActorError):  # another program was quicker
-                answer(controller.shutdown.remote())
-        finally:
-            mobula.kill(controller)
-            _router.forget()
+    call_if_running("shutdown")
+    if mobula.is_initialized():
+        _actors.kill(_actors.CONTROLLER)
+        _actors.kill(_actors.OWNER)  # The next start must not find an owner that is about to exit.
+    _owners.clear()
+    _router.forget()
 
 
 async def shutdown_async() -> None:
@@ -201,7 +243,7 @@ async def shutdown_async() -> None:
 
 def get_app_handle(name: str) -> DeploymentHandle:
     """Returns a handle of an application's ingress. Raises RayServeException when there is no such application."""
-    return DeploymentHandle(answer(_router.find_controller().application.remote(name)).deployments[-1].name, name)
+    return DeploymentHandle(call("application", name).deployments[-1].name, name)
 
 
 def get_deployment_handle(deployment_name: str, app_name: str | None = None) -> DeploymentHandle:
@@ -210,7 +252,7 @@ def get_deployment_handle(deployment_name: str, app_name: str | None = None) -> 
         if ReplicaContext.current is None:
             raise RayServeException("outside of a replica, get_deployment_handle needs app_name")
         app_name = ReplicaContext.current.app_name
-    names = [spec.name for spec in answer(_router.find_controller().application.remote(app_name)).deployments]
+    names = [spec.name for spec in call("application", app_name).deployments]
     if deployment_name not in names:
         raise KeyError(f"application {app_name!r} has no deployment {deployment_name!r}, only {', '.join(names)}")
     return DeploymentHandle(deployment_name, app_name)

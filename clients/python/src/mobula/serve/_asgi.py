@@ -1,20 +1,25 @@
-"""A call from the proxy as an ASGI connection. serve/message.go describes the bytes."""
+"""Presents a call from the proxy as an ASGI connection. services/serve/message.go describes the wire format."""
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import functools
+import weakref
+from collections import deque
 from collections.abc import Iterable, Mapping
 from typing import Any
 from urllib.parse import unquote
 
-from mobula._worker.run import Outlet
+from mobula._worker.run import StreamWriter
 from mobula.serve._context import Request
 
-_HEAD, _LAST = 1, 2
+_HEAD, _LAST, _LISTENING = 1, 2, 4
 _TEXT, _BINARY, _CLOSE = b"\x01", b"\x02", b"\x08"
 _UNREAD_MAX = 16
-"""Messages of a WebSocket that may wait for the application."""
+"""The most WebSocket messages that may wait for the application."""
+NOTICE_S = 5.0
+"""How long an application may go on without noticing that its client has disconnected. Then it is cancelled."""
 
 PLAIN_TEXT = b"text/plain; charset=utf-8"
 
@@ -23,8 +28,12 @@ Headers = Iterable[tuple[bytes, bytes]]
 
 @functools.lru_cache(maxsize=1024)
 def _address(text: bytes) -> tuple[str, int]:
-    host, _, port = text.decode().rpartition(":")
+    host, _, port = text.decode("latin-1").rpartition(":")
     return host.strip("[]"), int(port)
+
+
+class ClientDisconnectedError(OSError):
+    """The application has sent a message on a WebSocket that is closed."""
 
 
 def begin(head: bytes, body: bytes) -> Exchange:
@@ -33,15 +42,20 @@ def begin(head: bytes, body: bytes) -> Exchange:
 
 
 class Exchange:
-    """An HTTP request and its answer."""
+    """An HTTP request and its response.
+
+    As under uvicorn, ``receive`` reports a disconnect, and ``send`` then drops its messages. That is version 2.3 of the ASGI specification.
+    Under version 2.4 ``send`` raises instead, and Starlette then skips the background task of a stream.
+    """
 
     def __init__(self, head: bytes, body: bytes) -> None:
-        scheme, method, path, query, root, version, client, server, request_id, model_id, *headers = head.split(b"\n")
+        first, method, path, query, root, version, client, server, request_id, model_id, *headers = head.split(b"\n")
+        scheme, _, key = first.decode().partition(" ")
         self.scope: dict[str, Any] = {
             "type": "http",
-            "asgi": {"version": "3.0", "spec_version": "2.4"},
+            "asgi": {"version": "3.0", "spec_version": "2.3"},
             "http_version": version.decode(),
-            "scheme": scheme.decode(),
+            "scheme": scheme,
             "method": method.decode(),
             "path": unquote(path.decode()),
             "raw_path": path,
@@ -51,115 +65,197 @@ class Exchange:
             "server": _address(server),
             "headers": list(zip(headers[::2], headers[1::2], strict=True)),
         }
-        self.client = client.decode()
+        self.key = key or client.decode()
         self.request = Request(request_id.decode("latin-1"), model_id.decode(errors="replace"))
         self.status = 0
         self._body: bytes | None = body
-        self._outlet = Outlet()
-        self._head = b""  # that is not sent yet
-        self._missing: int | None = None  # bytes, where the length was announced
-        self._answered = asyncio.Event()
+        self._writer = StreamWriter()
+        self._head = b""  # the status and headers, until they are sent
+        self._missing: int | None = None  # the bytes still to send, if there is a Content-Length
+        self._begun = False  # the status was sent
+        self._complete = False  # the last part was sent
+        self._disconnected = False
+        self._dropped = 0  # the number of parts that came too late to be sent
+        self._noticed = False  # the application knows of the disconnect, or has returned
+        self._may_announce = bool(key)  # the proxy understands _LISTENING, and has not got it yet
+        self._streams: weakref.WeakSet[Any] | None = None
+        self._changed: asyncio.Event | None = None  # exists only while something waits, because most requests never do
 
     async def receive(self) -> dict[str, Any]:
-        """Gives the body, and then nothing until the answer is whole: when the client leaves before, the call is cancelled."""
-        if self._body is not None:
+        """Returns the body. A later call waits until the response is complete or the client has disconnected."""
+        if self._body is not None and not self._disconnected:
             body, self._body = self._body, None
             return {"type": "http.request", "body": body, "more_body": False}
-        await self._answered.wait()
+        if self._may_announce and not self.status:
+            self._may_announce = False
+            await self._writer.give(b"%c" % _LISTENING)
+        while not (self._complete or self._disconnected):
+            await self._change()
+        self._notice()
         return {"type": "http.disconnect"}
 
+    async def deliver(self, message: bytes) -> bool:
+        """Handles the proxy's message that the client has disconnected, and reports whether the application has noticed that in time."""
+        self._disconnected = True
+        self._wake()
+        with contextlib.suppress(TimeoutError):
+            while not (self._noticed or self._complete):
+                async with asyncio.timeout(NOTICE_S):  # It starts again whenever a WebSocket's application receives an earlier message.
+                    await self._change()
+        return self._noticed or self._complete
+
+    def add_stream(self, stream: object) -> None:
+        """Records a streamed response of a handle, for `close`."""
+        if self._streams is None:
+            self._streams = weakref.WeakSet()
+        self._streams.add(stream)
+
+    def close(self) -> None:
+        """Is called last. After a disconnect, it cancels the streams that the application has left open. A reference cycle may keep them alive."""
+        self._notice()
+        if self._disconnected and not self._complete:
+            for stream in self._streams or ():
+                stream.cancel()
+
+    def _notice(self) -> None:
+        """Records that the application needs no cancellation, because it knows of the disconnect or has returned."""
+        self._noticed = True
+        self._wake()
+
     async def send(self, message: Mapping[str, Any]) -> None:
-        """Takes a message of the application."""
-        if message["type"] == "http.response.start" and not self.status:
+        """Handles a message from the application."""
+        await self._respond(message["type"], message)
+
+    async def _respond(self, kind: str, message: Mapping[str, Any]) -> None:
+        if kind == "http.response.start" and not self.status:
             self._begin(message["status"], message.get("headers", ()))
-            if self._missing is None:  # a stream, whose first bytes may take a while
+            if self._missing is None:  # a streamed response, whose first bytes may come much later
                 await self._write(b"", last=False)
-        elif message["type"] == "http.response.body" and self.status:
+        elif kind == "http.response.body" and self.status:
             body = message.get("body", b"")
             if self._missing is not None:
                 self._missing -= len(body)
-            # A client that has all announced bytes may leave, and that must not cancel what the application does next.
+            # A client may disconnect once it has Content-Length bytes. That must not cancel the application's remaining work.
             await self._write(body, last=not message.get("more_body") or self._missing == 0)
         else:
             raise RuntimeError(f"the ASGI message {message['type']!r} is not expected here")
 
     async def answer(self, status: int, content_type: bytes, body: bytes) -> None:
-        """Sends a whole answer, as the last thing that the call does."""
+        """Sends a complete response as the last action of the call."""
         self.status = status
         self._head = b"%d\nContent-Type\n%b\nContent-Length\n%d" % (status, content_type, len(body))
         await self._write(body, last=True, ending=True)
 
     async def end(self) -> None:
         """Is called when the application has returned."""
-        if not self._answered.is_set():
-            raise RuntimeError("the application returned before its answer was whole")
+        if not (self._complete or self._disconnected):
+            raise RuntimeError("the application returned before its response was complete")
 
     async def fail(self, status: int, text: str) -> None:
-        """Answers with an error if nothing was sent yet. Else the proxy finds the answer unfinished, and cuts it off."""
-        if not self._outlet.items:
+        """Responds with an error if nothing was sent yet. Otherwise the proxy sees an incomplete response and aborts it."""
+        if not self._begun:
             await self.answer(status, PLAIN_TEXT, text.encode())
+
+    async def _change(self) -> None:
+        """Waits for the next call of `_wake`."""
+        self._changed = self._changed or asyncio.Event()
+        await self._changed.wait()
+
+    def _wake(self) -> None:
+        if self._changed is not None:
+            self._changed.set()
+            self._changed = None
 
     def _begin(self, status: int, headers: Headers) -> None:
         lines = [b"%d" % status]
         for name, value in headers:
             if b"\n" in name + value or b"\r" in name + value:
-                raise ValueError(f"the header {name!r} of the answer has a line break")
+                raise ValueError(f"the header {name!r} of the response has a line break")
             if name.lower() == b"content-length":
                 self._missing = int(value)
             lines += (name, value)
         self.status, self._head = status, b"\n".join(lines)
 
     async def _write(self, body: bytes, *, last: bool, ending: bool = False) -> None:
-        if self._answered.is_set():
+        if self._complete or self._disconnected:
+            # A producer that never waits must not block the event loop. But a cancellation should usually arrive inside the producer, whose
+            # clean-up otherwise waits for the garbage collector.
+            self._dropped += 1
+            if self._dropped % 64 == 0:
+                await asyncio.sleep(0)
+            if last:
+                self._notice()
             return
-        head, self._head = self._head, b""
-        flags = _LAST if last else 0
-        await self._outlet.give(b"%c%b%b%b" % (flags | _HEAD, len(head).to_bytes(4), head, body) if head else b"%c%b" % (flags, body), ending=ending)
+        head, flags = self._head, _LAST if last else 0
+        await self._writer.give(b"%c%b%b%b" % (flags | _HEAD, len(head).to_bytes(4), head, body) if head else b"%c%b" % (flags, body), ending=ending)
+        self._head, self._begun = b"", True
         if last:
-            self._answered.set()
+            self._complete = True
+            self._wake()
 
 
 class Socket(Exchange):
-    """A WebSocket."""
+    """A WebSocket. As version 2.4 of the ASGI specification says, ``send`` raises an OSError after the client has disconnected."""
 
     def __init__(self, head: bytes, body: bytes) -> None:
         super().__init__(head, body)
         offered = b",".join(value for name, value in self.scope["headers"] if name == b"sec-websocket-protocol").decode("latin-1")
-        self.scope.update(type="websocket", subprotocols=offered.replace(",", " ").split())
-        self.inbox: asyncio.Queue[bytes] = asyncio.Queue(_UNREAD_MAX)
+        self.scope.update(type="websocket", subprotocols=offered.replace(",", " ").split(), extensions={"websocket.http.response": {}})
+        self.scope["asgi"]["spec_version"] = "2.4"
+        self._inbox: deque[bytes] = deque()
+        self._close = b""  # the payload of the first close, by either side
 
     async def receive(self) -> dict[str, Any]:
-        """Gives the next message of the client."""
+        """Returns the next message from the client. Once the socket is closed and all messages are read, it returns the disconnect."""
         if self._body is not None:
             self._body = None
             return {"type": "websocket.connect"}
-        message = await self.inbox.get()
-        opcode, payload = message[:1], message[1:]
-        if opcode == _CLOSE:
-            return {"type": "websocket.disconnect", "code": int.from_bytes(payload[:2]) or 1005, "reason": payload[2:].decode(errors="replace")}
-        return {"type": "websocket.receive", **({"text": payload.decode()} if opcode == _TEXT else {"bytes": payload})}
+        while not (self._inbox or self._complete or self._disconnected):
+            await self._change()
+        if not self._inbox:
+            self._notice()
+            code = int.from_bytes(self._close[:2]) if self._close else 1006
+            return {"type": "websocket.disconnect", "code": code, "reason": self._close[2:].decode(errors="replace")}
+        message = self._inbox.popleft()
+        self._wake()
+        return {"type": "websocket.receive", **({"text": message[1:].decode()} if message[:1] == _TEXT else {"bytes": message[1:]})}
+
+    async def deliver(self, message: bytes) -> bool:
+        """Queues a message from the client, and waits while the queue is full. For a close, see `Exchange.deliver`."""
+        if message[:1] == _CLOSE:
+            self._close = self._close or message[1:] or (1005).to_bytes(2)
+            return await super().deliver(message)
+        if not self._complete:
+            self._inbox.append(message)
+            self._wake()
+        while len(self._inbox) >= _UNREAD_MAX and not (self._complete or self._noticed):
+            await self._change()
+        return True
 
     async def send(self, message: Mapping[str, Any]) -> None:
-        """Takes a message of the application."""
-        if message["type"] == "websocket.accept" and not self.status:
+        """Handles a message from the application."""
+        kind, accepted = message["type"], self.status == 101
+        if self._disconnected:
+            self._notice()
+            raise ClientDisconnectedError("the client has closed the WebSocket")
+        if kind == "websocket.accept" and not self.status:
             chosen = [(b"sec-websocket-protocol", message["subprotocol"].encode())] if message.get("subprotocol") else []
             self._begin(101, [*chosen, *(message.get("headers") or ())])
             await self._write(b"", last=False)
-        elif message["type"] == "websocket.send" and self.status:
+        elif kind == "websocket.send" and accepted and not self._complete:
             await self._write(_BINARY + message["bytes"] if message.get("text") is None else _TEXT + message["text"].encode(), last=False)
-        elif message["type"] != "websocket.close":
-            raise RuntimeError(f"the ASGI message {message['type']!r} is not expected here")
-        elif self.status:
-            await self._write(_CLOSE + message.get("code", 1000).to_bytes(2) + (message.get("reason") or "").encode()[:123], last=True)
-        else:
+        elif kind == "websocket.close" and accepted:
+            self._close = self._close or message.get("code", 1000).to_bytes(2) + (message.get("reason") or "").encode()
+            await self._write(_CLOSE + self._close, last=True)
+        elif kind == "websocket.close" and not self.status:
             self._begin(403, ())
             await self._write(b"", last=True)
+        elif kind.startswith("websocket.http.") and not accepted:
+            await self._respond(kind.removeprefix("websocket."), message)
+        else:
+            raise RuntimeError(f"the ASGI message {kind!r} is not expected here")
 
     async def end(self) -> None:
-        """Closes the socket, if the application has not."""
-        await self.send({"type": "websocket.close"})
-
-    def discard(self) -> None:
-        """Drops what the application has not read, which frees a message that waits for room."""
-        while not self.inbox.empty():
-            self.inbox.get_nowait()
+        """Closes the socket, if neither side has."""
+        if not (self._complete or self._disconnected):
+            await self.send({"type": "websocket.close"})

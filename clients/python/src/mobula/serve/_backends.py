@@ -9,17 +9,17 @@ import dataclasses
 import inspect
 import math
 import random
+import secrets
 import zlib
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, TypeVar
 
-import mobula
 from mobula import ObjectRef
 from mobula.serve import _api
-from mobula.serve._api import answer
+from mobula.serve._api import call
 from mobula.serve._deployment import Deployment, check_name, flatten
-from mobula.serve._router import find_controller
 from mobula.serve._specs import AppSpec, Batching, Endpoint
+from mobula.serve._store import StoredValue
 from mobula.serve.config import HTTPOptions, LoggingConfig, ProxyLocation, check_numbers, check_route, parse
 from mobula.serve.exceptions import DeployError
 from mobula.serve.handle import RayServeHandle
@@ -41,7 +41,8 @@ def start(
     """Starts Serve with other options than `run` would, unless it runs already.
 
     Args:
-        proxy_location: "Disabled" for no HTTP, "HeadOnly" for the head node; by default the proxy is on this program's node.
+        proxy_location: "Disabled" for no HTTP, "HeadOnly" for one proxy on a server, "EveryNode" for a proxy on each node. By default there is
+            one proxy, on this program's node.
         http_options: address and limits of the proxy.
         logging_config: for the deployments that have none.
         detached: whether Serve outlives this program, on a node that does.
@@ -57,13 +58,13 @@ def start(
     if http.location == "NoServer" or (http.location and ProxyLocation(http.location) == ProxyLocation.Disabled):
         http = dataclasses.replace(http, host=None, location=None)
     logs = None if logging_config is None else parse(LoggingConfig, logging_config)
-    _api.open_controller(http if given or http_options else None, logs, detached=detached)
+    _api.open_serve(http if given or http_options else None, logs, detached=detached)
     return Client()
 
 
 def connect() -> Client:
     """Returns a client of the Serve that runs. Raises RayServeException when none does."""
-    find_controller()
+    call("url")
     return Client()
 
 
@@ -103,7 +104,7 @@ def _batching(served: Callable[..., object], config: BackendConfig) -> Batching:
 
 
 def _backends() -> dict[str, AppSpec]:
-    return {tag: app for tag, app in answer(find_controller().applications.remote()).items() if app.deployments[-1].backend}
+    return {tag: app for tag, app in call("applications").items() if app.deployments[-1].backend}
 
 
 def _backend(tag: str) -> AppSpec:
@@ -113,7 +114,7 @@ def _backend(tag: str) -> AppSpec:
 
 
 def _endpoints() -> dict[str, Endpoint]:
-    return dict(answer(find_controller().endpoints.remote()))
+    return dict(call("endpoints"))
 
 
 def _endpoint(name: str) -> Endpoint:
@@ -126,7 +127,7 @@ def _set_endpoint(name: str, endpoint: Endpoint) -> None:
     for tag in endpoint.traffic:
         _backend(tag)
     try:
-        answer(find_controller().set_endpoint.remote(name, endpoint))
+        call("set_endpoint", name, endpoint)
     except DeployError as e:
         raise ValueError(str(e)) from None
 
@@ -163,8 +164,8 @@ class Client:
 
     @property
     def root_url(self) -> str | None:
-        """Where the proxy listens, such as "http://127.0.0.1:8000"; None without HTTP."""
-        url: str | None = answer(find_controller().url.remote())
+        """Where the first proxy listens, such as "http://127.0.0.1:8000"; None without HTTP."""
+        url: str | None = call("url")
         return url
 
     def create_backend(
@@ -176,14 +177,14 @@ class Client:
         config: BackendConfig | Mapping[str, object] | None = None,
     ) -> None:
         """Starts the replicas of a backend, which hold no CPU unless they ask for one. Raises DeployError when they do not start."""
-        controller, c = find_controller(), parse(BackendConfig, config or {})
+        c = parse(BackendConfig, config or {})
         check_name(backend_tag, "a backend")
-        if backend_tag in answer(controller.applications.remote()):
+        if backend_tag in call("applications"):
             raise ValueError(f"there is a backend {backend_tag!r} already")
         deployment = Deployment(func_or_class, {"name": backend_tag, "ray_actor_options": {"num_cpus": 0, **(ray_actor_options or {})}})
         deployment = deployment.options(num_replicas=c.num_replicas, max_ongoing_requests=_max_ongoing(c), user_config=c.user_config)
         *others, spec = flatten(deployment.bind(*init_args), backend_tag, None, routed=True)
-        answer(_api.submit(controller, backend_tag, None, [*others, dataclasses.replace(spec, backend=_batching(func_or_class, c))]))
+        _api.deploy([_api.with_launcher(backend_tag, None, [*others, dataclasses.replace(spec, backend=_batching(func_or_class, c))])])
 
     def update_backend_config(self, backend_tag: str, config_options: BackendConfig | Mapping[str, object]) -> None:
         """Changes options of a backend. The replicas that it has stay."""
@@ -195,17 +196,17 @@ class Client:
         spec = dataclasses.replace(
             spec,
             config=dataclasses.replace(spec.config, num_replicas=c.num_replicas, max_ongoing_requests=_max_ongoing(c)),
-            user_config=None if c.user_config is None else mobula.put(c.user_config),
-            backend=_batching(mobula.get(spec.code)[0], c) if c.max_batch_size else Batching(None, c.batch_wait_timeout),
+            user_config=None if c.user_config is None else StoredValue.of(c.user_config, f"The user_config of {backend_tag}"),
+            backend=_batching(spec.code.load()[0], c) if c.max_batch_size else Batching(None, c.batch_wait_timeout),
         )
-        answer(find_controller().deploy.remote(dataclasses.replace(app, deployments=[*others, spec])))
+        _api.deploy([dataclasses.replace(app, deployments=[*others, spec], id=secrets.token_hex(8))])
 
     def get_backend_config(self, backend_tag: str) -> BackendConfig:
         """Returns the options of a backend."""
         spec = _backend(backend_tag).deployments[-1]
         assert spec.backend is not None
         c = BackendConfig(num_replicas=spec.config.num_replicas, max_batch_size=spec.backend.size, batch_wait_timeout=spec.backend.wait_s)
-        c.user_config = None if spec.user_config is None else mobula.get(spec.user_config)
+        c.user_config = None if spec.user_config is None else spec.user_config.load()
         if spec.config.max_ongoing_requests != _max_ongoing(c):
             c.max_concurrent_queries = spec.config.max_ongoing_requests
         return c
@@ -243,7 +244,7 @@ class Client:
     def delete_endpoint(self, endpoint: str) -> None:
         """Deletes an endpoint; its backends stay."""
         _endpoint(endpoint)
-        answer(find_controller().set_endpoint.remote(endpoint, None))
+        call("set_endpoint", endpoint, None)
 
     def get_handle(self, endpoint_name: str, missing_ok: bool = False) -> EndpointHandle:
         """Returns a handle of an endpoint, which with ``missing_ok`` need not exist yet."""

@@ -12,6 +12,7 @@ from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, field, replace
 from typing import Any, overload
 
+from mobula._annotations import read_signature
 from mobula.serve import _context
 from mobula.serve.config import check_numbers
 from mobula.serve.exceptions import RayServeException
@@ -67,7 +68,7 @@ class _Batcher:
     def __init__(self, function: Callable[..., Any], options: _Options) -> None:
         self.options = options
         self._function = function
-        self._owned = 1 if next(iter(inspect.signature(function).parameters), "") in ("self", "cls") else 0
+        self._owned = 1 if next(iter(read_signature(function).parameters), "") in ("self", "cls") else 0
         self._lines: dict[object, _Line] = {}  # only while they have calls, so that this can be pickled
 
     def set_max_batch_size(self, size: int) -> None:

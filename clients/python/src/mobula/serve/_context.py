@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextvars import ContextVar
 from dataclasses import dataclass
-from typing import ClassVar, NamedTuple
+from typing import Any, ClassVar, NamedTuple, Self
 
 from mobula.serve.exceptions import RayServeException
 
@@ -19,6 +20,9 @@ class Request(NamedTuple):
 _NO_REQUEST = Request()
 request: ContextVar[Request] = ContextVar("mobula_serve_request", default=_NO_REQUEST)
 
+on_stream: ContextVar[Callable[[Any], None] | None] = ContextVar("mobula_serve_on_stream", default=None)
+"""Is called with each streamed response of a handle that the running HTTP request opens."""
+
 
 class ReplicaID(str):
     """The id of a replica."""
@@ -30,7 +34,26 @@ class ReplicaID(str):
 
 
 class ReplicaRank(int):
-    """The lowest number from 0 that no other replica of the deployment had when this one started."""
+    """The rank of a replica. The replicas of a deployment have the ranks from 0 to ``world_size - 1``, and a replacement inherits the rank.
+
+    Attributes:
+        node_rank: the rank of its node among the nodes that run the deployment.
+        local_rank: its rank among the deployment's replicas on its node.
+    """
+
+    node_rank: int
+    local_rank: int
+
+    def __new__(cls, rank: int, node_rank: int = 0, local_rank: int = 0) -> Self:
+        self = super().__new__(cls, rank)
+        self.node_rank, self.local_rank = node_rank, local_rank
+        return self
+
+    def __repr__(self) -> str:
+        return f"ReplicaRank(rank={self.rank}, node_rank={self.node_rank}, local_rank={self.local_rank})"
+
+    def __str__(self) -> str:
+        return str(self.rank)
 
     @property
     def rank(self) -> int:
@@ -40,7 +63,7 @@ class ReplicaRank(int):
 
 @dataclass
 class ReplicaContext:
-    """A replica. ``world_size`` is the number of replicas that its deployment was configured to start with."""
+    """A replica. ``world_size`` is the number of replicas that its deployment is meant to have."""
 
     app_name: str
     deployment: str

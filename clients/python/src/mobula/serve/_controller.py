@@ -1,264 +1,233 @@
-"""The actor that knows the applications of a cluster, and leads each from one version to the next."""
+"""The actor that programs, commands and handles ask. It keeps nothing that its successor cannot read from the control plane or learn again."""
 
 from __future__ import annotations
 
 import asyncio
-import contextvars
+import contextlib
 import dataclasses
 import time
-from collections import Counter
-from collections.abc import Awaitable, Callable
-from functools import partial
 from typing import Any
 
-import mobula
 from mobula import ActorHandle
-from mobula.exceptions import RayTaskError
-from mobula.serve._board import Board, Wanted
-from mobula.serve._fleet import describe
-from mobula.serve._proxy import Proxy, State
-from mobula.serve._specs import AppSpec, DeploymentSpec, Endpoint
-from mobula.serve.config import HTTPOptions, LoggingConfig
+from mobula.serve import _actors, _applications, _store
+from mobula.serve._control_loop import ControlLoop
+from mobula.serve._controller_state import State, decode, encode
+from mobula.serve._replica_set import DRAINING_POLL_S, own_node_drains, spawn
+from mobula.serve._specs import CALLS_MAX, AppSpec, Endpoint, Settings, Table
+from mobula.serve.config import LoggingConfig, parse
 from mobula.serve.exceptions import DeployError, RayServeException
-from mobula.serve.schema import ApplicationStatus, ApplicationStatusOverview, DeploymentStatus, DeploymentStatusOverview, ServeStatus
+from mobula.serve.schema import ApplicationStatus, ServeStatus
 
-_CROWDED_MAX_S = 60
-"""How long a new application waits for resources that other work holds."""
+NOT_RUNNING = "Serve does not run on this cluster: serve.run or serve.start starts it"
 
-
-@dataclasses.dataclass
-class App:
-    """An application, and where it stands between its versions."""
-
-    name: str
-    target: AppSpec | None = None  # what it is on its way to
-    routed: AppSpec | None = None  # whose ingress gets the HTTP requests
-    proven: AppSpec | None = None  # the last that ran, to which a failed update goes back
-    launchers: set[ActorHandle[Any]] = dataclasses.field(default_factory=set)
-    change: asyncio.Task[None] | None = None
-    status: ApplicationStatus = ApplicationStatus.DEPLOYING
-    message: str = ""
-    deployed_at: float = 0
+_FOLLOW_S = 5
+"""How long the long poll of a router or a program waits if nothing changes."""
+_LOAD_EVERY_S = 0.25
+_SUBMITTED_BYTES_MAX = 256 << 10
+"""The greatest size of the stored state right after a submission. The rest of a key's 1 MiB is for replicas and for further copies of the specs."""
 
 
-class ServeController(Board):
-    """The one controller of a cluster. All its methods run in one event loop."""
+def create_controller() -> ActorHandle[Any]:
+    """Returns the controller, which is created on this node if there is none."""
+    return _actors.create(ServeController, _actors.CONTROLLER, {"get_if_exists": True, "max_restarts": -1, "max_concurrency": CALLS_MAX})
 
-    def __init__(self, binary: str, http: HTTPOptions, logging_config: LoggingConfig | None) -> None:
-        super().__init__()
-        self._apps: dict[str, App] = {}
-        self._endpoints: dict[str, Endpoint] = {}
-        self._logging_config = logging_config
-        self._closing = False
-        self._proxy = Proxy(binary, http)
-        self._proxying = asyncio.create_task(self._proxy.run(self._start_over), context=contextvars.Context())
-        self._proxying.add_done_callback(self._proxy_ended)
 
-    def _proxy_ended(self, task: asyncio.Task[None]) -> None:
-        self._end = "Serve was shut down" if task.cancelled() else str(task.exception())
-        self._notify()
+class ServeController:
+    """The single controller of a cluster. All its methods run in one event loop, and a caller may repeat any of them after a restart."""
 
-    async def start(self) -> HTTPOptions:
-        """Returns the options of the proxy when it runs."""
-        await self._until(lambda: self._applied)
-        return self._proxy.options
+    def __init__(self) -> None:
+        self._loop: ControlLoop | None = None
+        self._opening = asyncio.Lock()
+        self._resuming = spawn(self._resume())
+
+    async def _resume(self) -> None:
+        while True:
+            with contextlib.suppress(Exception):  # A caller gets the same error from `_open`.
+                await self._open()
+                return
+            await asyncio.sleep(1)
+
+    async def _open(self, settings: Settings | None = None) -> ControlLoop | None:
+        """Returns the loop. Starts it from the stored state, or else from the settings. Returns None if there is neither."""
+        async with self._opening:
+            if self._loop is None or self._loop.ended:
+                data, _ = await asyncio.to_thread(_store.read, _store.STATE)
+                if data:
+                    self._loop = ControlLoop(decode(data))
+                else:
+                    self._loop = None if settings is None else ControlLoop(State(settings))
+            return self._loop
+
+    async def _running(self) -> ControlLoop:
+        if (loop := await self._open()) is None:
+            raise RayServeException(NOT_RUNNING)
+        await loop.until(lambda: loop.rounds)
+        return loop
+
+    async def start(self, settings: Settings) -> tuple[Settings, list[str]] | None:
+        """Starts Serve unless it runs, and waits for the proxies.
+
+        Returns the settings in force, with the errors of the additional proxies if this call has started Serve. Returns None if Serve is shutting
+        down. If the first proxy cannot run, shuts Serve down and raises RayServeException.
+        """
+        loop = await self._open(settings)
+        assert loop is not None
+        state = loop.state
+        await loop.check_owner()  # Otherwise the caller's applications would be deleted at the next periodic check.
+        if state.closing:
+            await loop.until(lambda: loop.ended)
+            return None
+        if state.started:
+            return state.settings, []
+        await loop.published()
+        await loop.until(lambda: all(report.serial or report.error for report in loop.proxies.reports().values()))
+        if not state.started and (error := next((report.error for report in loop.proxies.reports().values()), "")):
+            await self.shutdown()
+            raise RayServeException(error)
+        state.started = True
+        await loop.published()
+        return state.settings, [f"Node {node} does not serve HTTP. {r.error}" for node, r in loop.proxies.reports().items() if r.error]
 
     async def ended(self) -> bool:
-        """Returns True when Serve is shut down, and raises when it fails. After a minute it returns False, since its caller may be gone."""
-        try:
-            await asyncio.wait_for(self._until(lambda: self._closing and not self._apps), 60)
-        except TimeoutError:
-            return False
+        """Returns True when Serve has shut down. Returns False after a while, because the caller may be gone."""
+        if (loop := await self._open()) is not None:
+            try:
+                await asyncio.wait_for(loop.until(lambda: loop.ended), DRAINING_POLL_S if own_node_drains(loop.nodes) else _FOLLOW_S)
+            except TimeoutError:
+                return False
         return True
 
-    def url(self) -> str | None:
-        """Returns where the proxy listens."""
-        return self._proxy.url
+    async def proxy_urls(self) -> dict[str, str]:
+        """Returns the URLs of the listening proxies by node, that of the first proxy first."""
+        loop = await self._running()
+        await loop.until(lambda: loop.proxies.has_applied(1))
+        return {node: report.url for node, report in loop.proxies.reports().items() if report.url}
+
+    async def url(self) -> str | None:
+        """Returns the URL of the first proxy."""
+        return next(iter((await self.proxy_urls()).values()), None)
 
     async def shutdown(self) -> None:
-        """Deletes all applications and ends the proxy."""
-        self._closing = True
-        self._endpoints.clear()
-        await asyncio.gather(*map(self.delete, self._apps), return_exceptions=True)  # the rest ends with this actor
-        self._notify()
-        self._proxying.cancel()
-        await asyncio.wait([self._proxying])
+        """Deletes all applications, stops the proxies, and erases the stored state."""
+        if (loop := await self._open()) is not None:
+            loop.close()
+            await loop.until(lambda: loop.ended)
 
-    async def deploy(self, spec: AppSpec) -> None:
-        """Returns when an application runs as the spec says. Raises DeployError."""
-        try:
-            if self._closing:
-                raise DeployError("Serve is shutting down")
-            self._check_route(spec.route_prefix, f"application {spec.name!r}")
-            self._check_room(spec)
-        except DeployError:
-            if not any(spec.launcher in app.launchers for app in self._apps.values()):
-                mobula.kill(spec.launcher)
-            raise
-        app = self._apps.setdefault(spec.name, App(spec.name))
-        app.launchers.add(spec.launcher)
-        app.target, app.status, app.message, app.deployed_at = spec, ApplicationStatus.DEPLOYING, "", time.time()
-        if not await self._change(app, self._update):
-            raise DeployError(f"application {spec.name!r} was deployed again or deleted before it was ready")
+    async def submit(self, specs: list[AppSpec], config: dict[str, Any] | None = None) -> list[str]:
+        """Accepts all of the applications or none, and returns when they are stored. Raises DeployError.
 
-    async def delete(self, name: str) -> None:
-        """Returns when an application is gone, or was deployed again."""
-        for endpoint, e in self._endpoints.items():
-            if name in e.traffic:
-                raise ValueError(f"{name!r} cannot be deleted while endpoint {endpoint!r} uses it")
-        if (app := self._apps.get(name)) is not None:
-            app.target, app.proven, app.status = None, None, ApplicationStatus.DELETING
-            await self._change(app, self._remove)
-
-    async def _change(self, app: App, how: Callable[[App], Awaitable[None]]) -> bool:
-        """Begins a change in place of the one that is under way, and reports whether it came to its end. It goes on when its caller leaves."""
-        if app.change is not None:
-            app.change.cancel()
-        change = app.change = contextvars.Context().run(asyncio.ensure_future, how(app))
-        await asyncio.wait([change])
-        if not change.cancelled():
-            change.result()
-        return not change.cancelled()
-
-    async def _update(self, app: App) -> None:
-        failure = await self._move(app)
-        if not failure:
-            app.proven, app.status = app.target, ApplicationStatus.RUNNING
-            return
-        app.target = app.proven
-        await self._move(app)
-        app.status, app.message = ApplicationStatus.DEPLOY_FAILED, failure
-        raise DeployError(f"Deploying application {app.name} failed: {failure}")
-
-    async def _remove(self, app: App) -> None:
-        await self._move(app)
-        del self._apps[app.name]
-
-    async def _move(self, app: App) -> str:
-        """Brings an application to its target, and returns why that failed, or an empty text.
-
-        What the target no longer has serves until the new deployments are ready, unless they need its resources.
+        If they come from a configuration file, the applications of earlier files that it lacks are deleted, and their names are returned.
         """
-        target = app.target
-        keys = [spec.key for spec in target.deployments] if target else []
-        if target is not None and (failure := await self._want(target)):
-            return failure
+        loop = await self._running()
+        await loop.refresh_nodes()
+        state = loop.state
+        for spec in specs:
+            loop.take_over(spec)
+        loop.wake()
+        if state.closing:
+            raise DeployError("Serve is shutting down")
+        names = {spec.name for spec in specs}
+        removed = [] if config is None else [name for name, app in state.apps.items() if app.entry is not None and name not in names]
+        for name in removed:
+            self._check_unused(state, name)
+        capacity = state.target_capacity if config is None else config.get("target_capacity")
+        _applications.check(state, specs, removed, loop.nodes, capacity)
+        submitted = dataclasses.replace(state, config={"config": config or state.config, "specs": specs})
+        if len(encode(submitted)) > _SUBMITTED_BYTES_MAX:
+            raise DeployError(f"the options of all applications would take more than {_SUBMITTED_BYTES_MAX >> 10} KiB in the control plane")
+        if config is not None:
+            state.config, state.target_capacity = config, capacity
+            if config.get("logging_config") is not None:
+                state.settings = dataclasses.replace(state.settings, logging_config=parse(LoggingConfig, config["logging_config"]))
+        for name in removed:
+            _applications.delete(state, name)
+        for spec in specs:
+            if spec.name not in state.apps or state.apps[spec.name].submission != spec.id:
+                _applications.submit(state, spec, time.time())
+        await loop.published()
+        return removed
 
-        def failed() -> str:
-            return next(filter(None, map(self._failure, keys)), "")
+    async def wait(self, name: str, submission: str) -> None:
+        """Returns when an application runs as submitted. Raises DeployError."""
+        loop = await self._running()
+        apps = loop.state.apps
 
-        def done() -> bool:
-            return bool(failed()) or all(self._states.get(key, State()).settled for key in keys)
+        def superseded() -> bool:
+            return name not in apps or apps[name].submission != submission
 
-        await self._until(lambda: done() or any(map(self._crowded_for, keys)))
-        if not failed():
-            app.routed = target
-            await self._publish()
-            for key in [key for key in reversed(self._wanted) if self._wanted[key].spec.app == app.name and key not in keys]:
-                del self._wanted[key]  # callers first: their last requests need those that they call
-                await self._publish()
-                await self._until(partial(self._is_gone, key))
-            await self._until(done)
-        if not failed():
-            for launcher in app.launchers - ({target.launcher} if target else set()):
-                app.launchers.remove(launcher)
-                mobula.kill(launcher)
-        return failed()
+        await loop.until(lambda: superseded() or apps[name].status != ApplicationStatus.DEPLOYING)
+        if superseded():
+            raise DeployError(f"application {name!r} was deployed again or deleted before it was ready")
+        failure = apps[name].message
+        await loop.published()
+        if failure:
+            raise DeployError(f"Deploying application {name} failed: {failure}")
 
-    def _is_gone(self, key: str) -> bool:
-        return key not in self._states
+    async def delete(self, name: str, blocking: bool = True) -> None:
+        """Deletes an application. If ``blocking`` is set, returns when the application is gone or has been deployed again."""
+        if (loop := await self._open()) is None:
+            return
+        apps = loop.state.apps
+        self._check_unused(loop.state, name)
+        _applications.delete(loop.state, name)
+        loop.wake()
+        await loop.until(lambda: not blocking or name not in apps or apps[name].status != ApplicationStatus.DELETING)
+        await loop.published()
 
-    async def _want(self, app: AppSpec) -> str:
-        """Enters the deployments of an application, and reconfigures the replicas that stay. Returns what that raised, or an empty text."""
-        for spec in app.deployments:
-            config = dataclasses.replace(spec.config, logging_config=spec.config.logging_config or self._logging_config)
-            self._wanted.pop(spec.key, None)
-            self._wanted[spec.key] = Wanted(dataclasses.replace(spec, config=config), app.launcher)
-        await self._publish()
-        versions = {(spec.key, spec.version) for spec in app.deployments}
-        staying = [m for m in self._members.values() if (m.spec.key, m.spec.version) in versions and m.spec is not self._wanted[m.spec.key].spec]
-        outcomes = await asyncio.gather(*(m.configure(self._wanted[m.spec.key].spec) for m in staying), return_exceptions=True)
-        return next((describe(outcome) for outcome in outcomes if isinstance(outcome, RayTaskError)), "")
+    @staticmethod
+    def _check_unused(state: State, name: str) -> None:
+        for endpoint_name, endpoint in state.endpoints.items():
+            if name in endpoint.traffic:
+                raise ValueError(f"{name!r} cannot be deleted while endpoint {endpoint_name!r} uses it")
 
-    def _failure(self, key: str) -> str:
-        spec = self._wanted[key].spec
-        if self._crowded_for(key) > _CROWDED_MAX_S:
-            return f"a replica of {spec.name} has waited {_CROWDED_MAX_S} s for a node with {dict(spec.demand())} free"
-        failure = self._states.get(key, State()).failure
-        return failure and f"{spec.name} did not start: {failure}"
-
-    def _check_room(self, new: AppSpec) -> None:
-        """Refuses an application for which the cluster is too small."""
-        others = [spec for app in self._apps.values() if app.target and app.name != new.name for spec in app.target.deployments]
-        total = mobula.cluster_resources()
-        for resource in {name for spec in new.deployments for name in spec.demand()}:
-            needs = {spec.key: spec.demand()[resource] * spec.initial_replicas for spec in (*new.deployments, *others)}
-            need = max(sum(needs.values()), *(spec.demand()[resource] for spec in new.deployments))
-            if round(need, 4) > total.get(resource, 0):
-                users = ", ".join(f"{key}: {amount:g}" for key, amount in needs.items() if amount) or "one replica"
-                raise DeployError(
-                    f"Deploying application {new.name} failed: replicas need {need:g} {resource} ({users}), and the cluster has "
-                    f"{total.get(resource, 0):g}. Ask for fewer replicas, or for less in ray_actor_options, where num_cpus is 1 by default."
-                )
-
-    def _check_route(self, path: str | None, owner: str) -> None:
-        specs = [spec for app in self._apps.values() for spec in (app.target, app.routed, app.proven) if spec]
-        owners = {spec.route_prefix: f"application {spec.name!r}" for spec in specs}
-        owners |= {e.route: f"endpoint {name!r}" for name, e in self._endpoints.items()}
-        if path is not None and owners.get(path, owner) != owner:
-            raise DeployError(f"{owner} cannot have the route {path}: {owners[path]} has it")
-
-    def _routes(self) -> dict[str, object]:
-        routed = {name: app.routed for name, app in self._apps.items() if app.routed}
-        routes: dict[str | None, object] = {a.route_prefix: {"Name": a.name, "Traffic": {a.deployments[-1].key: 1}} for a in routed.values()}
-        for name, e in self._endpoints.items():
-            traffic = {routed[app].deployments[-1].key: share for app, share in e.traffic.items() if app in routed}
-            routes[e.route] = {"Name": name, "Exact": True, "Methods": e.methods, "Traffic": traffic}
-        return {path: route for path, route in routes.items() if path is not None}
-
-    def applications(self) -> dict[str, AppSpec]:
+    async def applications(self) -> dict[str, AppSpec]:
         """Returns all applications by their names."""
-        return {name: app.target for name, app in self._apps.items() if app.target}
+        return {name: app.target for name, app in (await self._running()).state.apps.items() if app.target}
 
-    def application(self, name: str) -> AppSpec:
-        """Returns one application. Raises RayServeException when there is none of that name."""
-        if (spec := self.applications().get(name)) is None:
+    async def application(self, name: str) -> AppSpec:
+        """Returns one application. Raises RayServeException if no application has that name."""
+        if (spec := (await self.applications()).get(name)) is None:
             raise RayServeException(f"Application '{name}' does not exist.")
         return spec
 
-    def endpoints(self) -> dict[str, Endpoint]:
+    async def entries(self) -> dict[str, dict[str, Any]]:
+        """Returns the submitted entries of the applications that come from a configuration file, by their names."""
+        loop = await self._open()
+        return {name: app.entry for name, app in loop.state.apps.items() if app.entry is not None} if loop else {}
+
+    async def endpoints(self) -> dict[str, Endpoint]:
         """Returns all endpoints by their names."""
-        return dict(self._endpoints)
+        return dict((await self._running()).state.endpoints)
 
     async def set_endpoint(self, name: str, endpoint: Endpoint | None) -> None:
         """Adds, replaces or, with None, deletes an endpoint."""
+        loop = await self._running()
         if endpoint is None:
-            self._endpoints.pop(name, None)
+            loop.state.endpoints.pop(name, None)
         else:
-            self._check_route(endpoint.route, f"endpoint {name!r}")
-            self._endpoints[name] = endpoint
-        await self._publish()
+            _applications.check_route(loop.state, endpoint.route, f"endpoint {name!r}")
+            loop.state.endpoints[name] = endpoint
+        await loop.published()
 
-    def status(self) -> ServeStatus:
-        """Returns the state of everything."""
-        applications = {}
-        for name, app in self._apps.items():
-            deployments = {w.spec.name: self._overview(app, w.spec) for w in self._wanted.values() if w.spec.app == name}
-            ailing = app.status == ApplicationStatus.RUNNING and any(d.status == DeploymentStatus.UNHEALTHY for d in deployments.values())
-            status = ApplicationStatus.UNHEALTHY if ailing else app.status
-            applications[name] = ApplicationStatusOverview(status, app.message, app.deployed_at, deployments)
-        proxy = {mobula.get_runtime_context().get_node_id(): "HEALTHY" if self._applied and not self._end else "UNHEALTHY"}
-        return ServeStatus(proxy if self._proxy.url else {}, applications)
+    async def status(self) -> ServeStatus:
+        """Returns the status of the proxies and all applications."""
+        if (loop := await self._open()) is None:
+            return ServeStatus()
+        applications = {name: _applications.overview(loop.state, app, loop.nodes) for name, app in loop.state.apps.items()}
+        return ServeStatus(loop.proxies.statuses(), applications, loop.state.target_capacity)
 
-    def _overview(self, app: App, spec: DeploymentSpec) -> DeploymentStatusOverview:
-        state = self._states.get(spec.key, State())
-        if state.settled:
-            status = DeploymentStatus.HEALTHY
-        elif app.status in (ApplicationStatus.DEPLOYING, ApplicationStatus.DELETING):
-            status = DeploymentStatus.UPDATING
-        elif state.failure or spec.config.autoscaling_config is None:
-            status = DeploymentStatus.UNHEALTHY
-        else:
-            status = DeploymentStatus.UPSCALING if len(state.running) < state.target else DeploymentStatus.DOWNSCALING
-        message = f"a replica waits for a node with {dict(spec.demand())} free" if self._crowded_for(spec.key) else state.failure
-        return DeploymentStatusOverview(status, dict(+Counter(STARTING=state.starting, RUNNING=len(state.running), STOPPING=state.stopping)), message)
+    async def follow(self, key: str, known: Table | None, router: str, load: list[float]) -> Table | None:
+        """Returns a deployment's routing table when it differs from ``known``, or after a while. Returns None if the deployment is gone."""
+        loop = await self._running()
+        timeout_s = DRAINING_POLL_S if own_node_drains(loop.nodes) else _FOLLOW_S
+        deployment = loop.state.deployments.get(key)
+        if deployment is not None and deployment.spec.config.autoscaling_config is not None:
+            timeout_s = min(_LOAD_EVERY_S, deployment.spec.config.autoscaling_config.metrics_interval_s)
+            loop.scaling.note_load(key, router, load)
+            if deployment.target == 0 and load[0]:
+                loop.wake()
+        await loop.until(lambda: key in loop.tables or key not in loop.state.deployments)
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(timeout_s):
+                await loop.until(lambda: key not in loop.tables or loop.tables[key] != known or loop.state.deployments.get(key) is not deployment)
+        return loop.tables.get(key)

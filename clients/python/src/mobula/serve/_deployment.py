@@ -2,16 +2,22 @@
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
+import hashlib
 import inspect
+import json
+import pkgutil
 import secrets
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Literal, NoReturn, TypedDict, Unpack, overload
 
 import mobula
+from mobula import _runtime_env
 from mobula.serve import _batch, _ingress
 from mobula.serve._specs import DeploymentSpec
-from mobula.serve.config import AutoscalingConfig, DeploymentConfig, LoggingConfig, check_route, parse
+from mobula.serve._store import StoredValue
+from mobula.serve.config import DEFAULT_POLICY, AutoscalingConfig, AutoscalingPolicy, DeploymentConfig, LoggingConfig, check_route, parse
 from mobula.serve.handle import DeploymentHandle, RayServeHandle
 
 _AUTO = {"min_replicas": 1, "max_replicas": 100}
@@ -28,6 +34,7 @@ class Options(TypedDict, total=False):
     ray_actor_options: Mapping[str, object] | None
     placement_group_bundles: Sequence[Mapping[str, float]] | None
     placement_group_strategy: str | None
+    max_replicas_per_node: int | None
     user_config: object
     max_ongoing_requests: int | None
     max_concurrent_queries: int | None
@@ -157,9 +164,18 @@ def replace_applications(value: Any, replace: Callable[[Application], object]) -
     return value
 
 
-def flatten(target: Application, app: str, logging_config: LoggingConfig | None, *, routed: bool) -> list[DeploymentSpec]:
-    """Returns the deployments of an application, each after those that it calls, with their code put into the object store."""
+def flatten(target: Application, app: str, logging_config: LoggingConfig | None, *, routed: bool, code_version: str = "") -> list[DeploymentSpec]:
+    """Returns the deployments of an application, each after those that it calls, with their code stored in the control plane.
+
+    If ``code_version`` is given, replicas that were started with the same one are kept.
+    """
     specs: dict[Application, DeploymentSpec] = {}
+    undo = contextlib.ExitStack()
+
+    def store(value: object, what: str) -> StoredValue:
+        stored = StoredValue.of(value, what)
+        undo.callback(stored.delete)
+        return stored
 
     def visit(bound: Application) -> DeploymentHandle:
         if bound not in specs:
@@ -167,23 +183,56 @@ def flatten(target: Application, app: str, logging_config: LoggingConfig | None,
             served, config, name = bound.deployment.func_or_class, bound.deployment._config, bound.deployment.name
             taken = {spec.name for spec in specs.values()}
             name = next(free for n in range(len(taken) + 1) if (free := f"{name}_{n}" if n else name) not in taken)
-            _ingress.make_picklable(served)
             try:
-                code = mobula.put((served, args, kwargs))
+                with _ingress.picklable(served):
+                    code = store((served, args, kwargs), f"Deployment {name} with its arguments")
             except TypeError as e:
                 raise TypeError(f"deployment {name} or an argument of it cannot be sent to its replicas: {e}") from e
-            plain = dataclasses.replace(config, user_config=None, logging_config=config.logging_config or logging_config)
-            user_config = None if config.user_config is None else mobula.put(config.user_config)
-            specs[bound] = DeploymentSpec(app, name, _version(config), plain, code, user_config, routed and bound is target)
+            plain = _plain(config, logging_config)
+            user_config = None if config.user_config is None else store(config.user_config, f"The user_config of {name}")
+            policy = None if (function := _policy(config)) is None else store(function, "The autoscaling policy")
+            version = _version(plain, code_version)
+            specs[bound] = DeploymentSpec(app, name, version, plain, code, user_config, routed and bound is target, policy=policy)
         return DeploymentHandle(specs[bound].name, app)
 
-    visit(target)
+    with undo:
+        visit(target)
+        undo.pop_all()
     return list(specs.values())
 
 
-def _version(config: DeploymentConfig) -> str:
-    """Returns all that a running replica cannot change. Code without a version is taken to be new."""
-    if config.version is None:
+def _plain(config: DeploymentConfig, logging_config: LoggingConfig | None) -> DeploymentConfig:
+    """Returns the options that the controller needs, as data that JSON can hold."""
+    options = dict(config.ray_actor_options)
+    if options.get("runtime_env"):
+        options["runtime_env"] = json.loads(_runtime_env.encode(_runtime_env.check_task(options["runtime_env"])))
+    options, bundles = json.loads(json.dumps([options, config.placement_group_bundles], default=float, sort_keys=True))
+    return dataclasses.replace(
+        config,
+        user_config=None,
+        ray_actor_options=options,
+        placement_group_bundles=bundles,
+        autoscaling_config=config.autoscaling_config and dataclasses.replace(config.autoscaling_config, policy=None),
+        logging_config=config.logging_config or logging_config,
+    )
+
+
+def _policy(config: DeploymentConfig) -> tuple[object, dict[str, Any]] | None:
+    """Returns the function and the arguments of a custom autoscaling policy."""
+    policy = config.autoscaling_config and config.autoscaling_config.policy
+    if not isinstance(policy, AutoscalingPolicy) or policy.policy_function == DEFAULT_POLICY:
+        return None
+    function = policy.policy_function
+    try:
+        function = pkgutil.resolve_name(function) if isinstance(function, str) else function
+    except (ImportError, AttributeError) as e:
+        raise ValueError(f"the autoscaling policy {function!r} cannot be imported: {e}") from e
+    return function, dict(policy.policy_kwargs)
+
+
+def _version(config: DeploymentConfig, code_version: str) -> str:
+    """Returns a digest of all that a running replica cannot change. Code without a version is taken to be new."""
+    if config.version is None and not code_version:
         return secrets.token_hex(8)
-    job = mobula.get_runtime_context().get_job_id()
-    return repr((config.version, job, config.ray_actor_options, config.placement_group_bundles, config.placement_group_strategy))
+    placement = (config.ray_actor_options, config.placement_group_bundles, config.placement_group_strategy, config.max_replicas_per_node)
+    return hashlib.sha256(repr((config.version, code_version or mobula.get_runtime_context().get_job_id(), placement)).encode()).hexdigest()[:16]

@@ -9,13 +9,21 @@ import copyreg
 import inspect
 import sys
 import threading
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Generator, Iterator, Mapping
 from types import MethodType
 from typing import Any, TypeVar, cast
+
+from mobula._annotations import read_signature
+from mobula.serve.exceptions import BackPressureError, DeploymentUnavailableError
 
 T = TypeVar("T", bound=type)
 
 _APP = "__serve_asgi_app__"
+
+UNAVAILABLE = (BackPressureError, DeploymentUnavailableError)
+"""The errors of a handle for which the client gets the status 503."""
+
+_renews_locks = contextvars.ContextVar("mobula_serve_renews_locks", default=False)
 
 
 def ingress(app: Callable[..., object]) -> Callable[[T], T]:
@@ -36,35 +44,49 @@ def ingress(app: Callable[..., object]) -> Callable[[T], T]:
     return decorate
 
 
-def _route_lists(app: object) -> Iterator[list[Any]]:
-    """Yields the routes of an application, and those of what it includes or mounts."""
+def _layers(app: object, seen: set[int]) -> Iterator[Any]:
+    """Yields an application and everything inside it: what its middleware wraps, its routes, and what it includes or mounts."""
+    if app is None or id(app) in seen:
+        return
+    seen.add(id(app))
+    yield app
     routes = getattr(app, "routes", None)
-    if isinstance(routes, list):
-        yield routes
-        for route in routes:
-            yield from _route_lists(getattr(route, "original_router", route))
+    for inner in (getattr(app, "app", None), getattr(app, "original_router", None), *(routes if isinstance(routes, list) else ())):
+        yield from _layers(inner, seen)
 
 
-class _NewLock:
-    def __reduce__(self) -> tuple[Any, ...]:
-        return threading.Lock, ()
+def _route_lists(app: object) -> list[list[Any]]:
+    """Returns the routes of an application, and the routes of everything inside it."""
+    return [routes for layer in _layers(app, set()) if isinstance(routes := getattr(layer, "routes", None), list)]
 
 
-def _with_new_locks(route: object) -> Any:
-    lock = type(threading.Lock())
-    return object.__new__, (type(route),), {name: _NewLock() if isinstance(value, lock) else value for name, value in vars(route).items()}
+def _new_lock(reentrant: bool) -> object:
+    return threading.RLock() if reentrant else threading.Lock()
 
 
-def make_picklable(served: object) -> None:
-    """Teaches pickle the state of a Starlette application, and the routers that one of FastAPI includes, which guard a cache with a lock."""
+def _reduce_lock(lock: object) -> tuple[Any, ...]:
+    if not _renews_locks.get():
+        raise TypeError(f"cannot pickle '{type(lock).__module__}.{type(lock).__name__}' object")  # as without this function
+    return _new_lock, (not isinstance(lock, type(threading.Lock())),)
+
+
+@contextlib.contextmanager
+def picklable(served: object) -> Generator[None]:
+    """Lets the block pickle a class with an ASGI application. Each replica gets a new, unlocked lock for each lock in the pickle."""
+    app = getattr(served, _APP, None)
     if (structures := sys.modules.get("starlette.datastructures")) is not None:
         copyreg.pickle(structures.State, lambda state: (type(state), (state._state,)))
-    for routes in _route_lists(getattr(served, _APP, None)):
-        for route in routes:
-            if hasattr(route, "original_router"):
-                copyreg.pickle(type(route), _with_new_locks)
-            if hasattr(route, "dependant"):
-                _evaluate_annotations(route.dependant)
+    if app is not None:
+        for lock in (threading.Lock(), threading.RLock()):
+            copyreg.pickle(type(lock), _reduce_lock)
+    for layer in _layers(app, set()):
+        if hasattr(layer, "dependant"):
+            _evaluate_annotations(layer.dependant)
+    token = _renews_locks.set(app is not None)
+    try:
+        yield
+    finally:
+        _renews_locks.reset(token)
 
 
 def _evaluate_annotations(dependant: Any) -> None:
@@ -82,17 +104,40 @@ def _evaluate_annotations(dependant: Any) -> None:
 def _bind_routes(app: object, served: object) -> None:
     """Makes the routes anew whose endpoints are functions of the class, with the methods of its instance."""
     functions = {inspect.unwrap(f) for cls in type(served).__mro__ for f in vars(cls).values() if inspect.isfunction(f)}
+    classes = {(cls.__module__, cls.__name__) for cls in type(served).__mro__}  # A pickled class loses its qualified name.
+
+    def is_method(function: Any) -> bool:
+        # A later method with the same name, or another decorator, may have replaced the function in its class.
+        defined_inside = (function.__module__, *function.__qualname__.split(".")[-2:-1]) in classes
+        return inspect.unwrap(function) in functions or (defined_inside and next(iter(read_signature(function).parameters), "") == "self")
+
     for routes in _route_lists(app):
         for i, route in enumerate(routes):
             endpoint = getattr(route, "endpoint", None)
-            if inspect.isfunction(endpoint) and inspect.unwrap(endpoint) in functions:
+            if inspect.isfunction(endpoint) and is_method(endpoint):
                 options = {name: getattr(route, name) for name in _parameters(type(route)) if hasattr(route, name)}
                 routes[i] = type(route)(**{**options, "endpoint": MethodType(endpoint, served)})
 
 
+async def _service_unavailable(_request: object, _error: Exception) -> object:
+    from starlette.responses import PlainTextResponse
+
+    return PlainTextResponse("Service Unavailable", 503)
+
+
+def _handle_overload(app: object) -> None:
+    """Makes the Starlette applications answer with 503 instead of 500 for `UNAVAILABLE`, unless they have their own handler for the error."""
+    for layer in _layers(app, set()):
+        if hasattr(layer, "add_exception_handler") and hasattr(layer, "middleware_stack"):
+            for error in UNAVAILABLE:
+                if not any(cls in layer.exception_handlers for cls in error.__mro__ if cls is not Exception):
+                    layer.add_exception_handler(error, _service_unavailable)
+                    layer.middleware_stack = None  # Starlette builds it again, with the new handler.
+
+
 def _parameters(cls: type) -> set[str]:
     """Returns the names that a constructor takes, with those that it passes on to its base."""
-    parameters = inspect.signature(cls).parameters
+    parameters = read_signature(cls).parameters
     passes_on = any(p.kind is p.VAR_KEYWORD for p in parameters.values())
     return set(parameters) | (_parameters(cls.__mro__[1]) if passes_on else set())
 
@@ -130,14 +175,16 @@ class RunningApp:
             raise (self._lifespan.done() and self._lifespan.result()) or RuntimeError(f"the application's {event} failed: {reply.get('message')}")
 
 
-async def start(served: object) -> RunningApp | None:
-    """Starts the application of an instance, if its class has one."""
+async def start(served: object, *, routed: bool = True) -> RunningApp | None:
+    """Starts the application of an instance, if its class has one. Without ``routed``, only its lifespan runs and it stays unchanged."""
     app = getattr(served, _APP, None)
     if app is None:
         return None
-    if inspect.isfunction(app) and not inspect.signature(app).parameters:
+    if inspect.isfunction(app) and not read_signature(app).parameters:
         app = app()
-    _bind_routes(app, served)
+    if routed:
+        _bind_routes(app, served)
+        _handle_overload(app)
     running = RunningApp(app)
     await running.tell("startup")
     return running

@@ -14,14 +14,17 @@ logger = logging.getLogger("mobula.serve")
 
 
 class _Formatter(logging.Formatter):
-    def __init__(self, replica: ReplicaContext, *, as_json: bool) -> None:
+    def __init__(self, replica: ReplicaContext, config: LoggingConfig) -> None:
         super().__init__()
         self._replica = replica
-        self._as_json = as_json
+        self._as_json = config.encoding == "JSON"
+        self._attributes = config.additional_log_standard_attrs
 
     def format(self, record: logging.LogRecord) -> str:
         fields = {"levelname": record.levelname, "asctime": self.formatTime(record), "request_id": _context.request.get().id}
         message, r = super().format(record), self._replica
+        more = {name: str(getattr(record, name)) for name in self._attributes if name not in (*fields, "message")}
+        fields |= more if self._as_json else {name: f"{name}={value}" for name, value in more.items()}
         if self._as_json:
             return json.dumps({**fields, "application": r.app_name, "deployment": r.deployment, "replica": r.replica_id, "message": message})
         return " ".join(filter(None, [*fields.values(), "--", message]))
@@ -35,7 +38,7 @@ def configure(config: LoggingConfig | None, replica: ReplicaContext) -> bool:
         os.makedirs(config.logs_dir, exist_ok=True)
         handlers.append(logging.FileHandler(os.path.join(config.logs_dir, f"replica_{replica.replica_id}.log"), encoding="utf-8"))
     for handler in handlers:
-        handler.setFormatter(_Formatter(replica, as_json=config.encoding == "JSON"))
+        handler.setFormatter(_Formatter(replica, config))
     for each in (logger, logging.getLogger("ray.serve")):
         for former in [handler for handler in each.handlers if isinstance(handler.formatter, _Formatter)]:
             each.removeHandler(former)

@@ -1,139 +1,153 @@
-"""The proxy's process, and the JSON that it is told. The names are those of the Go structs in serve/."""
+"""The actor that runs the proxy of one node.
+
+The proxy is a Go process (services/serve). It reads plans from its standard input and writes reports to its standard output, one line of JSON each.
+It exits when its standard input closes. The actor keeps the listening socket and the last plan, so it can replace the process without the controller.
+"""
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import dataclasses
 import json
 import os
 import socket
-import subprocess
 import sys
 import time
-from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 
-from mobula._program.node import find_binary
+from mobula._program.node import StartError, find_binary
 from mobula._session.process import session
-from mobula.serve._specs import CONTROLLER, NAMESPACE, DeploymentSpec
-from mobula.serve.config import AutoscalingConfig, HTTPOptions
+from mobula.serve import _actors
+from mobula.serve._replica_set import spawn
+from mobula.serve._specs import Settings
 from mobula.serve.exceptions import RayServeException
-
-_QUEUED_MAX = 10_000
-"""HTTP requests that may wait for a deployment without ``max_queued_requests``."""
 
 _CRASHES_MAX = 5
 _CRASHES_WITHIN_S = 10
+_RETRY_S = 1
+"""How long the actor waits before it tries a taken port or a failing process again."""
+_POLL_S = 10
+_EXIT_S = 10
+_LINE_BYTES_MAX = 16 << 20
 
 
 @dataclass(frozen=True, slots=True)
-class State:
-    """What the proxy reports of a deployment."""
+class Report:
+    """The state of a proxy."""
 
-    target: int = 0
-    starting: int = 0
-    running: list[str] = field(default_factory=list)  # ids of replicas
-    stopping: int = 0
-    settled: bool = False
-    failure: str = ""
-    refuses: bool = False  # requests, because of the failure
+    url: str | None = None
+    error: str = ""  # why it does not serve
+    serial: int = 0  # of the plan that it has applied
+    held: list[str] = field(default_factory=list)  # the ids of the replicas to which it has sent or may send a request that is not finished
+    loads: dict[str, list[float]] = field(default_factory=dict)  # by deployment key: the running and waiting requests, and the waiting ones
 
 
-def _nanoseconds(seconds: float | None) -> int:
+def nanoseconds(seconds: float | None) -> int:
+    """Returns a time as a Go duration, in which 0 stands for None."""
     return 0 if seconds is None else max(1, int(min(seconds, 1e9) * 1e9))
 
 
-def pool_config(spec: DeploymentSpec) -> dict[str, object]:
-    """Returns the pool.Config of a deployment."""
-    c = spec.config
-    return {
-        "Version": spec.version,
-        "Replicas": spec.initial_replicas,
-        "Autoscale": c.autoscaling_config and _autoscale(c.autoscaling_config),
-        "MaxOngoing": c.max_ongoing_requests,
-        "MaxQueued": _QUEUED_MAX if c.max_queued_requests == -1 else c.max_queued_requests,
-        "Drain": _nanoseconds(c.graceful_shutdown_timeout_s),
-        "StartAttempts": c.max_constructor_retry_count,
-    }
-
-
-def _autoscale(a: AutoscalingConfig) -> dict[str, object]:
-    return {
-        "Min": a.min_replicas,
-        "Max": a.max_replicas,
-        "Target": a.target_num_ongoing_requests_per_replica or a.target_ongoing_requests,
-        "LookBack": _nanoseconds(a.look_back_period_s),
-        "UpDelay": _nanoseconds(a.upscale_delay_s),
-        "DownDelay": _nanoseconds(a.downscale_delay_s),
-        "ZeroDelay": _nanoseconds(a.downscale_to_zero_delay_s),
-        "UpFactor": a.upscaling_factor or a.upscale_smoothing_factor or a.smoothing_factor,
-        "DownFactor": a.downscaling_factor or a.downscale_smoothing_factor or a.smoothing_factor,
-    }
-
-
-class Proxy:
+class ServeProxy:
     """The listening socket, and the process that serves it."""
 
-    def __init__(self, binary: str, options: HTTPOptions) -> None:
-        self.options = options
-        self.url: str | None = None
-        self._binary = binary  # the driver's, which may be on another machine
+    def __init__(self, settings: Settings) -> None:
+        self._options = settings.http
+        self._binary = settings.binary
+        self._plan = b""
+        self._process: asyncio.subprocess.Process | None = None
+        self._report = Report()
+        self._reported = asyncio.Event()
+        self._running = spawn(self._run())
 
-    async def run(self, crashed: Callable[[], Awaitable[None]]) -> None:
-        """Keeps the process running until this is cancelled, and calls ``crashed`` before each new one.
+    async def apply(self, plan: bytes) -> None:
+        """Gives the process a new plan."""
+        self._plan = plan + b"\n"
+        self._send_plan()
 
-        Raises RayServeException when it cannot be started, or ends again and again.
-        """
-        listener = self._listen()
+    async def poll(self, known: Report | None) -> Report:
+        """Returns the report when it differs from ``known``, or after a while."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(_POLL_S):
+                while self._report == known:
+                    self._reported.clear()
+                    await self._reported.wait()
+        return self._report
+
+    async def stop(self) -> None:
+        """Closes the port, and gives open requests a few seconds to finish."""
+        self._running.cancel()
+        await asyncio.wait([self._running])
+
+    def _send_plan(self) -> None:
+        if self._process is not None and self._process.stdin is not None and not self._process.stdin.is_closing():
+            self._process.stdin.write(self._plan)
+
+    def _set_report(self, report: Report) -> None:
+        self._report = report
+        self._reported.set()
+
+    async def _run(self) -> None:
+        while True:
+            try:
+                with self._listen() as listener:
+                    crashes: list[float] = []
+                    how = ""
+                    while len(crashes) < _CRASHES_MAX:
+                        how = await self._run_process(listener)
+                        crashes = [*(t for t in crashes if time.monotonic() - t < _CRASHES_WITHIN_S), time.monotonic()]
+                    raise RayServeException(f"Serve's proxy cannot run: it exited with {how}")
+            except (RayServeException, StartError, OSError) as e:
+                self._set_report(Report(error=str(e)))
+            await asyncio.sleep(_RETRY_S)
+
+    def _listen(self) -> socket.socket:
+        host, port = self._options.host or "", self._options.port
         try:
-            ends: list[float] = []
-            while True:
-                how = await self._run_once(listener)
-                ends = [*(t for t in ends if time.monotonic() - t < _CRASHES_WITHIN_S), time.monotonic()]
-                if len(ends) == _CRASHES_MAX:
-                    raise RayServeException(f"Serve's proxy cannot run: it ended with {how}")
-                await crashed()
-        finally:
-            if listener is not None:
-                listener.close()
-
-    def _listen(self) -> socket.socket | None:
-        host, port = self.options.host, self.options.port
-        if host is None:
-            return None
-        try:
-            listener = socket.create_server((host, port), family=socket.AF_INET6 if ":" in host else socket.AF_INET, backlog=4096)
+            return socket.create_server((host, port), family=socket.AF_INET6 if ":" in host else socket.AF_INET, backlog=4096)
         except (OSError, OverflowError) as e:
             raise RayServeException(f"Serve cannot listen on port {port} of {host}: {e}. serve.start(http_options=…) takes another") from None
-        scheme = "https" if self.options.ssl_certfile else "http"
-        self.url = f"{scheme}://{f'[{host}]' if ':' in host else host}:{listener.getsockname()[1]}"
-        return listener
 
-    async def _run_once(self, listener: socket.socket | None) -> str:
-        """Runs the process, and returns how it has ended."""
-        descriptors = [] if listener is None else [listener.fileno()]
+    async def _run_process(self, listener: socket.socket) -> str:
+        """Runs the process, and returns its exit status with its last message."""
+        host = self._options.host or ""
+        url = f"{'https' if self._options.ssl_certfile else 'http'}://{f'[{host}]' if ':' in host else host}:{listener.getsockname()[1]}"
         binary = self._binary if os.access(self._binary, os.X_OK) else find_binary()
-        command = [binary, "serve", "proxy", json.dumps(self._config(*descriptors))]
-        with subprocess.Popen(command, stdin=subprocess.DEVNULL, stderr=subprocess.PIPE, pass_fds=descriptors, errors="replace") as process:
-            ended = asyncio.ensure_future(asyncio.to_thread(_forward, process))
+        pipe, descriptor = asyncio.subprocess.PIPE, listener.fileno()
+        command = [binary, "serve", "proxy", json.dumps(self._config(descriptor))]
+        process = await asyncio.create_subprocess_exec(*command, stdin=pipe, stdout=pipe, stderr=pipe, pass_fds=[descriptor], limit=_LINE_BYTES_MAX)
+        assert process.stdin is not None and process.stdout is not None and process.stderr is not None
+        self._process = process
+        self._send_plan()
+        last_message = asyncio.ensure_future(_forward(process.stderr))
+        try:
+            async for line in process.stdout:
+                if line.endswith(b"\n"):  # Otherwise the process was killed while it wrote the line.
+                    self._set_report(Report(url=url, **json.loads(line)))
+            self._set_report(dataclasses.replace(self._report, serial=0, loads={}))
+            return f"status {await process.wait()}. {await last_message}".strip()
+        except asyncio.CancelledError:
+            listener.close()
+            raise
+        finally:
+            process.stdin.close()
             try:
-                return await asyncio.shield(ended)
-            finally:
-                process.terminate()
-                await asyncio.wait([ended], timeout=10)
+                await asyncio.wait_for(process.wait(), _EXIT_S)
+            except TimeoutError:
                 process.kill()
 
-    def _config(self, listener: int = 0) -> dict[str, object]:
-        o = self.options
+    def _config(self, listener: int) -> dict[str, object]:
+        o = self._options
         return {
             "Address": session().address,
-            "Controller": CONTROLLER,
-            "Namespace": NAMESPACE,
+            "Namespace": _actors.NAMESPACE,
+            "ReplicaPrefix": _actors.REPLICA,
             "Listener": listener,
             "RootPath": o.root_path.rstrip("/"),
             "HTTP": {
-                "RequestTimeout": _nanoseconds(o.request_timeout_s),
-                "ClientTimeout": _nanoseconds(o.client_timeout_s),
-                "KeepAlive": _nanoseconds(o.keep_alive_timeout_s),
+                "RequestTimeout": nanoseconds(o.request_timeout_s),
+                "ClientTimeout": nanoseconds(o.client_timeout_s),
+                "KeepAlive": nanoseconds(o.keep_alive_timeout_s),
                 "MaxBody": o.max_body_bytes,
                 "CertFile": os.fspath(o.ssl_certfile or ""),
                 "KeyFile": os.fspath(o.ssl_keyfile or ""),
@@ -141,9 +155,9 @@ class Proxy:
         }
 
 
-def _forward(process: subprocess.Popen[str]) -> str:
-    """Passes on what a process says until it ends, and returns its status with its last line."""
-    line = ""
-    for line in process.stderr or ():
-        print(line, end="", file=sys.stderr, flush=True)
-    return f"status {process.wait()}. {line}".strip()
+async def _forward(messages: asyncio.StreamReader) -> str:
+    """Prints the messages of a process until it exits, and returns the last one."""
+    text = ""
+    async for line in messages:
+        print(text := line.decode(errors="replace"), end="", file=sys.stderr, flush=True)
+    return text

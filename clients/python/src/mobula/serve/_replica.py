@@ -1,21 +1,22 @@
-"""The actor around a user's class or function. Plain methods run in its event loop too, one at a time, as they do on Ray."""
+"""The actor that runs a user's class or function. Synchronous methods also run in its event loop, one at a time, as they do on Ray."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import importlib
+import contextvars
 import inspect
 import time
 from collections.abc import AsyncIterator, Callable, Iterator
 from typing import Any
 
 import mobula
+from mobula._annotations import read_signature
 from mobula.serve import _asgi, _context, _ingress, _logs
 from mobula.serve._batch import batch
 from mobula.serve._context import ReplicaContext, ReplicaID, ReplicaRank, Request
 from mobula.serve._specs import CALLS_MAX, Batching, DeploymentSpec
-from mobula.serve.exceptions import BackPressureError, DeploymentUnavailableError, RayServeException, ReplicaUnavailableError
+from mobula.serve.exceptions import RayServeException, ReplicaUnavailableError
 
 
 async def resolved(value: Any) -> Any:
@@ -23,61 +24,73 @@ async def resolved(value: Any) -> Any:
     return await value if inspect.iscoroutine(value) else value
 
 
+async def construct(cls: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
+    """Returns an instance of a class whose ``__init__`` may be ``async``."""
+    if not inspect.iscoroutinefunction(cls.__init__):
+        return cls(*args, **kwargs)
+    instance = cls.__new__(cls)
+    await instance.__init__(*args, **kwargs)
+    return instance
+
+
 async def destroy(instance: object) -> None:
-    """Runs the ``__del__`` of the only instance of a class, which may be ``async``, now and not again."""
+    """Runs the ``__del__`` of a class's only instance now, and prevents it from running again. The destructor may be ``async``."""
     if (destructor := getattr(instance, "__del__", None)) is not None:
         type(instance).__del__ = lambda _: None  # type: ignore[attr-defined]
         await resolved(destructor())
 
 
-class _Gate:
-    """Lets in so many requests at a time, and counts them with those that wait."""
+class _Limiter:
+    """Limits the number of concurrent requests. `requests` counts both running and waiting requests."""
 
     def __init__(self) -> None:
         self.requests = 0
         self._limit = 0
-        self._surplus = 0  # places to take away as they become free
-        self._places = asyncio.Semaphore(0)
+        self._excess = 0  # slots to remove as they become free
+        self._slots = asyncio.Semaphore(0)
 
     async def resize(self, limit: int) -> None:
-        self._surplus += self._limit - limit
+        self._excess += self._limit - limit
         self._limit = limit
-        while self._surplus < 0:
-            self._surplus += 1
-            self._places.release()
-        while self._surplus > 0 and not self._places.locked():
-            self._surplus -= 1
-            await self._places.acquire()
+        while self._excess < 0:
+            self._excess += 1
+            self._slots.release()
+        while self._excess > 0 and not self._slots.locked():
+            self._excess -= 1
+            await self._slots.acquire()
 
     async def __aenter__(self) -> None:
         self.requests += 1
         try:
-            await self._places.acquire()
+            await self._slots.acquire()
         except asyncio.CancelledError:
             self.requests -= 1
             raise
 
     async def __aexit__(self, *_: object) -> None:
         self.requests -= 1
-        if self._surplus:
-            self._surplus -= 1
+        if self._excess:
+            self._excess -= 1
         else:
-            self._places.release()
+            self._slots.release()
 
 
 class ServeReplica:
-    """One replica. The controller calls `build` and what follows it, handles `call` and `stream`, the proxy `http` and `deliver`."""
+    """One replica. The controller calls `build` and the methods after it. Handles call `call` and `stream`. The proxy calls `http` and `deliver`."""
 
-    def __init__(self, spec: DeploymentSpec, replica_id: str, rank: int) -> None:
+    def __init__(self, spec: DeploymentSpec, replica_id: str, refs: object = None) -> None:
         self._spec = spec
-        self._context = ReplicaContext.current = ReplicaContext(spec.app, spec.name, ReplicaID(replica_id), ReplicaRank(rank), spec.initial_replicas)
+        self._refs = refs  # holds the objects and actors that the stored code refers to
+        self._building: asyncio.Future[None] | None = None
+        self._reconfigured: object = None  # identifies the arguments of the last successful call of reconfigure
+        self._context = ReplicaContext.current = ReplicaContext(spec.app, spec.name, ReplicaID(replica_id), ReplicaRank(0), spec.initial_replicas)
         self._served: Any = None
         self._app: _ingress.RunningApp | None = None
         self._methods: dict[str, Callable[..., Any]] = {}
         self._takes_request = True
         self._access_log = False
-        self._gate = _Gate()
-        self._sockets: dict[str, _asgi.Socket] = {}  # by the address of the client
+        self._limiter = _Limiter()
+        self._exchanges: dict[str, _asgi.Exchange] = {}  # by their keys
         self._ended = asyncio.Event()
 
     def __repr__(self) -> str:
@@ -107,12 +120,12 @@ class ServeReplica:
                 raise TypeError(f"{self._spec.name}.{method} does not yield: call it without stream=True")
 
     async def http(self, head: bytes, body: bytes) -> tuple[()]:
-        """Answers an HTTP request. The call is a stream, to which the exchange gives items itself, so none are left to return."""
+        """Answers an HTTP request. The call is a stream to which the exchange writes directly, so it returns no items."""
         began = time.perf_counter()
         exchange = _asgi.begin(head, body)
         scope = exchange.scope
-        if isinstance(exchange, _asgi.Socket):
-            self._sockets[exchange.client] = exchange
+        self._exchanges[exchange.key] = exchange
+        _context.on_stream.set(exchange.add_stream)
         try:
             async with self._enter(exchange.request):
                 if self._app is not None:
@@ -120,35 +133,38 @@ class ServeReplica:
                 elif scope["type"] == "http":
                     await self._answer(exchange, body)
                 await exchange.end()
-        except (BackPressureError, DeploymentUnavailableError):  # of a deployment that this one calls
+        except _asgi.ClientDisconnectedError:
+            pass
+        except _ingress.UNAVAILABLE:
             await exchange.fail(503, "Service Unavailable")
         except Exception:
             _logs.logger.exception("%s %r failed", scope["method"], scope["path"])
             await exchange.fail(500, "Internal Server Error")
         finally:
-            if self._sockets.get(exchange.client) is exchange:
-                self._sockets.pop(exchange.client).discard()
+            exchange.close()
+            if self._exchanges.get(exchange.key) is exchange:
+                del self._exchanges[exchange.key]
             if self._access_log:
                 _logs.logger.info("%s %r %s %.1fms", scope["method"], scope["path"], exchange.status, 1000 * (time.perf_counter() - began))
         return ()
 
-    async def deliver(self, client: str, message: bytes) -> None:
-        """Takes a message from the client of a WebSocket."""
-        if (socket := self._sockets.get(client)) is not None:
-            await socket.inbox.put(message)
+    async def deliver(self, key: str, message: bytes) -> bool:
+        """Receives a WebSocket message or the disconnect of a client. If it returns False for a disconnect, the proxy cancels the request."""
+        exchange = self._exchanges.get(key)
+        return exchange is not None and await exchange.deliver(message)
 
     async def _answer(self, exchange: _asgi.Exchange, body: bytes) -> None:
         from mobula.serve import _requests
 
-        request = (_requests.BackendRequest if self._spec.backend else _requests.HTTPRequest)(exchange.scope, body)
+        request = (_requests.BackendRequest if self._spec.backend else _requests.HTTPRequest)(exchange.scope, body, exchange.receive)
         handler = self._method("__call__")
         await _requests.respond(exchange, await resolved(handler(request) if self._takes_request else handler()))
 
-    def _enter(self, request: Request) -> _Gate:
+    def _enter(self, request: Request) -> _Limiter:
         if self._ended.is_set():
             raise ReplicaUnavailableError(f"{self!r} is stopping")
         _context.request.set(request)
-        return self._gate
+        return self._limiter
 
     def _invoke(self, method: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
         if self._spec.backend:
@@ -166,51 +182,62 @@ class ServeReplica:
             self._methods[name] = _in_batches(method, self._spec.backend) if self._spec.backend and hasattr(method, "accepts_batch") else method
         return self._methods[name]
 
-    async def build(self, spec: DeploymentSpec) -> bool:
-        """Runs the user's constructor, and reports whether the class checks its own health."""
+    async def build(self, spec: DeploymentSpec, rank: ReplicaRank, world_size: int) -> tuple[str, bool]:
+        """Runs the user's constructor once, however many controllers ask. Returns the node's id, and whether the class checks its own health."""
+        if self._building is None:
+            self._context.rank, self._context.world_size = rank, world_size
+            # In a context of its own, so that the constructor's calls are not cancelled when the controller dies.
+            self._building = asyncio.create_task(self._build(spec), context=contextvars.Context())
+        await asyncio.shield(self._building)
+        return mobula.get_runtime_context().get_node_id(), hasattr(self._served, "check_health")
+
+    async def _build(self, spec: DeploymentSpec) -> None:
         _logs.configure(spec.config.logging_config, self._context)
-        served, args, kwargs = await spec.code
+        served, args, kwargs = await spec.code.load_async()
         if inspect.isclass(served):
-            cls: Any = served
-            if inspect.iscoroutinefunction(cls.__init__):
-                served = cls.__new__(cls)
-                await served.__init__(*args, **kwargs)
-            else:
-                served = cls(*args, **kwargs)
+            served = await construct(served, args, kwargs)
         self._served = self._context.servable_object = served
         self._app = await _ingress.start(served)
-        if spec.routed and self._app is None and callable(served):
-            self._takes_request = bool(inspect.signature(served).parameters)
-            with contextlib.suppress(ImportError):  # a program that only uses handles needs no Starlette; a request will say that it is missing
-                importlib.import_module("mobula.serve._requests")
-        await self.configure(spec)
-        if checks := hasattr(served, "check_health"):
+        await self.configure(spec, self._context.rank, self._context.world_size)
+        if hasattr(served, "check_health"):
             await resolved(self._served.check_health())
-        return checks
 
-    async def configure(self, spec: DeploymentSpec) -> None:
-        """Takes on the options of a spec."""
-        self._spec, self._methods, self._context.world_size = spec, {}, spec.initial_replicas
+    async def configure(self, spec: DeploymentSpec, rank: ReplicaRank, world_size: int) -> None:
+        """Applies the options of a spec. Calls the user's ``reconfigure`` if one of its arguments has changed."""
+        self._spec, self._methods, self._context.rank, self._context.world_size = spec, {}, rank, world_size
+        if spec.routed and self._app is None and callable(served := self._served):
+            self._takes_request = bool(read_signature(served).parameters)
         self._access_log = _logs.configure(spec.config.logging_config, self._context)
-        await self._gate.resize(min(spec.config.max_ongoing_requests, CALLS_MAX))
-        if spec.user_config is not None:
-            if not hasattr(self._served, "reconfigure"):
-                raise RayServeException(f"deployment {spec.name} has a user_config, but no method reconfigure(self, config) to take it")
-            await resolved(self._served.reconfigure(await spec.user_config))
+        await self._limiter.resize(min(spec.config.max_ongoing_requests, CALLS_MAX))
+        if spec.user_config is None:
+            return
+        if (reconfigure := getattr(self._served, "reconfigure", None)) is None:
+            raise RayServeException(f"deployment {spec.name} has a user_config, but no method reconfigure(self, config) to take it")
+        ranked = {"rank": rank} if "rank" in read_signature(reconfigure).parameters else {}
+        if (arguments := (spec.user_config.digest, repr(ranked))) != self._reconfigured:
+            self._reconfigured = None
+            await resolved(reconfigure(await spec.user_config.load_async(), **ranked))
+            self._reconfigured = arguments
+
+    async def autoscaling_stats(self) -> dict[str, float]:
+        """Returns the user's metrics for a custom autoscaling policy."""
+        if not hasattr(self._served, "record_autoscaling_stats"):
+            return {}
+        return {str(name): float(value) for name, value in (await resolved(self._served.record_autoscaling_stats())).items()}
 
     async def check_health(self, after_s: float) -> None:
-        """Waits, and raises what the user's check raises. One such call is always open, so the controller hears of a death at once."""
+        """Waits, and then runs the user's health check. One such call is always pending, so the controller detects a death immediately."""
         with contextlib.suppress(TimeoutError):
             await asyncio.wait_for(self._ended.wait(), after_s)
         if not self._ended.is_set() and hasattr(self._served, "check_health"):
             await resolved(self._served.check_health())
 
     async def stop(self, grace_s: float) -> None:
-        """Finishes the requests, those too that handles send before they hear of this, cleans up, and ends the actor."""
+        """Finishes all requests, including those that handles send before they learn of the stop. Then cleans up and exits the actor."""
         deadline = time.monotonic() + grace_s
         while (left := deadline - time.monotonic()) > 0:
             await asyncio.sleep(min(left, self._spec.config.graceful_shutdown_wait_loop_s))
-            if not self._gate.requests:
+            if not self._limiter.requests:
                 break
         self._ended.set()
         try:
@@ -219,7 +246,7 @@ class ServeReplica:
             await destroy(self._served)
         except Exception:
             _logs.logger.exception("cleaning up failed")
-        if not self._gate.requests:  # else the controller kills it
+        if not self._limiter.requests:  # otherwise the controller kills the actor
             mobula.exit_actor()
 
 

@@ -1,17 +1,23 @@
-"""The request that a plain callable gets, and the answer that is made of what it returns. Only replicas import this, and Starlette with it."""
+"""The request that a plain callable gets, and the answer that is made of what it returns. Only this module needs Starlette."""
 
 from __future__ import annotations
 
+import asyncio
+import collections
+import contextlib
 import dataclasses
 import datetime
 import decimal
 import enum
 import functools
 import inspect
+import ipaddress
 import json
 import pathlib
+import re
+import types
 import uuid
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, KeysView, Mapping, ValuesView
 from typing import Any
 
 from mobula.serve._asgi import PLAIN_TEXT, Exchange
@@ -23,14 +29,21 @@ except ImportError as e:
     raise ImportError("serving HTTP needs Starlette: pip install 'mobula[serve]'") from e
 
 
+def _receive_only(body: bytes) -> Callable[[], Awaitable[Any]]:
+    """Returns the ``receive`` of a request that was passed on. It reports no disconnect, because such a call is cancelled instead."""
+    messages = [{"type": "http.request", "body": body, "more_body": False}]
+
+    async def receive() -> Any:
+        return messages.pop() if messages else await asyncio.Future()
+
+    return receive
+
+
 class HTTPRequest(Request):  # type: ignore[misc]
     """A Starlette request whose body is there, so that it can be passed on to another deployment."""
 
-    def __init__(self, scope: dict[str, Any], body: bytes) -> None:
-        async def receive() -> dict[str, Any]:
-            return {"type": "http.request", "body": body, "more_body": False}
-
-        super().__init__(scope, receive)
+    def __init__(self, scope: dict[str, Any], body: bytes, receive: Callable[[], Awaitable[Any]] | None = None) -> None:
+        super().__init__(scope, receive or _receive_only(body))
         self._body = body
 
     def __reduce__(self) -> tuple[Any, ...]:
@@ -107,27 +120,55 @@ def _plain(value: Any) -> object:
     for kinds, convert in _CONVERSIONS:
         if isinstance(value, kinds):
             return convert(value)
+    # Functions, classes, modules, exceptions and results that were not awaited have attributes too, but returning them is a mistake.
+    if hasattr(value, "__dict__") and not (callable(value) or inspect.isawaitable(value) or isinstance(value, (types.ModuleType, BaseException))):
+        return {name: item for name, item in vars(value).items() if not name.startswith("_sa_")}  # without the state of SQLAlchemy
     raise TypeError(f"the answer has a {type(value).__name__}, which JSON cannot hold: return plain data, text, bytes or a Starlette response")
 
 
 _CONVERSIONS: list[tuple[tuple[type, ...], Callable[[Any], object]]] = [
     ((Mapping,), dict),
-    ((set, frozenset), list),
+    ((set, frozenset, collections.deque, range, KeysView, ValuesView), list),
     ((bytes,), bytes.decode),
     ((decimal.Decimal,), float),
     ((uuid.UUID, pathlib.PurePath), str),
+    ((ipaddress.IPv4Address, ipaddress.IPv6Address, ipaddress.IPv4Network, ipaddress.IPv6Network), str),
+    ((re.Pattern,), lambda pattern: pattern.pattern),
+    ((datetime.timedelta,), datetime.timedelta.total_seconds),
     ((enum.Enum,), lambda member: member.value),
     ((datetime.date, datetime.time), lambda moment: moment.isoformat()),
 ]
 
-_encode = json.JSONEncoder(separators=(",", ":"), default=_plain).encode
+_SCALARS = (str, int, float, type(None))
+
+
+def _all_plain(value: Any) -> Any:
+    """Applies `_plain` throughout a value, including the keys of its dicts."""
+    if isinstance(value, _SCALARS):
+        return value
+    if isinstance(value, dict):
+        return {key if isinstance(key, (tuple, *_SCALARS)) else _plain(key): _all_plain(item) for key, item in value.items()}
+    return [_all_plain(item) for item in value] if isinstance(value, (list, tuple)) else _all_plain(_plain(value))
+
+
+_encoder = json.JSONEncoder(separators=(",", ":"), default=_plain)
+
+
+def _encode(value: object) -> str:
+    try:
+        return _encoder.encode(value)
+    except TypeError:  # The encoder does not pass keys to `_plain`.
+        return _encoder.encode(_all_plain(value))
 
 
 async def respond(exchange: Exchange, result: Any) -> None:
     """Answers with what a callable has returned."""
-    if inspect.isgenerator(result) or inspect.isasyncgen(result):
+    if inspect.isgenerator(result):
         result = StreamingResponse(result, media_type="text/plain")
-    if isinstance(result, Response):
+    if inspect.isasyncgen(result):
+        async with contextlib.aclosing(result):
+            await StreamingResponse(result, media_type="text/plain")(exchange.scope, exchange.receive, exchange.send)
+    elif isinstance(result, Response):
         await result(exchange.scope, exchange.receive, exchange.send)
     elif isinstance(result, str):
         await exchange.answer(200, PLAIN_TEXT, result.encode())

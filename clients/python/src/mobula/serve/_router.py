@@ -1,6 +1,7 @@
 """The way of a handle's call to a replica: one router for each process and deployment, with a queue as the proxy has one.
 
-A router has no thread. It acts on that of a caller, and on the one that runs the callbacks of refs.
+A router sends calls on the thread of a caller, and on the one that runs the callbacks of refs. A thread of its own follows the controller. While
+there is no controller, the router keeps using the replicas that it knows.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ import contextlib
 import contextvars
 import secrets
 import threading
+import time
 import zlib
 from collections import OrderedDict
 from concurrent.futures import Future, InvalidStateError
@@ -20,22 +22,18 @@ from mobula import ActorHandle, ObjectRefGenerator
 from mobula._calls.refs import _deliver
 from mobula._session.process import process, session
 from mobula.exceptions import RayActorError, RayError, RayTaskError
+from mobula.serve import _actors, _store
 from mobula.serve._context import Request
-from mobula.serve._specs import CONTROLLER, NAMESPACE, Table, key_of
+from mobula.serve._specs import Table, key_of
 from mobula.serve.exceptions import BackPressureError, DeploymentUnavailableError, RayServeException, ReplicaUnavailableError, RequestCancelledError
 
 _MISSES_MAX = 100
 """How many dead replicas one call may find."""
 _IN_USE = 0.01
 """The least load of a router that has had a call since its last report. It keeps the last replica."""
-
-
-def find_controller() -> ActorHandle[Any]:
-    """Returns the controller. Raises RayServeException when there is none."""
-    try:
-        return mobula.get_actor(CONTROLLER, NAMESPACE)
-    except ValueError:
-        raise RayServeException("Serve does not run on this cluster: serve.run or serve.start starts it") from None
+_RETRY_S = 0.25
+_FIND_S = 2
+"""How long the router waits to find one replica. It looks for a missing replica again after its next poll."""
 
 
 class Call:
@@ -94,7 +92,8 @@ class Router:
         self.closed = ""  # why, once it is
         self._key = key
         self._id = secrets.token_hex(8)
-        self._controller = find_controller()
+        if not _store.read(_store.STATE, self._session)[1]:
+            raise RayServeException("Serve does not run on this cluster: serve.run or serve.start starts it")
         self._guard = threading.RLock()  # guards the fields below; taken by itself, which an interrupt cannot leave half done
         self._changed = threading.Condition(self._guard)
         self._table: Table | None = None
@@ -102,7 +101,8 @@ class Router:
         self._queue: OrderedDict[Call, None] = OrderedDict()
         self._turn = 0
         self._used = True
-        self._follow()
+        self._replicas: dict[str, ActorHandle[Any]] = {}  # by id; only the router's thread uses it
+        threading.Thread(target=self._follow, name="mobula-serve-router", daemon=True).start()
 
     @property
     def connected(self) -> bool:
@@ -217,27 +217,56 @@ class Router:
             call.finish(attempt.result() if error is None else None, error)
 
     def _follow(self) -> None:
-        """Asks the controller for the next table, and tells it the load."""
+        """Keeps the table up to date until the deployment is gone, Serve has shut down, or the session is closed."""
+        controller, reason = None, "Serve has ended"
+        while self.connected:
+            try:
+                controller = controller or _actors.find(_actors.CONTROLLER, self._session)
+                if controller is not None:
+                    if (table := self._poll(controller)) is None:
+                        reason = f"there is no deployment {self._key}"
+                        break
+                    self._use(table)
+                    continue
+            except Exception:  # The controller has died or cannot be reached, or the session was closed.
+                controller = None
+            with contextlib.suppress(Exception):  # Without an answer, Serve is taken to be running.
+                if self.connected and not _store.read(_store.STATE, self._session)[1]:
+                    break
+                if self.connected and self._table is not None:
+                    self._use(self._table)
+            time.sleep(_RETRY_S if self.connected else 0)
         with self._guard:
-            load = len(self._queue) + sum(self._ongoing.values()) or (_IN_USE if self._used else 0)
-            self._used = False
-        # In no task's context: it must not be cancelled with the request that happened to make this router.
-        question = contextvars.Context().run(self._controller.follow.remote, self._key, self._table, self._id, load)
-        question.future().add_done_callback(self._followed)
-
-    def _followed(self, reply: Future[Table | bool]) -> None:
-        ended = reply.exception() is not None or not self.connected
-        said = False if ended else reply.result()
-        table = self._table if said is True else said or None
-        with self._guard:
-            self._table = table
-            self._ongoing = {replica: self._ongoing.get(replica, 0) for replica in table.replicas} if table else {}
-            if table is None:
-                self.closed = "Serve has ended" if ended else f"there is no deployment {self._key}"
+            self._table, self._ongoing, self.closed = None, {}, reason
             self._changed.notify_all()
         self._dispatch()
-        if table is not None:
-            self._follow()
+
+    def _poll(self, controller: ActorHandle[Any]) -> Table | None:
+        """Asks the controller for the next table, and tells it the load."""
+        with self._guard:
+            load = [len(self._queue) + sum(self._ongoing.values()) or (_IN_USE if self._used else 0), len(self._queue)]
+            self._used = False
+        with process.lock:  # A call after the end of the session would start a new node.
+            if not self.connected:
+                raise ConnectionError("the session is closed")
+            reply = controller.follow.remote(self._key, self._table, self._id, load).future()
+        table: Table | None = reply.result()
+        return table
+
+    def _use(self, table: Table) -> None:
+        """Finds the actors of the table's new replicas, and of those that seemed dead, and sends them the waiting calls."""
+        with self._guard:
+            known = {replica: actor for replica, actor in self._replicas.items() if actor in self._ongoing}
+        found = {}
+        for replica in table.replicas:
+            with contextlib.suppress(RayError, TimeoutError):
+                if (actor := known.get(replica) or _actors.find(_actors.REPLICA + replica, self._session, _FIND_S)) is not None:
+                    found[replica] = actor
+        with self._guard:
+            self._table, self._replicas = table, found
+            self._ongoing = {actor: self._ongoing.get(actor, 0) for actor in found.values()}
+            self._changed.notify_all()
+        self._dispatch()
 
 
 _routers: dict[tuple[str, str], Router] = {}

@@ -7,11 +7,8 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple
 from urllib.parse import quote
 
-from mobula import ActorHandle, ObjectRef
-from mobula.serve.config import DeploymentConfig
-
-CONTROLLER = "SERVE_CONTROLLER_ACTOR"
-NAMESPACE = "serve"
+from mobula.serve._store import StoredValue
+from mobula.serve.config import DeploymentConfig, HTTPOptions, LoggingConfig
 
 CALLS_MAX = 100_000
 """The concurrency of Serve's actors, most of whose calls only wait."""
@@ -36,11 +33,12 @@ class DeploymentSpec:
     app: str
     name: str
     version: str  # replicas of another are replaced
-    config: DeploymentConfig  # without user_config, which the controller may be unable to unpickle
-    code: ObjectRef[Any]
-    user_config: ObjectRef[Any] | None
+    config: DeploymentConfig  # without user_config and the autoscaling policy, which the controller may be unable to unpickle
+    code: StoredValue
+    user_config: StoredValue | None
     routed: bool = False  # whether HTTP is expected
     backend: Batching | None = None  # set for a backend of `Client`, which gets requests of another class
+    policy: StoredValue | None = None  # the custom autoscaling policy
 
     @property
     def key(self) -> str:
@@ -50,6 +48,10 @@ class DeploymentSpec:
     def initial_replicas(self) -> int:
         scaling = self.config.autoscaling_config
         return self.config.num_replicas if scaling is None else scaling.initial_replicas or scaling.min_replicas
+
+    def stored_values(self) -> list[StoredValue]:
+        """Returns the values that the deployment has in the control plane."""
+        return [value for value in (self.code, self.user_config, self.policy) if value is not None]
 
     def demand(self) -> Counter[str]:
         """Returns the resources of one replica."""
@@ -68,7 +70,21 @@ class AppSpec:
     name: str
     route_prefix: str | None
     deployments: list[DeploymentSpec]
-    launcher: ActorHandle[Any]
+    launcher: str  # the name of the actor that creates its replicas
+    id: str  # identifies this submission, so that the controller recognizes a repeated call
+    fingerprint: str = ""  # of its entry and its source files, if it was imported by a command; an equal one changes nothing
+    entry: dict[str, Any] | None = None  # its entry in the configuration file, as submitted; None if it does not come from a file
+
+
+@dataclass(frozen=True, slots=True)
+class Settings:
+    """The options with which Serve was started."""
+
+    http: HTTPOptions
+    logging_config: LoggingConfig | None
+    binary: str  # the mobula program of the driver, which may be on another machine
+    node: str  # the node of the only proxy, or of the first one
+    detached: bool = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,7 +100,7 @@ class Endpoint:
 class Table:
     """What a handle must know of a deployment."""
 
-    replicas: tuple[ActorHandle[Any], ...]
+    replicas: tuple[str, ...]  # ids
     max_ongoing: int
     max_queued: int
     failure: str  # why no replica starts

@@ -7,7 +7,7 @@ import enum
 import logging
 import math
 import numbers
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -16,9 +16,12 @@ from mobula._calls.options import check_actor
 if TYPE_CHECKING:
     from _typeshed import DataclassInstance
 
-__all__ = ["AutoscalingConfig", "DeploymentConfig", "HTTPOptions", "LoggingConfig", "ProxyLocation"]
+__all__ = ["AutoscalingConfig", "AutoscalingContext", "AutoscalingPolicy", "DeploymentConfig", "HTTPOptions", "LoggingConfig", "ProxyLocation"]
 
 C = TypeVar("C", bound="DataclassInstance")
+
+DEFAULT_POLICY = "ray.serve.autoscaling_policy:default_autoscaling_policy"
+"""The name of the built-in autoscaling policy in Ray's configuration files."""
 
 _ACTOR_OPTIONS = ("accelerator_type", "fallback_strategy", "label_selector", "memory", "num_cpus", "num_gpus", "resources", "runtime_env")
 
@@ -50,6 +53,58 @@ def check_numbers(options: object, names: str, *, least: float, whole: bool = Fa
 
 
 @dataclass(frozen=True, kw_only=True)
+class AutoscalingContext:
+    """The argument of a custom autoscaling policy.
+
+    Attributes:
+        running_replicas: the ids of the replicas that take requests.
+        total_num_requests: the running and waiting requests, combined over ``look_back_period_s``.
+        total_queued_requests: the requests that wait for a replica now; ``total_running_requests`` are those at replicas.
+        aggregated_metrics: what ``record_autoscaling_stats`` of the replicas returned, by name and replica, combined over ``look_back_period_s``.
+        raw_metrics: the same as lists of samples, each with a ``timestamp`` and a ``value``.
+        policy_state: what the policy returned as its state last time. It is empty after a restart of the application's launcher.
+        current_time: seconds since the Unix epoch, like ``last_scale_up_time`` and ``last_scale_down_time``.
+    """
+
+    deployment_id: str
+    deployment_name: str
+    app_name: str
+    current_num_replicas: int
+    target_num_replicas: int
+    running_replicas: list[str]
+    total_num_requests: float
+    total_queued_requests: float
+    total_running_requests: float
+    aggregated_metrics: dict[str, dict[str, float]]
+    raw_metrics: dict[str, dict[str, list[Any]]]
+    capacity_adjusted_min_replicas: int
+    capacity_adjusted_max_replicas: int
+    policy_state: dict[str, Any]
+    last_scale_up_time: float | None
+    last_scale_down_time: float | None
+    current_time: float
+    config: AutoscalingConfig
+
+
+@dataclass(frozen=True, kw_only=True)
+class AutoscalingPolicy:
+    """A custom autoscaling policy. The bounds, delays and factors of the `AutoscalingConfig` apply to its decisions.
+
+    Attributes:
+        policy_function: a function, or its "module:name", that takes an `AutoscalingContext` and returns the number of replicas and a dict with its
+            state. It may also be a class whose instances are such functions.
+        policy_kwargs: keyword arguments for the function, or for the constructor of the class.
+    """
+
+    policy_function: str | Callable[..., object] = DEFAULT_POLICY
+    policy_kwargs: Mapping[str, Any] = field(default_factory=dict)
+
+    def __post_init__(self) -> None:
+        if not isinstance(self.policy_function, str) and not callable(self.policy_function):
+            raise TypeError(f"policy_function must be a function or its 'module:name', not {self.policy_function!r}")
+
+
+@dataclass(frozen=True, kw_only=True)
 class AutoscalingConfig:
     """How the number of replicas follows the requests that run or wait.
 
@@ -61,6 +116,8 @@ class AutoscalingConfig:
         upscale_delay_s: how long the load must ask for more replicas before it gets them; ``downscale_delay_s`` for fewer.
         upscaling_factor: multiplies a step up, as ``downscaling_factor`` does one down. The smoothing factors are their former names.
         metrics_interval_s: the longest time between two reports of a handle's load. They report four times a second in any case.
+        aggregation_function: how the load within ``look_back_period_s`` is combined: "mean", "max" or "min".
+        policy: a custom policy, which chooses the number of replicas in place of ``target_ongoing_requests``.
     """
 
     min_replicas: int = 1
@@ -78,8 +135,14 @@ class AutoscalingConfig:
     upscale_smoothing_factor: float | None = None
     downscale_smoothing_factor: float | None = None
     metrics_interval_s: float = 10
+    aggregation_function: str = "mean"
+    policy: AutoscalingPolicy | Mapping[str, object] | None = None
 
     def __post_init__(self) -> None:
+        if self.aggregation_function not in ("mean", "max", "min"):
+            raise ValueError(f"aggregation_function must be 'mean', 'max' or 'min', not {self.aggregation_function!r}")
+        if self.policy is not None:
+            object.__setattr__(self, "policy", parse(AutoscalingPolicy, self.policy))
         check_numbers(self, "min_replicas", least=0, whole=True)
         check_numbers(self, "initial_replicas", least=self.min_replicas, whole=True)
         check_numbers(self, "max_replicas", least=max(1, self.min_replicas, self.initial_replicas or 0), whole=True)
@@ -96,14 +159,19 @@ class LoggingConfig:
         encoding: "TEXT" or "JSON".
         enable_access_log: whether there is a line for each HTTP request.
         logs_dir: a directory in which each replica writes the same to a file.
+        additional_log_standard_attrs: attributes of ``logging.LogRecord`` that each line has too.
     """
 
     log_level: int | str = "INFO"
     encoding: str = "TEXT"
     enable_access_log: bool = False
     logs_dir: str | None = None
+    additional_log_standard_attrs: Sequence[str] = ()
 
     def __post_init__(self) -> None:
+        object.__setattr__(self, "additional_log_standard_attrs", tuple(self.additional_log_standard_attrs))
+        if unknown := set(self.additional_log_standard_attrs) - {*vars(logging.makeLogRecord({})), "asctime", "message"}:
+            raise ValueError(f"additional_log_standard_attrs cannot have {unknown.pop()!r}, only attributes of a logging.LogRecord")
         if not isinstance(self.log_level, int) and self.log_level not in logging.getLevelNamesMapping():
             raise ValueError(f"log_level must be a level of Python's logging, such as 'INFO', not {self.log_level!r}")
         if self.encoding not in ("TEXT", "JSON"):
@@ -120,6 +188,7 @@ class DeploymentConfig:
     ray_actor_options: Mapping[str, Any] = field(default_factory=dict)
     placement_group_bundles: Sequence[Mapping[str, float]] | None = None
     placement_group_strategy: str = "PACK"
+    max_replicas_per_node: int | None = None
     user_config: object = None
     max_ongoing_requests: int = 5
     max_queued_requests: int = -1
@@ -131,7 +200,9 @@ class DeploymentConfig:
     logging_config: LoggingConfig | None = None
 
     def __post_init__(self) -> None:
-        check_numbers(self, "num_replicas max_ongoing_requests max_constructor_retry_count", least=1, whole=True)
+        check_numbers(self, "num_replicas max_ongoing_requests max_constructor_retry_count max_replicas_per_node", least=1, whole=True)
+        if self.max_replicas_per_node is not None and self.placement_group_bundles:
+            raise ValueError("give max_replicas_per_node or placement_group_bundles, not both")
         if self.max_queued_requests != -1:
             check_numbers(self, "max_queued_requests", least=1, whole=True)
         check_numbers(self, "graceful_shutdown_wait_loop_s graceful_shutdown_timeout_s", least=0)
@@ -143,7 +214,7 @@ class DeploymentConfig:
 
 
 class ProxyLocation(enum.StrEnum):
-    """Where HTTP is served. There is one proxy, so ``EveryNode`` is refused in a cluster of several nodes."""
+    """Where HTTP is served. By default there is one proxy, on the node of the program that starts Serve."""
 
     Disabled = "Disabled"
     HeadOnly = "HeadOnly"
@@ -178,6 +249,8 @@ class HTTPOptions:
 
     def __post_init__(self) -> None:
         check_numbers(self, "port", least=0, whole=True)
+        if self.location not in (None, "NoServer", *ProxyLocation):
+            raise ValueError(f"the location of the proxy must be one of {', '.join(ProxyLocation)}, not {self.location!r}")
         check_numbers(self, "max_body_bytes", least=1, whole=True)
         check_numbers(self, "request_timeout_s keep_alive_timeout_s client_timeout_s", least=0.001)
         if self.root_path:

@@ -160,7 +160,12 @@ class DeploymentHandle(_Handle):
         """Makes a call and returns at once: a `DeploymentResponse`, or with the option ``stream`` a `DeploymentResponseGenerator`."""
         call = self._new_call(args, kwargs)
         _submit_after_arguments(call)
-        return DeploymentResponseGenerator(call) if self._stream else DeploymentResponse(call)
+        if not self._stream:
+            return DeploymentResponse(call)
+        stream = DeploymentResponseGenerator(call)
+        if (on_stream := _context.on_stream.get()) is not None:
+            on_stream(stream)
+        return stream
 
 
 class RayServeHandle(_Handle):

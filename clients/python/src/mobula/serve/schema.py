@@ -5,7 +5,9 @@ from __future__ import annotations
 import enum
 from dataclasses import dataclass, field
 
-__all__ = ["ApplicationStatus", "ApplicationStatusOverview", "DeploymentStatus", "DeploymentStatusOverview", "ServeStatus"]
+from mobula.serve._context import ReplicaRank
+
+__all__ = ["ApplicationStatus", "ApplicationStatusOverview", "DeploymentStatus", "DeploymentStatusOverview", "ReplicaRank", "ServeStatus"]
 
 
 class ApplicationStatus(enum.StrEnum):
@@ -49,7 +51,11 @@ class ApplicationStatusOverview:
 
 @dataclass(frozen=True, slots=True)
 class ServeStatus:
-    """The proxy by the id of its node, and the applications by their names."""
+    """The proxies by the ids of their nodes, and the applications by their names.
+
+    A proxy is "STARTING", "HEALTHY", "UNHEALTHY" or "DRAINING".
+    """
 
     proxies: dict[str, str] = field(default_factory=dict)
     applications: dict[str, ApplicationStatusOverview] = field(default_factory=dict)
+    target_capacity: float | None = None

@@ -1,9 +1,12 @@
 """What the tests of Serve share."""
 
 import asyncio
+import contextlib
 import os
 import re
 import socket
+import threading
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -45,6 +48,26 @@ def held(events, **options):
             return "done"
 
     return Held.bind()
+
+
+@contextlib.contextmanager
+def asking(*questions):
+    """Asks each question again and again, from before the block until after it, and gives the set of the answers."""
+    answers, stop = {question() for question in questions}, threading.Event()
+
+    def ask(question):
+        while not stop.is_set():
+            answers.add(question())
+        answers.add(question())
+
+    with ThreadPoolExecutor(len(questions)) as threads:
+        loops = [threads.submit(ask, question) for question in questions]
+        try:
+            yield answers
+        finally:
+            stop.set()
+    for loop in loops:
+        loop.result()
 
 
 def metric(url, name):

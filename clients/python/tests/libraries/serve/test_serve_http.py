@@ -1,9 +1,12 @@
 """What a plain callable gets and gives over HTTP."""
 
+import asyncio
 import dataclasses
 import datetime
+import gc
 import os
 import socket
+import types
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -15,6 +18,7 @@ from starlette.responses import Response, StreamingResponse
 
 import mobula
 from mobula import serve
+from mobula.serve import _asgi
 
 HTTP_OPTIONS = {"max_body_bytes": 4 << 20}
 
@@ -28,6 +32,11 @@ def test_what_is_returned_becomes_the_answer(url):
         (lambda: {"a": [1, None]}, (200, "application/json", b'{"a":[1,null]}')),
         (lambda: [np.arange(2), np.float32(0.5)], (200, "application/json", b"[[0,1],0.5]")),
         (lambda: point({1}, datetime.date(2020, 1, 2)), (200, "application/json", b'{"x":[1],"day":"2020-01-02"}')),
+        (
+            lambda: [{np.int64(1): types.SimpleNamespace(day={datetime.date(2020, 1, 2): 3})}],
+            (200, "application/json", b'[{"1":{"day":{"2020-01-02":3}}}]'),
+        ),
+        (lambda: [lambda: 1], failed),
         (lambda: "<b>é", (200, text, "<b>é".encode())),
         (lambda: b"\xff", (200, "text/plain", b"\xff")),
         (lambda: None, (200, "text/plain", b"")),
@@ -180,3 +189,49 @@ def test_a_model_is_loaded_by_one_replica_which_keeps_the_last_few(url):
     for other in "bcdefghij":
         ask(other)
     assert ask("a") != first
+
+
+def test_a_callable_that_waits_for_the_disconnect_is_told_and_can_still_make_calls(url):
+    events = new_events()
+
+    @serve.deployment
+    async def waits(request):
+        await request.body()
+        await request.receive()  # the body once more, because `body` did not need to read it
+        assert not await request.is_disconnected()
+        # That has told the proxy that this request listens. Repeating it beyond the backpressure waits until the proxy has read it.
+        writer = request.receive.__self__._writer
+        assert writer.items == 1
+        for _ in range(40):
+            await writer.give(b"%c" % _asgi._LISTENING)
+        await events.set.remote("began")
+        await events.set.remote((await request.receive())["type"])
+
+    serve.run(waits.bind())
+    with connect(url) as client:
+        client.sendall(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n")
+        mobula.get(events.wait.remote("began"))
+    mobula.get(events.wait.remote("http.disconnect"))
+
+
+def test_a_stream_from_another_deployment_stops_when_the_client_leaves(url):
+    @serve.deployment(max_ongoing_requests=1)
+    async def words():
+        while True:
+            yield "word"
+            await asyncio.sleep(0.01)
+
+    @serve.deployment
+    class Front:
+        def __init__(self, words):
+            gc.disable()
+            self.words = words.options(stream=True)
+
+        async def __call__(self):
+            async for word in self.words.remote():
+                yield word
+
+    serve.run(Front.bind(words.bind()))
+    for _ in range(3):  # Each request needs the slot of the previous one.
+        with requests.get(url, stream=True, timeout=120) as answer:
+            assert answer.raw.read(4) == b"word"

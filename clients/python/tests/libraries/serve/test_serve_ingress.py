@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 import contextlib
+import threading
 from typing import Annotated
 
 import pytest
 import requests
 from fastapi import APIRouter, Depends, FastAPI, Request, WebSocket, WebSocketDisconnect
+from fastapi.middleware.gzip import GZipMiddleware
 from serving import new_events
 from websockets.exceptions import ConnectionClosed, InvalidStatus
 from websockets.sync.client import connect
 
 import mobula
 from mobula import serve
+from mobula.serve import _asgi
 
 
 def test_routers_dependencies_middleware_inheritance_and_lifespan(url, tmp_path):
@@ -117,3 +120,55 @@ def test_websockets(url):
         assert closed.value.rcvd.code == code
     with pytest.raises(InvalidStatus, match="403"), connect(f"{address}/other", proxy=None, open_timeout=None):
         pass
+
+
+def test_locks_shared_method_names_and_overload_in_a_wrapped_and_mounted_application(url):
+    class Limiter:
+        def __init__(self):
+            self.lock, self.turn = threading.Lock(), threading.Condition()
+
+        def __call__(self):
+            with self.lock, self.turn, self.turn:
+                pass
+
+    api, inner = FastAPI(dependencies=[Depends(Limiter())]), FastAPI()
+    api.mount("/inner", inner)
+
+    @serve.deployment
+    @serve.ingress(GZipMiddleware(api))
+    class Items:
+        @api.get("/")
+        def items(self):
+            return "listed"
+
+        @api.post("/")
+        def items(self):  # noqa: F811
+            return "added"
+
+        @inner.get("/busy")
+        async def busy(self):
+            raise serve.exceptions.BackPressureError
+
+    serve.run(Items.bind())
+    assert [requests.request(method, url).json() for method in ("GET", "POST")] == ["listed", "added"]
+    assert requests.get(f"{url}/inner/busy").status_code == 503
+    with pytest.raises(TypeError, match="lock"):
+        mobula.put(threading.Lock())
+
+
+def test_a_stream_that_ignores_the_disconnect_is_cancelled(url):
+    def build():
+        _asgi.NOTICE_S = 0.01
+
+        async def app(scope, receive, send):
+            assert scope["type"] == "http"
+            await send({"type": "http.response.start", "status": 200})
+            while True:
+                await send({"type": "http.response.body", "body": b"x" * 1000, "more_body": True})
+
+        return app
+
+    serve.run(serve.deployment(serve.ingress(build)(type("Bare", (), {})), max_ongoing_requests=1).bind())
+    for _ in range(2):  # The second request needs the slot of the first.
+        with requests.get(url, stream=True, timeout=120) as answer:
+            assert answer.raw.read(1) == b"x"

@@ -1,6 +1,5 @@
 """Starting, updating, scaling and deleting applications."""
 
-import contextlib
 import json
 import logging
 import os
@@ -10,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import requests
 from eventually import eventually
-from serving import held, metric, new_events, replicas
+from serving import asking, held, metric, new_events, replicas
 
 import mobula
 from mobula import serve
@@ -31,26 +30,6 @@ def saying(text, **options):
             return text
 
     return Say.bind()
-
-
-@contextlib.contextmanager
-def asking(*questions):
-    """Asks each question again and again, from before the block until after it, and gives the set of the answers."""
-    answers, stop = {question() for question in questions}, threading.Event()
-
-    def ask(question):
-        while not stop.is_set():
-            answers.add(question())
-        answers.add(question())
-
-    with ThreadPoolExecutor(len(questions)) as threads:
-        loops = [threads.submit(ask, question) for question in questions]
-        try:
-            yield answers
-        finally:
-            stop.set()
-    for loop in loops:
-        loop.result()
 
 
 @pytest.mark.parametrize("cpus", [1, 2], ids=["with room for more", "on a full node"])
@@ -105,7 +84,8 @@ def test_what_cannot_be_deployed_is_refused_and_leaves_nothing_behind(url):
             serve.run(app, name="second", route_prefix=route)
     assert requests.get(f"{url}/-/routes").json() == {"/": "default"}
     serve.delete("default")
-    eventually(lambda: [a.class_name for a in state.list_actors() if a.state != "DEAD" and "Serve" in a.class_name] == ["ServeController"])
+    lasting = ["ServeController", "ServeProxy"]
+    eventually(lambda: sorted(a.class_name for a in state.list_actors() if a.state != "DEAD" and "Serve" in a.class_name) == lasting)
 
 
 def test_a_constructor_that_hangs_gives_way_to_the_next_run():
@@ -209,3 +189,40 @@ def test_requests_are_refused_when_no_replica_starts_any_more(url):
         h.remote().result()
     assert requests.get(url).status_code == 503
     assert serve.status().applications["default"].status == "UNHEALTHY"
+
+
+def test_a_custom_policy_scales_by_the_metrics_of_replicas_and_ranks_follow():
+    def policy(context, offset):
+        wanted = context.aggregated_metrics.get("wanted", {}).values()
+        return max(wanted, default=0) + offset, {}
+
+    scaling = {"max_replicas": 3, "upscale_delay_s": 0, "metrics_interval_s": 0.01}
+    scaling["policy"] = serve.config.AutoscalingPolicy(policy_function=policy, policy_kwargs={"offset": 1})
+
+    @serve.deployment(autoscaling_config=scaling, user_config={})
+    class Shard:
+        def reconfigure(self, config, rank):
+            self.rank = rank
+
+        def record_autoscaling_stats(self):
+            return {"wanted": 1}
+
+        def __call__(self):
+            return self.rank.rank, self.rank.local_rank, serve.get_replica_context().world_size
+
+    h = serve.run(Shard.bind())
+    eventually(lambda: {h.remote().result() for _ in range(4)} == {(0, 0, 2), (1, 1, 2)})
+
+
+def test_arguments_may_be_refs_or_too_large_to_store():
+    @serve.deployment
+    class Size:
+        async def __init__(self, data, refs):
+            self.size = len(data) + len(await refs[0])
+
+        def __call__(self):
+            return self.size
+
+    with pytest.warns(UserWarning, match="Serve stores at most 16 MiB"):
+        assert serve.run(Size.bind(bytes(17 << 20), [mobula.put("abc")])).remote().result() == (17 << 20) + 3
+    assert serve.run(Size.bind(bytes(3 << 20), [mobula.put("a")])).remote().result() == (3 << 20) + 1

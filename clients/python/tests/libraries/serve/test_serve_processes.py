@@ -103,10 +103,10 @@ def test_applications_outlive_their_programs_and_keep_their_modules_when_the_pro
     url = command("deploy", "app:build", "text=1", "--app-dir", "a", "--port", "0").split()[-1]
     command("deploy", "b.yaml", "--app-dir", "b")
     assert json.loads(command("status"))["applications"]["b"]["deployments"]["Say"]["replica_states"] == {"RUNNING": 2}
-    (controller,) = [actor.pid for actor in state.list_actors() if actor.class_name == "ServeController"]
-    (proxy,) = children(controller)
+    (parent,) = [actor.pid for actor in state.list_actors() if actor.class_name == "ServeProxy"]
+    (proxy,) = children(parent)
     os.kill(proxy, signal.SIGKILL)
-    eventually(lambda: proxy not in children(controller))
+    eventually(lambda: proxy not in children(parent))
     assert [requests.get(url).text, requests.get(f"{url}b").text, serve.get_app_handle("b").remote().result()] == ["a1", "b2", "b2"]
     command("shutdown")
     assert is_closed(url)
@@ -130,8 +130,9 @@ def test_serve_starts_again_after_a_port_was_taken_a_shutdown_and_the_death_of_t
     assert handle.remote().result() == "here"
     url = serve.connect().root_url
     mobula.kill(mobula.get_actor("SERVE_CONTROLLER_ACTOR", "serve"))
+    assert (requests.get(url).text, handle.remote().result()) == ("here", "here")
+    serve.shutdown()  # by a new controller
     eventually(lambda: is_closed(url) and all(actor.state == "DEAD" for actor in state.list_actors()))
-    assert serve.run(app, port=0).remote().result() == "here"
 
 
 def test_requests_time_out_and_calls_end_with_the_session():

@@ -63,7 +63,7 @@ def test_only_requests_inside_killed_replicas_are_lost(url, tmp_path):
     subprocess.run(["go", "build", "-o", generator, "./tests/bench/httpload"], cwd=Path(__file__).parents[5], check=True)
     serve.run(application())
     (controller,) = pids("ServeController")
-    watched = {"controller": controller, "proxy": children(controller)[0], "node": children(os.getpid())[0]}
+    watched = {"controller": controller, "proxy": children(pids("ServeProxy")[0])[0], "node": children(os.getpid())[0]}
     answered, lost, footprints, end = 0, [], [], time.monotonic() + SECONDS
     while time.monotonic() < end:
         updates = len(footprints) % 5 == 4

@@ -1,0 +1,75 @@
+"""Creates and finds Serve's actors.
+
+All of them are detached and named, so that they outlive whoever created them. Each is owned by the node on which it runs, and callers find it by its
+name. So a call depends only on the caller's node and on the actor's node.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Mapping
+from typing import Any
+
+import mobula
+from mobula import ActorHandle
+from mobula._calls.handle import handle_of_template
+from mobula._calls.refs import INDEX_0
+from mobula._gen import session_pb2, value_pb2
+from mobula._session.process import session
+from mobula._session.session import Session
+from mobula._values import errors
+from mobula.exceptions import RayError
+from mobula.util.scheduling_strategies import NodeAffinitySchedulingStrategy
+
+NAMESPACE = "serve"
+CONTROLLER = "SERVE_CONTROLLER_ACTOR"
+OWNER = "SERVE_OWNER"
+"""The name of the actor that exits with the program that has called ``start(detached=False)``."""
+LAUNCHER, PROXY, REPLICA = "SERVE_LAUNCHER::", "SERVE_PROXY::", "SERVE_REPLICA::"
+"""The prefixes of the names of the other actors."""
+
+
+def find(name: str, s: Session | None = None, timeout_s: float = 60) -> ActorHandle[Any] | None:
+    """Returns the live actor with a name, or None. Unlike ``get_actor``, it never opens a new session if it is given one."""
+    s = s or session()
+    reply = s.queries.ask(session_pb2.Query(get_actor=session_pb2.GetActor(name=name, namespace=NAMESPACE)), timeout=timeout_s)
+    if reply.HasField("error"):
+        if reply.error.kind in (value_pb2.ERROR_KIND_NOT_FOUND, value_pb2.ERROR_KIND_ACTOR_DIED):
+            return None
+        raise errors.from_error_value(reply.error)
+    s.adopt(reply.actor.actor_id + INDEX_0)
+    return handle_of_template(reply.actor.actor_id, reply.actor.template, s)
+
+
+def kill(name: str) -> None:
+    """Kills the actor with a name, if it can be reached. The controller's periodic sweep kills an actor that was missed."""
+    with contextlib.suppress(RayError, TimeoutError):
+        if (actor := find(name, timeout_s=10)) is not None:
+            mobula.kill(actor)
+
+
+def names() -> list[str]:
+    """Returns the names of all live launchers, proxies and replicas."""
+    actors = mobula.util.list_named_actors(all_namespaces=True)
+    return [actor["name"] for actor in actors if actor["namespace"] == NAMESPACE and actor["name"].startswith((LAUNCHER, PROXY, REPLICA))]
+
+
+def create(cls: type, name: str, options: Mapping[str, Any], *args: object) -> ActorHandle[Any]:
+    """Creates an actor that this node owns. By default it runs on this node if it can, and holds no CPU."""
+    defaults = {"name": name, "namespace": NAMESPACE, "lifetime": "detached", "num_cpus": 0, "scheduling_strategy": "DEFAULT"}
+    actor: ActorHandle[Any] = mobula.ActorClass(cls, {**defaults, **options}).remote(*args)
+    return actor
+
+
+async def create_on(node_id: str, cls: type, name: str, options: Mapping[str, Any], *args: object) -> None:
+    """Creates an actor that a given node owns. The actor runs on that node, unless the options have a scheduling strategy."""
+    there = NodeAffinitySchedulingStrategy(node_id, soft=False)
+    options = {"scheduling_strategy": there, **options}
+    if node_id == mobula.get_runtime_context().get_node_id():
+        create(cls, name, options, *args)
+    else:
+        await mobula.remote(num_cpus=0, max_retries=0, scheduling_strategy=there)(_create_here).remote(cls, name, options, args)
+
+
+def _create_here(cls: type, name: str, options: Mapping[str, Any], args: tuple[object, ...]) -> None:
+    create(cls, name, options, *args)  # The handle is not returned, because its receiver would call the actor through this task's caller.

@@ -1,0 +1,179 @@
+"""Moves applications from one version to the next. The functions change only the state that they are given."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections import Counter
+from collections.abc import Collection, Mapping, Sequence
+
+from mobula.serve._autoscaling import bounds_of
+from mobula.serve._context import ReplicaRank
+from mobula.serve._controller_state import App, Deployment, Phase, Replica, State
+from mobula.serve._placement import Node, rank_of
+from mobula.serve._reconcile import is_current
+from mobula.serve._specs import AppSpec, DeploymentSpec, key_of
+from mobula.serve.exceptions import DeployError
+from mobula.serve.schema import ApplicationStatus, ApplicationStatusOverview, DeploymentStatus, DeploymentStatusOverview
+
+_CROWDED_MAX_S = 60
+"""How long a new application waits for resources that other work is using."""
+
+
+def check_route(state: State, path: str | None, owner: str, leaving: Collection[str] = ()) -> None:
+    """Raises DeployError if a route belongs to another owner. The applications in ``leaving`` are about to give up their routes."""
+    owners = {spec.route_prefix: f"application {app.name!r}" for app in state.apps.values() if app.name not in leaving for spec in app.specs()}
+    owners |= {endpoint.route: f"endpoint {name!r}" for name, endpoint in state.endpoints.items()}
+    if path is not None and owners.get(path, owner) != owner:
+        raise DeployError(f"{owner} cannot have the route {path}: {owners[path]} has it")
+
+
+def check(state: State, specs: Sequence[AppSpec], removed: Collection[str], nodes: Mapping[str, Node], capacity: float | None) -> None:
+    """Raises DeployError if the applications conflict with each other or with those that stay, or need more resources than the cluster has."""
+    leaving = {*removed, *(spec.name for spec in specs)}
+    total: Counter[str] = Counter()
+    for node in nodes.values():
+        total.update(node.total)
+    others = [spec for app in state.apps.values() if app.target and app.name not in leaving for spec in app.target.deployments]
+    for number, new in enumerate(specs):
+        check_route(state, new.route_prefix, f"application {new.name!r}", leaving)
+        for earlier in specs[:number]:
+            if earlier.name == new.name:
+                raise DeployError(f"two applications have the name {new.name!r}")
+            if new.route_prefix is not None and earlier.route_prefix == new.route_prefix:
+                raise DeployError(f"application {new.name!r} cannot have the route {new.route_prefix}: application {earlier.name!r} has it")
+        for resource in {name for spec in new.deployments for name in spec.demand()}:
+            needs = {spec.key: spec.demand()[resource] * bounds_of(spec, capacity).initial for spec in (*new.deployments, *others)}
+            need = max(sum(needs.values()), *(spec.demand()[resource] for spec in new.deployments))
+            if round(need, 4) > total[resource]:
+                users = ", ".join(f"{key}: {amount:g}" for key, amount in needs.items() if amount) or "one replica"
+                raise DeployError(
+                    f"Deploying application {new.name} failed: replicas need {need:g} {resource} ({users}), and the cluster has "
+                    f"{total[resource]:g}. Ask for fewer replicas, or for less in ray_actor_options, where num_cpus is 1 by default."
+                )
+        others += new.deployments
+
+
+def submit(state: State, spec: AppSpec, wall_time: float) -> None:
+    """Makes a spec the target of its application, unless the application has been built from the same entry and the same source files.
+
+    An application whose replicas fail to start takes the spec in any case, because its launcher or the refs in its arguments may be lost.
+    """
+    app = state.apps.setdefault(spec.name, App(spec.name))
+    failing = app.message or any(d.failures or d.failure for d in state.deployments.values() if d.spec.app == app.name)
+    app.submission, app.entry = spec.id, spec.entry
+    if spec.fingerprint and app.target and app.target.fingerprint == spec.fingerprint and not failing:
+        return
+    app.status, app.message, app.deployed_at = ApplicationStatus.DEPLOYING, "", wall_time
+    _set_target(state, app, spec)
+
+
+def delete(state: State, name: str) -> None:
+    """Starts to delete an application, if it exists."""
+    if (app := state.apps.get(name)) is not None:
+        app.target, app.proven, app.status, app.submission, app.entry = None, None, ApplicationStatus.DELETING, "", None
+
+
+def _set_target(state: State, app: App, target: AppSpec | None) -> None:
+    app.target = target
+    for spec in target.deployments if target else ():
+        assert target is not None
+        before, bounds = state.deployments.pop(spec.key, None), bounds_of(spec, state.target_capacity)
+        keeps_scale = before is not None and before.spec.config.autoscaling_config is not None
+        replicas = bounds.clamp(before.target) if before and keeps_scale else bounds.initial
+        state.deployments[spec.key] = Deployment(spec, target.launcher, replicas, lost=before.lost if before else 0)
+
+
+def options_of(state: State, replica: Replica) -> tuple[DeploymentSpec, ReplicaRank, int] | None:
+    """Returns the spec, the rank and the world size that a replica should have, or None if the replica is outdated."""
+    deployment = state.deployments.get(replica.key)
+    if deployment is None or deployment.spec.version != replica.version or replica.rank >= deployment.target:
+        return None
+    spec = deployment.spec
+    if spec.config.logging_config is None and state.settings.logging_config is not None:
+        spec = dataclasses.replace(spec, config=dataclasses.replace(spec.config, logging_config=state.settings.logging_config))
+    return spec, rank_of(replica, state.replicas_of(replica.key)), deployment.target
+
+
+def identify(options: tuple[DeploymentSpec, ReplicaRank, int] | None) -> object:
+    """Returns a value that is equal for equal results of `options_of`. Ranks themselves compare like numbers, without their other fields."""
+    return options and (options[0], repr(options[1]), options[2])
+
+
+def _is_settled(state: State, deployment: Deployment, nodes: Mapping[str, Node]) -> bool:
+    replicas = state.replicas_of(deployment.spec.key)
+    running = len(replicas) == deployment.target and all(r.phase == Phase.RUNNING and is_current(r, deployment, nodes) for r in replicas)
+    return running and all(r.configured == identify(options_of(state, r)) for r in replicas)
+
+
+def _wanted_node(spec: DeploymentSpec) -> str:
+    limit = spec.config.max_replicas_per_node
+    return f"a node with {dict(spec.demand())} free" + (f" and fewer than {limit} of its replicas" if limit else "")
+
+
+def _failure(deployment: Deployment, now: float) -> str:
+    spec = deployment.spec
+    if deployment.crowded_since is not None and now - deployment.crowded_since > _CROWDED_MAX_S:
+        return f"a replica of {spec.name} has waited {_CROWDED_MAX_S} s for {_wanted_node(spec)}"
+    return deployment.failure and f"{spec.name} {'did not start' if deployment.failures else 'was not reconfigured'}: {deployment.failure}"
+
+
+def advance(state: State, app: App, nodes: Mapping[str, Node], now: float) -> None:
+    """Takes the next step of an update, a rollback or a deletion.
+
+    Deployments that are not in the target keep serving until the new deployments are ready, unless the new deployments need their resources.
+    """
+    if app.status not in (ApplicationStatus.DEPLOYING, ApplicationStatus.DELETING):
+        return
+    keys = [spec.key for spec in app.target.deployments] if app.target else []
+    wanted = [state.deployments[key] for key in keys]
+    failure = next(filter(None, (_failure(deployment, now) for deployment in wanted)), "")
+    if failure and not app.message:
+        app.message = failure
+        _set_target(state, app, app.proven)
+        return
+    done = bool(failure) or all(_is_settled(state, deployment, nodes) for deployment in wanted)
+    if not done and all(deployment.crowded_since is None for deployment in wanted):
+        return
+    app.routed = app.target
+    if any(r.key not in state.deployments and r.key.startswith(key_of(app.name, "")) for r in state.replicas.values()):
+        return
+    if unwanted := [key for key, deployment in state.deployments.items() if deployment.spec.app == app.name and key not in keys]:
+        del state.deployments[unwanted[-1]]  # Callers go first, because their last requests need the deployments that they call.
+    elif app.status == ApplicationStatus.DELETING:
+        del state.apps[app.name]
+    elif done:
+        app.proven, app.status = app.target, ApplicationStatus.DEPLOY_FAILED if app.message else ApplicationStatus.RUNNING
+
+
+def routes(state: State) -> dict[str, object]:
+    """Returns the routes of the proxies, by path. A route that moves between applications goes to its new owner once that is ready."""
+    routed = {app.name: app.routed for app in sorted(state.apps.values(), key=lambda app: app.routed == app.target) if app.routed}
+    found: dict[str | None, object] = {a.route_prefix: {"Name": a.name, "Traffic": {a.deployments[-1].key: 1}} for a in routed.values()}
+    for name, e in state.endpoints.items():
+        traffic = {routed[app].deployments[-1].key: share for app, share in e.traffic.items() if app in routed}
+        found[e.route] = {"Name": name, "Exact": True, "Methods": e.methods, "Traffic": traffic}
+    return {path: route for path, route in found.items() if path is not None}
+
+
+def overview(state: State, app: App, nodes: Mapping[str, Node]) -> ApplicationStatusOverview:
+    """Returns the status of an application."""
+    deployments = {d.spec.name: _deployment_overview(state, app, d, nodes) for d in state.deployments.values() if d.spec.app == app.name}
+    ailing = app.status == ApplicationStatus.RUNNING and any(d.status == DeploymentStatus.UNHEALTHY for d in deployments.values())
+    return ApplicationStatusOverview(ApplicationStatus.UNHEALTHY if ailing else app.status, app.message, app.deployed_at, deployments)
+
+
+def _deployment_overview(state: State, app: App, deployment: Deployment, nodes: Mapping[str, Node]) -> DeploymentStatusOverview:
+    replicas = state.replicas_of(deployment.spec.key)
+    running = sum(r.phase == Phase.RUNNING for r in replicas)
+    if deployment.failure and app.status != ApplicationStatus.DEPLOYING:
+        status = DeploymentStatus.UNHEALTHY
+    elif _is_settled(state, deployment, nodes):
+        status = DeploymentStatus.HEALTHY
+    elif app.status in (ApplicationStatus.DEPLOYING, ApplicationStatus.DELETING):
+        status = DeploymentStatus.UPDATING
+    elif deployment.spec.config.autoscaling_config is not None:
+        status = DeploymentStatus.UPSCALING if running < deployment.target else DeploymentStatus.DOWNSCALING
+    else:
+        status = DeploymentStatus.UNHEALTHY if running < deployment.target else DeploymentStatus.UPDATING
+    message = deployment.failure if deployment.crowded_since is None else f"a replica waits for {_wanted_node(deployment.spec)}"
+    return DeploymentStatusOverview(status, dict(Counter(r.phase.value for r in replicas)), message)

@@ -1,0 +1,214 @@
+"""The loop of the controller. Each round decides, stores the state in the control plane, and only then acts."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import secrets
+import sys
+import time
+import traceback
+from collections.abc import Callable
+
+from mobula._calls.options import HEAD
+from mobula._gen import controlplane_pb2, state_pb2
+from mobula._program import cluster
+from mobula._session.ask import ask_state
+from mobula.serve import _actors, _applications, _store
+from mobula.serve._controller_state import Phase, State, decode, encode
+from mobula.serve._placement import Node
+from mobula.serve._proxy_set import ProxySet
+from mobula.serve._reconcile import reconcile
+from mobula.serve._replica_set import FAILURES, ReplicaSet, spawn
+from mobula.serve._scaling import Scaling
+from mobula.serve._specs import AppSpec, Table
+from mobula.serve.exceptions import RayServeException
+
+_ROUND_S = 0.1
+"""The longest time between two rounds."""
+_NODES_EVERY_S = 1
+_SWEEP_EVERY_S = 10
+_LAUNCHER_UNUSED_S = 3600
+"""How long an unknown launcher may live. It may be installing packages for an application that has not been submitted yet."""
+_FAILURE_GRACE_S = 5
+"""How long requests still wait at a failed deployment, so that a rollback can serve them."""
+
+
+def list_nodes() -> dict[str, Node]:
+    """Returns the live nodes by their ids."""
+    nodes = {}
+    for info in ask_state("ListNodes", state_pb2.ListNodesRequest(limit=10_000), timeout=10).nodes:
+        record, head = info.record, cluster.is_head(info)
+        draining = record.status == controlplane_pb2.NODE_STATUS_DRAINING
+        if draining or record.status == controlplane_pb2.NODE_STATUS_ALIVE:
+            node_id = record.ref.node_id.hex()
+            names = {f"node:{cluster.address_of(info)[0]}": 1.0} | ({HEAD: 1.0} if head else {})
+            total, free = (cluster._quantities({u.name: getattr(u, which) for u in info.resources}) | names for which in ("total", "free"))
+            nodes[node_id] = Node(node_id, total, free, {"ray.io/node-id": node_id} | {x.name: x.value for x in record.labels}, head, draining)
+    return nodes
+
+
+class ControlLoop:
+    """Brings the actors in line with the state, until Serve has shut down. All its methods run in one event loop."""
+
+    def __init__(self, state: State) -> None:
+        state.epoch += 1
+        self.state = state
+        self.nodes = list_nodes()  # updated in place
+        self.tables: dict[str, Table] = {}  # by deployment key; they reflect the stored state
+        self.rounds = 0  # how many have finished
+        self.ended = False
+        self._due = asyncio.Event()
+        self._round_finished = asyncio.Event()
+        self.scaling = Scaling(state)
+        self.proxies = ProxySet(state, self.nodes, self.wake)
+        self._replicas = ReplicaSet(state, self.nodes, self.wake, self._released)
+        self._stored = b""
+        self._launchers, self._values = state.launchers(), state.stored_values()  # these are deleted once the stored state does not use them
+        self._tasks = [spawn(self._run()), spawn(self._watch_nodes()), spawn(self._sweep())]
+
+    def wake(self) -> None:
+        """Starts a round soon."""
+        self._due.set()
+
+    def take_over(self, spec: AppSpec) -> None:
+        """Takes over the launcher and the stored values of a submitted application, whether or not the application is accepted."""
+        self._launchers.add(spec.launcher)
+        self._values.update(value for deployment in spec.deployments for value in deployment.stored_values())
+
+    async def until(self, condition: Callable[[], object]) -> None:
+        """Waits for a round after which a condition is true. Raises RayServeException if Serve shuts down first."""
+        while not condition():
+            if self.ended:
+                raise RayServeException("Serve was shut down")
+            await self._round_finished.wait()
+
+    async def published(self) -> None:
+        """Returns when the current state is stored and the proxies have applied it."""
+        wanted = self.rounds + 2  # A round that is under way may have missed the last change.
+        while self.rounds < wanted:
+            self.wake()
+            await self.until(lambda seen=self.rounds: self.rounds > seen)  # type: ignore[misc]
+        serial = self.proxies.serial
+        await self.until(lambda: self.proxies.has_applied(serial))
+
+    async def refresh_nodes(self) -> None:
+        """Reads the nodes. If the control plane does not answer, the last list stays."""
+        with contextlib.suppress(*FAILURES):
+            nodes = await asyncio.to_thread(list_nodes)
+            self.nodes.update(nodes)
+            for node in self.nodes.keys() - nodes.keys():
+                del self.nodes[node]
+
+    async def _released(self, replica_id: str) -> None:
+        await self.published()
+        await self.until(lambda: not self.proxies.holds(replica_id))
+
+    async def _run(self) -> None:
+        while not self.ended:
+            self._due.clear()
+            try:
+                await self._round()
+            except FAILURES as e:
+                print(f"Serve's controller cannot store its state, and keeps trying: {e}", file=sys.stderr, flush=True)
+                await asyncio.sleep(1)
+                continue
+            except Exception:  # The next controller starts from the stored state.
+                traceback.print_exc()
+                await asyncio.sleep(1)
+                os._exit(1)
+            self.rounds += 1
+            self._round_finished.set()
+            self._round_finished = asyncio.Event()
+            with contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(self._due.wait(), _ROUND_S)
+        for task in self._tasks[1:]:
+            task.cancel()
+
+    async def _round(self) -> None:
+        state, now = self.state, time.monotonic()
+        self._decide(now)
+        launchers, values = self._launchers - state.launchers(), self._values - state.stored_values()
+        if (data := encode(state)) != self._stored:
+            await asyncio.to_thread(self._store, data)
+            self._stored = data
+            self.wake()  # One step often allows the next.
+        self._launchers, self._values = self._launchers - launchers, self._values - values
+        self.tables = {key: self._table(key, now) for key in state.deployments}
+        self.proxies.act(self.tables)
+        self._replicas.act()
+        for launcher in launchers:
+            await asyncio.to_thread(_actors.kill, launcher)
+        for value in values:
+            await asyncio.to_thread(value.delete)
+        if state.closing and not (state.apps or state.replicas or state.proxies):
+            for name in await asyncio.to_thread(_actors.names):
+                await asyncio.to_thread(_actors.kill, name)
+            await asyncio.to_thread(_store.erase)
+            self.ended = True
+
+    def _decide(self, now: float) -> None:
+        state = self.state
+        self.scaling.decide((report.loads for report in self.proxies.reports().values()), now)
+        for app in list(state.apps.values()):
+            _applications.advance(state, app, self.nodes, now)
+        for replica in state.replicas.values():
+            if replica.key not in state.deployments:
+                replica.phase = Phase.STOPPING
+        for deployment in state.deployments.values():
+            decision = reconcile(deployment, list(state.replicas.values()), self.nodes, now)
+            deployment.crowded_since = (deployment.crowded_since or now) if decision.crowded else None
+            for replica in decision.stop:
+                replica.phase, replica.grace_s = Phase.STOPPING, deployment.spec.config.graceful_shutdown_timeout_s
+            for replica in decision.start:
+                replica.id = secrets.token_hex(4)
+                replica.launcher = deployment.launcher if deployment.spec.config.placement_group_bundles else ""
+                state.replicas[replica.id] = replica
+        self.proxies.decide(now)
+
+    def _store(self, data: bytes) -> None:
+        before, version = _store.read(_store.STATE)
+        if before and before != self._stored and decode(before).epoch > self.state.epoch:
+            os._exit(1)  # Another controller has taken over, because this node was declared dead.
+        _store.replace(_store.STATE, data, version)
+
+    def _table(self, key: str, now: float) -> Table:
+        deployment = self.state.deployments[key]
+        running = tuple(replica.id for replica in self.state.replicas_of(key) if replica.phase == Phase.RUNNING)
+        hopeless = not running and deployment.target > 0 and now - deployment.failing_since >= _FAILURE_GRACE_S
+        failure = "the target capacity is 0" if self.state.target_capacity == 0 else deployment.failure if hopeless else ""
+        return Table(running, deployment.spec.config.max_ongoing_requests, deployment.spec.config.max_queued_requests, failure)
+
+    def close(self) -> None:
+        """Starts to shut Serve down."""
+        self.state.closing = True
+        self.state.endpoints.clear()
+        for name in self.state.apps:
+            _applications.delete(self.state, name)
+        self.wake()
+
+    async def check_owner(self) -> None:
+        """Starts to shut Serve down if it is not detached and its program has exited."""
+        with contextlib.suppress(*FAILURES):
+            if not self.state.settings.detached and await asyncio.to_thread(_actors.find, _actors.OWNER) is None:
+                self.close()
+
+    async def _watch_nodes(self) -> None:
+        while True:
+            await asyncio.sleep(_NODES_EVERY_S)
+            await self.refresh_nodes()
+            await self.check_owner()
+
+    async def _sweep(self) -> None:
+        """Kills the actors that the state does not know. A start that was cancelled, or a program that was killed, can leave one behind."""
+        unknown_since: dict[str, float] = {}
+        while True:
+            await asyncio.sleep(_SWEEP_EVERY_S)
+            with contextlib.suppress(*FAILURES):
+                names, now, state = await asyncio.to_thread(_actors.names), time.monotonic(), self.state
+                known = {*state.launchers(), *state.proxies.values(), *(_actors.REPLICA + replica for replica in state.replicas)}
+                unknown_since = {name: unknown_since.get(name, now) for name in names if name not in known}
+                for name, since in unknown_since.items():
+                    if not name.startswith(_actors.LAUNCHER) or now - since > _LAUNCHER_UNUSED_S:
+                        await asyncio.to_thread(_actors.kill, name)

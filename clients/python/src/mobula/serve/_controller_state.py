@@ -1,0 +1,167 @@
+"""The state of the controller, and the form in which the control plane stores it.
+
+The stored form is JSON, compressed with zlib. It has the fields of the classes below, except those that `_volatile` marks: a new controller learns
+those again from the running actors. `FORMAT` must be raised, and `decode` must convert the older format, when the meaning of a field changes.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import enum
+import json
+import os
+import zlib
+from dataclasses import dataclass, field
+from typing import Any
+
+from mobula.serve._specs import AppSpec, Batching, DeploymentSpec, Endpoint, Settings
+from mobula.serve._store import StoredValue
+from mobula.serve.config import AutoscalingConfig, DeploymentConfig, HTTPOptions, LoggingConfig
+from mobula.serve.exceptions import RayServeException
+from mobula.serve.schema import ApplicationStatus
+
+FORMAT = 1
+
+
+def _volatile(default: Any) -> Any:
+    return field(default=default, compare=False, metadata={"volatile": True})
+
+
+class Phase(enum.StrEnum):
+    """The phase of a replica."""
+
+    STARTING = "STARTING"
+    RUNNING = "RUNNING"
+    STOPPING = "STOPPING"
+
+
+@dataclass
+class Replica:
+    """A replica, from the decision to start it until its actor has been killed."""
+
+    id: str
+    key: str  # of its deployment
+    version: str
+    rank: int
+    node: str  # empty while a replica in a placement group is starting
+    demand: dict[str, float]
+    grace_s: float
+    phase: Phase = Phase.STARTING
+    launcher: str = ""  # set if it has a placement group, which only an actor in the namespace of the application's job can remove
+    waiting: bool = _volatile(False)  # for resources that other work holds
+    configured: object = _volatile(None)  # identifies the options that it has applied
+
+
+@dataclass
+class Deployment:
+    """The target state of a deployment, and its recent failures. Times are those of a monotonic clock."""
+
+    spec: DeploymentSpec
+    launcher: str
+    target: int  # the number of replicas
+    failures: int = _volatile(0)  # consecutive failed starts
+    failure: str = _volatile("")  # why the deployment has failed
+    failing_since: float = _volatile(0.0)
+    lost: int = _volatile(0)  # replicas that died or were unhealthy
+    retry_at: float = _volatile(0.0)
+    crowded_since: float | None = _volatile(None)  # since when a replica has been waiting for resources
+
+
+@dataclass
+class App:
+    """An application and the progress of its update."""
+
+    name: str
+    target: AppSpec | None = None  # the version that is being deployed or is running
+    routed: AppSpec | None = None  # the version whose ingress gets the HTTP requests
+    proven: AppSpec | None = None  # the last version that ran; a failed update rolls back to it
+    status: ApplicationStatus = ApplicationStatus.DEPLOYING
+    message: str = ""  # why the last update failed
+    deployed_at: float = 0
+    submission: str = ""  # the id of the last submitted spec
+    entry: dict[str, Any] | None = None  # the last submitted spec's entry in the configuration file
+
+    def specs(self) -> list[AppSpec]:
+        """Returns the versions that are in use."""
+        return [spec for spec in (self.target, self.routed, self.proven) if spec]
+
+
+@dataclass
+class State:
+    """All that the controller knows."""
+
+    settings: Settings
+    epoch: int = 0  # counts the controllers that have had this state
+    started: bool = False  # whether the first proxy has ever run
+    closing: bool = False
+    config: dict[str, Any] | None = None  # the last deployed configuration file, as submitted
+    target_capacity: float | None = None  # in percent
+    apps: dict[str, App] = field(default_factory=dict)
+    endpoints: dict[str, Endpoint] = field(default_factory=dict)
+    deployments: dict[str, Deployment] = field(default_factory=dict)  # by key; a deployment comes after those that it calls
+    replicas: dict[str, Replica] = field(default_factory=dict)  # by id, oldest first
+    proxies: dict[str, str] = field(default_factory=dict)  # the names of their actors, by node
+
+    def replicas_of(self, key: str) -> list[Replica]:
+        """Returns the replicas of a deployment in all phases."""
+        return [replica for replica in self.replicas.values() if replica.key == key]
+
+    def launchers(self) -> set[str]:
+        """Returns the names of the launchers that are in use."""
+        specs = [spec for app in self.apps.values() for spec in app.specs()]
+        of_groups = {replica.launcher for replica in self.replicas.values() if replica.launcher}
+        return {spec.launcher for spec in specs} | {d.launcher for d in self.deployments.values()} | of_groups
+
+    def stored_values(self) -> set[StoredValue]:
+        """Returns the values that are in use."""
+        specs = [deployment for app in self.apps.values() for spec in app.specs() for deployment in spec.deployments]
+        return {value for spec in (*specs, *(d.spec for d in self.deployments.values())) for value in spec.stored_values()}
+
+
+def _fields(value: Any) -> object:
+    if isinstance(value, os.PathLike):
+        return os.fspath(value)
+    if isinstance(value, StoredValue):
+        return {"id": value.id, "pieces": value.pieces, "digest": value.digest}
+    return {f.name: getattr(value, f.name) for f in dataclasses.fields(value) if "volatile" not in f.metadata}
+
+
+def encode(state: State) -> bytes:
+    """Returns the stored form of a state."""
+    return zlib.compress(json.dumps({"format": FORMAT, "state": state}, default=_fields).encode(), 1)
+
+
+def decode(data: bytes) -> State:
+    """Returns the state in a stored form. Raises RayServeException if a newer version of Mobula wrote it."""
+    document = json.loads(zlib.decompress(data))
+    if document["format"] > FORMAT:
+        raise RayServeException(f"Serve's stored state has format {document['format']}, and this version reads only {FORMAT}: upgrade Mobula")
+    state: State = _read(State, document["state"])
+    return state
+
+
+_NESTED: dict[type, dict[str, Any]] = {
+    State: {"settings": Settings, "apps": {str: App}, "endpoints": {str: Endpoint}, "deployments": {str: Deployment}, "replicas": {str: Replica}},
+    Settings: {"http": HTTPOptions, "logging_config": LoggingConfig},
+    App: {"target": AppSpec, "routed": AppSpec, "proven": AppSpec, "status": ApplicationStatus},
+    AppSpec: {"deployments": [DeploymentSpec]},
+    Deployment: {"spec": DeploymentSpec},
+    DeploymentSpec: {"config": DeploymentConfig, "code": StoredValue, "user_config": StoredValue, "policy": StoredValue, "backend": Batching},
+    DeploymentConfig: {"autoscaling_config": AutoscalingConfig, "logging_config": LoggingConfig},
+    Replica: {"phase": Phase},
+}
+"""The fields that are not plain JSON, by class. ``[T]`` is a list of T, and ``{str: T}`` is a dict of T."""
+
+
+def _read(kind: Any, value: Any) -> Any:
+    if kind is None or value is None:
+        return value
+    if isinstance(kind, list):
+        return [_read(kind[0], item) for item in value]
+    if isinstance(kind, dict):
+        return {name: _read(kind[str], item) for name, item in value.items()}
+    if kind is Batching:
+        return Batching(*value)
+    if issubclass(kind, enum.Enum):
+        return kind(value)
+    return kind(**{name: _read(_NESTED.get(kind, {}).get(name), item) for name, item in value.items()})

@@ -1,0 +1,77 @@
+"""Deploys the applications of a configuration file, each imported in a worker that has its runtime environment."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import glob
+import os
+import secrets
+from typing import Any
+
+import mobula
+from mobula import _runtime_env
+from mobula._session.process import process
+from mobula.exceptions import RayError, RayTaskError
+from mobula.serve import _actors, _api
+from mobula.serve._manifest import ApplicationEntry, Manifest, as_json, parse_manifest
+from mobula.serve._specs import AppSpec
+from mobula.serve.config import HTTPOptions, LoggingConfig, parse
+from mobula.serve.exceptions import DeployError, RayServeException
+
+
+def deploy_config(config: dict[str, Any], *, declarative: bool = True, path: str | None = None, revision: str = "") -> list[AppSpec]:
+    """Deploys the content of a file, and returns when its applications run. If an import fails or an option is refused, nothing changes.
+
+    If ``declarative`` is set, the applications of earlier files that this one lacks are deleted. ``path`` is where the file is. Running
+    replicas are replaced if they were deployed with another ``revision``.
+    """
+    manifest, submitted = parse_manifest(config), as_json(config)
+    with contextlib.ExitStack() as undo:
+        building = []
+        for entry in (_with_snapshots(entry, path) for entry in manifest.entries()):
+            name, launcher = _api.create_launcher(entry.runtime_env)
+            undo.callback(_actors.kill, name)
+            building.append((entry, name, launcher.build.remote(entry, revision)))
+        specs, failures = [], []
+        for (entry, name, built), original in zip(building, submitted["applications"], strict=True):
+            try:
+                deployments, fingerprint = mobula.get(built)
+            except RayError as e:  # The other imports must finish too, so that what they store is deleted.
+                reason = e.cause if isinstance(e, RayTaskError) and isinstance(e.cause, RayServeException) else e
+                failures.append(f"application {entry.name!r} could not be imported: {reason}")
+                continue
+            for value in (value for deployment in deployments for value in deployment.stored_values()):
+                undo.callback(value.delete)
+            source = original if declarative else None
+            specs.append(AppSpec(entry.name, entry.route_prefix, deployments, name, secrets.token_hex(8), fingerprint, source))
+        if failures:
+            raise DeployError("\n".join(failures))
+        _start(manifest)
+        undo.pop_all()
+    _api.deploy(specs, submitted if declarative else None)
+    return specs
+
+
+def _with_snapshots(entry: ApplicationEntry, path: str | None) -> ApplicationEntry:
+    """Replaces the local directories in an entry's runtime environment by snapshots, which are named after their content.
+
+    The configuration file at ``path`` is left out of the working directory. Otherwise every change of the file would replace the replicas.
+    """
+    try:
+        environment = _runtime_env.check_job(entry.runtime_env)
+        if path is not None and os.path.isdir(directory := environment.get("working_dir", "")):
+            environment["excludes"] = [*environment.get("excludes", ()), "/" + glob.escape(os.path.relpath(path, directory))]
+        return dataclasses.replace(entry, runtime_env=_runtime_env.resolve(environment, process.info["session_dir"]))
+    except (TypeError, ValueError, RayError) as e:
+        raise DeployError(f"the runtime_env of application {entry.name!r}: {e}") from None
+
+
+def _start(manifest: Manifest) -> None:
+    """Starts Serve unless it runs. Raises DeployError if it runs with other HTTP options than the file sets."""
+    given = manifest.given_http_options()
+    wanted = parse(HTTPOptions, given)
+    in_force = _api.start_serve(wanted, None if manifest.logging_config is None else parse(LoggingConfig, manifest.logging_config))
+    if differing := [name for name in given if getattr(in_force, name) != getattr(wanted, name)]:
+        details = ", ".join(f"{name} is {getattr(in_force, name)!r}, not {getattr(wanted, name)!r}" for name in differing)
+        raise DeployError(f"Serve runs already with other HTTP options ({details}): run `mobula serve shutdown` first to change them")

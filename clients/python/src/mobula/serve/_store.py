@@ -1,0 +1,142 @@
+"""Serve's keys in the control plane: the state of the controller, and the code and arguments of deployments."""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import secrets
+import struct
+import warnings
+from dataclasses import dataclass, field
+from typing import Any
+
+import mobula
+from mobula import _values
+from mobula._gen import session_pb2, value_pb2
+from mobula._session.process import session
+from mobula._session.session import Session
+from mobula._values import errors
+from mobula._values.packed import ID_BYTES, Packed
+from mobula.serve.exceptions import RayServeException
+
+STATE = "state"
+"""The key of the controller's state. Serve runs for as long as this key exists."""
+
+_NAMESPACE = "mobula.dev/serve"
+_TIMEOUT_S = 60
+_PIECE_BYTES = 512 << 10
+"""The size of the pieces of a value. A key holds at most 1 MiB."""
+_VALUE_BYTES_MAX = 16 << 20
+"""The size of the largest value that is stored. All keys of a cluster share 256 MiB."""
+
+
+def _ask(op: Any, key: str, value: bytes = b"", version: int = 0, s: Session | None = None) -> list[session_pb2.KeyValueEntry]:
+    request = session_pb2.KeyValue(op=op, namespace=_NAMESPACE, key=key, value=value, version=version)
+    reply = (s or session()).queries.ask(session_pb2.Query(key_value=request), timeout=_TIMEOUT_S)
+    if reply.HasField("error") and not (op == session_pb2.KeyValue.OP_DELETE and reply.error.kind == value_pb2.ERROR_KIND_NOT_FOUND):
+        raise RayServeException(f"Serve cannot use its key {key!r} in the control plane: {errors.from_error_value(reply.error)}")
+    return list(reply.entries)
+
+
+def read(key: str, s: Session | None = None) -> tuple[bytes, int]:
+    """Returns the value and the version of a key. The version is 0 if the key does not exist."""
+    entries = _ask(session_pb2.KeyValue.OP_GET, key, s=s)
+    return (entries[0].value, entries[0].version) if entries else (b"", 0)
+
+
+def replace(key: str, value: bytes, version: int) -> None:
+    """Writes a key. Raises RayServeException unless the key has the version that `read` returned."""
+    _ask(session_pb2.KeyValue.OP_COMPARE_AND_SET if version else session_pb2.KeyValue.OP_PUT_IF_ABSENT, key, value, version)
+
+
+def erase() -> None:
+    """Deletes all keys, the state last."""
+    for key in [*(entry.key for entry in _ask(session_pb2.KeyValue.OP_LIST, "value/")), STATE]:
+        _ask(session_pb2.KeyValue.OP_DELETE, key)
+
+
+@dataclass(frozen=True, slots=True)
+class StoredValue:
+    """A serialized value in the control plane, which outlives the program and the node that stored it.
+
+    The pieces together are a header, the ids of the refs in the value, the pickle, and its buffers. The header has the value's format (1 byte), the
+    numbers of refs and of parts (4 bytes each), and the length of each part (8 bytes each), all big-endian.
+    """
+
+    id: str
+    pieces: int
+    digest: str
+    refs: object = field(default=None, compare=False, repr=False)  # holds the objects and actors that the value refers to; not stored
+
+    @classmethod
+    def of(cls, value: object, what: str) -> StoredValue:
+        """Stores a value. A value that is too large, or for which there is no room, stays in the object store, and only its ref is stored."""
+        packed, reason = _values.pack(value), f"Serve stores at most {_VALUE_BYTES_MAX >> 20} MiB"
+        if packed.size <= _VALUE_BYTES_MAX:
+            try:
+                return cls._write(packed)
+            except RayServeException as e:
+                reason = str(e).removesuffix(".")
+        stored = cls._write(_values.pack(_InObjectStore(mobula.put(value))))
+        warnings.warn(
+            f"{what} has {packed.size >> 20} MiB, and {reason}. New replicas cannot start after this node is lost or restarted. Load large data in "
+            "the constructor.",
+            stacklevel=2,
+        )
+        return stored
+
+    @classmethod
+    def _write(cls, packed: Packed) -> StoredValue:
+        parts = [packed.meta, *packed.buffers]
+        header = struct.pack(f">BII{len(parts)}Q", packed.format, len(packed.refs), len(parts), *map(len, parts))
+        data = b"".join([header, *packed.refs, *parts])
+        starts = range(0, len(data), _PIECE_BYTES)
+        stored = cls(secrets.token_hex(8), len(starts), hashlib.sha256(data).hexdigest()[:32], packed.keep)
+        try:
+            for key, start in zip(stored._keys(), starts, strict=True):
+                _ask(session_pb2.KeyValue.OP_PUT, key, data[start : start + _PIECE_BYTES])
+        except RayServeException:
+            stored.delete()
+            raise
+        return stored
+
+    def _keys(self) -> list[str]:
+        return [f"value/{self.id}/{number}" for number in range(self.pieces)]
+
+    async def load_async(self) -> Any:
+        """Returns the value, like `load`, in an event loop."""
+        value = self._read()
+        return await value.ref if isinstance(value, _InObjectStore) else value
+
+    def load(self) -> Any:
+        """Returns the value. Raises RayServeException if it has been deleted."""
+        value = self._read()
+        return mobula.get(value.ref) if isinstance(value, _InObjectStore) else value
+
+    def _read(self) -> object:
+        data = b"".join(read(key)[0] for key in self._keys())
+        if hashlib.sha256(data).hexdigest()[:32] != self.digest:
+            raise RayServeException("the stored code or configuration of the deployment has been deleted: deploy the application again")
+        return decode_value(data)
+
+    def delete(self) -> None:
+        """Deletes the value. If that fails, the value stays until Serve shuts down."""
+        with contextlib.suppress(RayServeException, TimeoutError):
+            for key in self._keys():
+                _ask(session_pb2.KeyValue.OP_DELETE, key)
+
+
+@dataclass(frozen=True)
+class _InObjectStore:
+    ref: mobula.ObjectRef[Any]
+
+
+def decode_value(data: bytes) -> object:
+    """Returns the value that the pieces of a `StoredValue` contain."""
+    value_format, ref_count, part_count = struct.unpack_from(">BII", data)
+    offset = struct.calcsize(f">BII{part_count}Q")
+    fields = []
+    for length in [ID_BYTES] * ref_count + list(struct.unpack_from(f">{part_count}Q", data, struct.calcsize(">BII"))):
+        fields.append(data[offset : offset + length])
+        offset += length
+    return _values.unpack(value_format, fields[ref_count], fields[ref_count + 1 :], fields[:ref_count])

@@ -1,0 +1,208 @@
+"""Serve survives the loss of its controller, of a proxy, of a node, and of the whole cluster."""
+
+import json
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+import pytest
+import requests
+from serving import asking, children
+
+import mobula
+from mobula import serve
+from mobula.serve import _actors, _api
+from mobula.util import state
+
+APP = """
+import os
+import mobula
+from mobula import serve
+
+@serve.deployment(ray_actor_options={"num_cpus": 1})
+class Where:
+    def __call__(self):
+        return f"{mobula.get_runtime_context().get_node_id()} {os.getpid()} {os.environ.get('STAGE')}"
+
+app = Where.bind()
+"""
+
+
+def wait_for(condition):
+    """Waits for a condition that may need a lost node to be declared dead."""
+    deadline = time.monotonic() + 120
+    while not (value := condition()):
+        assert time.monotonic() < deadline, serve.status()
+        time.sleep(0.1)
+    return value
+
+
+class Nodes:
+    """Nodes that the mobula program has started, by name."""
+
+    def __init__(self, binary, root):
+        self.binary, self.root, self.started, self._join = binary, root, [], None
+
+    def command(self, node, *words):
+        done = subprocess.run([self.binary, *words, "--address", self.root / node], cwd=self.root, capture_output=True, text=True, check=False)
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
+    def start(self, node, cpus):
+        words = self._join if self.started and node != self.started[0] else ["up", "--listen", "127.0.0.1"]
+        printed = subprocess.check_output([self.binary, *words, "--detach", "--dir", self.root / node, "--cpus", str(cpus)], text=True)
+        self._join = self._join or printed.splitlines()[-1].split()[1:]
+        self.started.append(node)
+
+    def kill(self, node):
+        os.kill(int((self.root / node / "pid").read_text().split()[0]), signal.SIGKILL)
+
+    def deploy(self, node, replicas, **options):
+        (self.root / "code").mkdir(exist_ok=True)
+        (self.root / "code" / "where.py").write_text(APP)
+        environment = {"working_dir": "code", "env_vars": {"STAGE": "live"}}
+        entry = {"import_path": "where:app", "runtime_env": environment, "deployments": [{"name": "Where", "num_replicas": replicas}]}
+        (self.root / "serve.yaml").write_text(json.dumps({"http_options": {"port": 0}, "applications": [entry], **options}))
+        self.command(node, "serve", "deploy", "serve.yaml")
+        shutil.rmtree(self.root / "code")
+
+
+@pytest.fixture
+def nodes(binary, monkeypatch):
+    monkeypatch.setenv("MOBULA_PYTHON", sys.executable)
+    with tempfile.TemporaryDirectory(prefix="serve", ignore_cleanup_errors=True) as root:
+        nodes = Nodes(binary, Path(root))
+        yield nodes
+        mobula.shutdown()
+        for node in reversed(dict.fromkeys(nodes.started)):
+            subprocess.run([binary, "down", "--address", nodes.root / node], capture_output=True, check=False)
+
+
+def pid_of(class_name):
+    return next((a.pid for a in state.list_actors(filters=[("state", "=", "ALIVE")]) if a.class_name == class_name), None)
+
+
+def places(url):
+    """Returns the node and the process of each replica that answers."""
+    answers = [requests.get(url).text.split() for _ in range(8)]
+    return {(words[0], words[1]) for words in answers if words[2:] == ["live"]}
+
+
+def is_running(replicas):
+    app = serve.status().applications["default"]
+    return app.status == "RUNNING" and app.deployments["Where"].replica_states == {"RUNNING": replicas}
+
+
+def test_replicas_outlive_the_controller_and_the_proxy():
+    mobula.init(num_cpus=2)
+    try:
+        url = serve.start(http_options={"port": 0}).root_url
+        app = serve.deployment(lambda: str(os.getpid()), name="Pid", version="1")
+        handle = serve.run(app.bind())
+        replica, controller = handle.remote().result(), pid_of("ServeController")
+        with asking(lambda: requests.get(url).text, lambda: handle.remote().result()) as answers:
+            os.kill(controller, signal.SIGKILL)
+            wait_for(lambda: pid_of("ServeController") not in (None, controller))
+            serve.run(app.options(max_ongoing_requests=3).bind())
+        assert answers == {replica}
+
+        controller, parent = pid_of("ServeController"), pid_of("ServeProxy")
+        (proxy,) = children(parent)
+        os.kill(controller, signal.SIGSTOP)
+        try:
+            os.kill(proxy, signal.SIGKILL)
+            wait_for(lambda: proxy not in children(parent))
+            assert requests.get(url).text == replica
+        finally:
+            os.kill(controller, signal.SIGCONT)
+
+        os.kill(int(replica), signal.SIGKILL)
+        wait_for(lambda: pid_of("ServeReplica") not in (None, int(replica)))
+        assert requests.get(url).text == handle.remote().result() != replica
+    finally:
+        mobula.shutdown()
+
+
+def test_a_start_does_not_join_a_serve_whose_program_has_exited():
+    mobula.init(num_cpus=1)
+    try:
+        serve.start("Disabled", detached=False)
+        _actors.kill(_actors.OWNER)
+        wait_for(lambda: _actors.find(_actors.OWNER) is None)
+        assert serve.start(http_port=0).root_url
+    finally:
+        mobula.shutdown()
+
+
+@pytest.mark.parametrize("controller_node", ["head", pytest.param("member", marks=pytest.mark.slow)])
+def test_a_drain_moves_replicas_and_loses_no_request(nodes, controller_node):
+    nodes.start("head", 2)
+    nodes.start("member", 2)
+    nodes.deploy(controller_node, 2, proxy_location="EveryNode")
+    mobula.init(str(nodes.root / "head"))
+    head, urls = mobula.get_runtime_context().get_node_id(), _api.call("proxy_urls")
+    (member,) = urls.keys() - {head}
+    assert [requests.get(f"{url}/-/healthz").text for url in urls.values()] == ["success"] * 2
+    wait_for(lambda: {node for node, _ in places(urls[member])} == {head, member})
+    with asking(lambda: requests.get(urls[head]).status_code) as statuses:
+        nodes.command("head", "drain", member, "--timeout", "120s")
+    assert statuses == {200}
+    wait_for(lambda: is_running(2) and list(serve.status().proxies) == [head])
+    assert {node for node, _ in places(urls[head])} == {head}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("how", ["kill", "down", "drain"])
+def test_an_application_outlives_the_node_from_which_it_was_deployed(nodes, how):
+    nodes.start("head", 2)
+    nodes.start("member", 2)
+    nodes.deploy("member", 2, proxy_location="HeadOnly")
+    mobula.init(str(nodes.root / "head"))
+    head = mobula.get_runtime_context().get_node_id()
+    assert list(serve.status().proxies) == [head]
+    url, handle = serve.connect().root_url, serve.get_app_handle("default")
+    before = wait_for(lambda: len(found := places(url)) == 2 and found)
+    (staying,) = [place for place in before if place[0] == head]
+    ((member, _),) = before - {staying}
+    handle.remote().result()
+    if how == "kill":
+        nodes.kill("member")
+    elif how == "down":
+        nodes.command("member", "down")
+    else:
+        with asking(lambda: requests.get(url).status_code, lambda: handle.remote().result().split()[2]) as answers:
+            nodes.command("head", "drain", member, "--timeout", "120s")
+        assert answers == {200, "live"}
+    after = wait_for(lambda: len(found := places(url)) == 2 and found != before and found)
+    assert staying in after
+    wait_for(lambda: is_running(2))
+    assert handle.remote().result().startswith(head)
+
+
+@pytest.mark.slow
+def test_applications_come_back_after_a_restart(nodes):
+    nodes.start("head", 2)
+    nodes.deploy("head", 1)
+    nodes.command("head", "down")
+    nodes.start("head", 2)
+    mobula.init(str(nodes.root / "head"))
+    wait_for(lambda: pid_of("ServeReplica"))  # without a call of Serve
+    wait_for(lambda: is_running(1) and list(serve.status().proxies.values()) == ["HEALTHY"])
+    assert places(serve.connect().root_url)
+    assert "where:app" in nodes.command("head", "serve", "config")
+
+
+@pytest.mark.slow
+def test_serve_that_is_not_detached_stops_with_its_program(nodes):
+    nodes.start("head", 2)
+    mobula.init(str(nodes.root / "head"))
+    serve.start("Disabled", detached=False)
+    serve.run(serve.deployment(lambda: None, name="Nothing").bind())
+    mobula.shutdown()
+    mobula.init(str(nodes.root / "head"))
+    wait_for(lambda: not serve.status().applications and not pid_of("ServeReplica"))
