@@ -2,23 +2,51 @@
 
 from __future__ import annotations
 
+import gc
 import os
 import shutil
 import signal
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
+from types import ModuleType
 
 import pytest
 from hypothesis import HealthCheck, settings
+from hypothesis.internal.conjecture import providers
 
+_TESTS = Path(__file__).parent
 _ROOT = Path(__file__).resolve().parents[3]
+_LONGEST = (
+    "test_crosslanguage", "test_runtime_env", "conformance/test_cluster", "test_cluster_ownership_transfer", "test_spilling",
+    "test_tracing", "test_detached_values", "test_interactive_interrupts", "test_interactive_programs", "test_fast", "test_dropin",
+)  # fmt: skip
+_WARM = {"asyncio", "joblib", "mobula.util.collective", "mobula.util.state", "numpy"}
 
 # A shell ignores it for what it starts in the background, and so would the programs that the tests interrupt.
 signal.signal(signal.SIGINT, signal.default_int_handler)
 
-settings.register_profile("busy", deadline=None, suppress_health_check=[HealthCheck.too_slow])  # as the machine may be
-settings.load_profile("busy")
+# The machine may be busy, so examples have no deadline. Every run draws the same examples, unless it has --hypothesis-profile=random.
+settings.register_profile("fixed", deadline=None, suppress_health_check=[HealthCheck.too_slow], derandomize=True, database=None)
+settings.register_profile("random", settings.get_profile("fixed"), derandomize=False, max_examples=2000, print_blob=True)
+settings.load_profile("fixed")
+# Hypothesis also draws constants from the source of all imported modules, and those depend on the tests that this process has run before.
+assert hasattr(providers, "_get_local_constants")
+providers._get_local_constants = lambda: providers._local_constants
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Puts the longest files first, so that no process of a parallel run is left alone with one of them at the end."""
+    rank = {_TESTS / f"{name}.py": i for i, name in enumerate(_LONGEST)}
+    items.sort(key=lambda item: rank.get(item.path, len(rank)))
+
+
+@pytest.fixture(autouse=True, scope="module")
+def _small_collections() -> None:
+    """Hides what earlier modules have imported from the garbage collector. A full store and many tests ask for collections, which would scan it."""
+    gc.collect()
+    gc.freeze()
 
 
 @pytest.fixture(scope="session")
@@ -37,11 +65,32 @@ def binary(tmp_path_factory: pytest.TempPathFactory) -> str:
 
 
 @pytest.fixture(autouse=True, scope="session")
-def _alone() -> None:
-    """Keeps tests away from nodes that run on this machine."""
+def _alone(tmp_path_factory: pytest.TempPathFactory) -> None:
+    """Keeps tests away from nodes that run on this machine, including the nodes of tests in other processes."""
     for name in ("MOBULA_ADDRESS", "RAY_ADDRESS"):
         os.environ.pop(name, None)
     os.environ["XDG_RUNTIME_DIR"] = "/nonexistent"
+    os.environ["XDG_STATE_HOME"] = str(tmp_path_factory.mktemp("state"))
+
+
+@pytest.fixture(autouse=True, scope="module")
+def _quick_workers(request: pytest.FixtureRequest) -> Iterator[None]:
+    """Makes workers cheap to start, although each of them may import the test module.
+
+    They get a substitute for pytest, and the zygote imports those of _WARM that the test module uses. Preloading is off, because this process
+    has imported the packages of all test modules, and most programs of tests exit before it is finished. The tests of the libraries and of
+    programs from PyPI preload as usual.
+    """
+    with pytest.MonkeyPatch.context() as patch:
+        if os.environ.get("CONFORMANCE_BACKEND", "mobula") == "mobula":
+            patch.syspath_prepend(_TESTS / "in_workers")
+            if not request.path.is_relative_to(_TESTS / "libraries") and request.path.name != "test_third_party.py":
+                from mobula._worker import preload
+
+                used = {value.__name__ for value in vars(request.module).values() if isinstance(value, ModuleType)}
+                patch.setenv(preload.VARIABLE, "")
+                patch.setattr(preload, "for_libraries", lambda: {preload.WARM_VARIABLE: ",".join(sorted(used & _WARM))})
+        yield
 
 
 @pytest.fixture(scope="module")

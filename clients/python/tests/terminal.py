@@ -67,7 +67,7 @@ class Place:
         return found
 
     def assert_empty(self) -> None:
-        deadline = time.monotonic() + 10
+        deadline = time.monotonic() + SECONDS
         while (left := self.left()) and time.monotonic() < deadline:
             select.select([], [], [], 0.05)
         assert not left

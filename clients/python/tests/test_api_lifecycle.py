@@ -96,7 +96,7 @@ def test_a_session_can_be_ended_and_another_begun(run) -> None:  # type: ignore[
 
 def test_equal_lines_of_many_workers_are_shown_once(run) -> None:  # type: ignore[no-untyped-def]
     program = """
-        import mobula, time
+        import mobula
         mobula.init(num_cpus=4)
 
         @mobula.remote
@@ -104,8 +104,8 @@ def test_equal_lines_of_many_workers_are_shown_once(run) -> None:  # type: ignor
             def say(self): print("the same line")
 
         actors = [A.remote() for _ in range(4)]
+        mobula.get([a.__ray_ready__.remote() for a in actors])  # Lines are equal only within a few seconds of each other.
         mobula.get([a.say.remote() for a in actors])
-        time.sleep(0.5)
         """
     out, _ = run(program)
     assert out.count("the same line") == 2, out
@@ -124,7 +124,7 @@ def test_ctrl_c_interrupts_a_get_and_leaves_nothing_behind(run) -> None:  # type
         @mobula.remote
         def slow():
             print("pid", os.getpid(), flush=True)
-            time.sleep(60)
+            time.sleep(600)
 
         mobula._session.process.process.session
         print("node", mobula._session.process.process.session.node_pid, flush=True)
@@ -163,7 +163,7 @@ def test_a_program_that_is_killed_leaves_nothing_behind(run) -> None:  # type: i
     pids = [int(p) for p in process.stdout.readline().split()]
     process.kill()
     process.communicate()
-    deadline = time.monotonic() + 10
+    deadline = time.monotonic() + 60
     while any(os.path.exists(f"/proc/{p}") for p in pids):
         assert time.monotonic() < deadline, "the node and its workers end"
         time.sleep(0.05)

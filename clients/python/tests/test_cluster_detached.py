@@ -11,7 +11,7 @@ from mobula.cluster_utils import Cluster
 from mobula.util import get_placement_group, placement_group, placement_group_table, remove_placement_group
 from mobula.util.scheduling_strategies import PlacementGroupSchedulingStrategy
 
-MAKER = """
+DRIVER = """
 import sys
 import mobula
 
@@ -28,7 +28,7 @@ class Counter:
         return mobula.get(mobula.remote(lambda: "ran").remote())
 
 mobula.init(sys.argv[1], namespace="kept")
-kinds = {"lasting": {"max_restarts": -1}, "killed": {"max_restarts": -1}, "mortal": {}, "far": {"resources": {"far": 1}}}
+kinds = {"durable": {"max_restarts": -1}, "killed": {"max_restarts": -1}, "not_restartable": {}, "far": {"resources": {"far": 1}}}
 for name, options in kinds.items():
     mobula.get(Counter.options(name=name, **options).remote(mobula.put(10)).add.remote())
 """
@@ -46,27 +46,27 @@ def cluster(binary):
 
 
 @pytest.mark.parametrize("graceful", [False, True])
-def test_the_node_of_their_maker_is_lost(cluster, graceful):
-    home = cluster.add_node()
+def test_the_node_of_their_driver_is_lost(cluster, graceful):
+    driver_node = cluster.add_node()
     cluster.add_node(resources={"far": 1})
-    subprocess.run([sys.executable, "-c", MAKER, home.directory], check=True, timeout=60)
+    subprocess.run([sys.executable, "-c", DRIVER, driver_node.directory], check=True, timeout=60)
     cluster.connect(namespace="kept")
-    lasting, killed, mortal, far = actors = [mobula.get_actor(name) for name in ("lasting", "killed", "mortal", "far")]
+    durable, killed, not_restartable, far = actors = [mobula.get_actor(name) for name in ("durable", "killed", "not_restartable", "far")]
     assert [add(actor) for actor in actors] == [12] * 4
     mobula.kill(killed)
     with pytest.raises(exceptions.ActorDiedError):
         add(killed)
     with pytest.raises(ValueError, match="killed"):
         mobula.get_actor("killed")
-    cluster.remove_node(home, allow_graceful=graceful)
+    cluster.remove_node(driver_node, allow_graceful=graceful)
 
-    assert [add(far), add(mobula.get_actor("far"))] == [13, 14]  # it has lived on
-    assert [add(lasting), add(mobula.get_actor("lasting"))] == [11, 12]  # it was made again
-    assert mobula.get(lasting.nested.remote(), timeout=60) == "ran"
-    for actor in (killed, mortal):
+    assert [add(far), add(mobula.get_actor("far"))] == [13, 14]  # it kept running
+    assert [add(durable), add(mobula.get_actor("durable"))] == [11, 12]  # it was restarted
+    assert mobula.get(durable.nested.remote(), timeout=60) == "ran"
+    for actor in (killed, not_restartable):
         with pytest.raises(exceptions.ActorDiedError):
             add(actor)
-    assert sorted(mobula.util.list_named_actors()) == ["far", "lasting"]
+    assert sorted(mobula.util.list_named_actors()) == ["durable", "far"]
 
 
 def nodes_of(group):
@@ -78,8 +78,8 @@ def nodes_of(group):
 
 
 def test_a_named_group_is_one_for_all_nodes(cluster):
-    home, _ = cluster.add_node(), cluster.add_node()
-    mobula.init(home.directory, namespace="kept")
+    driver_node, _ = cluster.add_node(), cluster.add_node()
+    mobula.init(driver_node.directory, namespace="kept")
     assert placement_group([{"CPU": 1}] * 3, name="all", lifetime="detached").wait(60)
     mobula.shutdown()
     cluster.connect(namespace="kept")
@@ -105,7 +105,7 @@ def test_a_group_that_a_task_has_made_at_another_node(cluster):
 
 
 def test_the_name_of_an_actor_that_was_killed_from_another_node_is_free_at_once(cluster):
-    subprocess.run([sys.executable, "-c", MAKER, cluster.add_node(resources={"far": 1}).directory], check=True, timeout=60)
+    subprocess.run([sys.executable, "-c", DRIVER, cluster.add_node(resources={"far": 1}).directory], check=True, timeout=60)
     cluster.connect(namespace="kept")
 
     @mobula.remote(num_cpus=0)
@@ -113,10 +113,10 @@ def test_the_name_of_an_actor_that_was_killed_from_another_node_is_free_at_once(
         def add(self):
             return "next"
 
-    looked_for, replaced = mobula.get_actor("killed"), mobula.get_actor("mortal")
+    looked_for, replaced = mobula.get_actor("killed"), mobula.get_actor("not_restartable")
     assert [add(looked_for), add(replaced)] == [12, 12]
     mobula.kill(looked_for)
     with pytest.raises(ValueError, match="killed"):
         mobula.get_actor("killed")
     mobula.kill(replaced)
-    assert add(Next.options(name="mortal").remote()) == "next"
+    assert add(Next.options(name="not_restartable").remote()) == "next"

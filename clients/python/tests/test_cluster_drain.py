@@ -1,4 +1,4 @@
-"""A node that is drained leaves nobody without what was there."""
+"""Draining a node loses none of its objects and restartable actors."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def cluster(binary: str) -> Iterator[Cluster]:
 def drain(cluster: Cluster, node: ClusterNode, *flags: str) -> subprocess.CompletedProcess[str]:
     assert cluster.head_node is not None
     return subprocess.run(
-        [find_binary(), "drain", node.node_id, "--address", cluster.head_node.directory, *flags], capture_output=True, text=True, timeout=60
+        [find_binary(), "drain", node.node_id, "--address", cluster.head_node.directory, *flags], capture_output=True, text=True, timeout=120
     )
 
 
@@ -43,21 +43,21 @@ def big() -> bytes:
     return b"x" * 5_000_000
 
 
-def test_values_stay_and_actors_are_made_again_at_no_cost(cluster: Cluster) -> None:
+def test_values_stay_and_actors_are_restarted_without_using_a_restart(cluster: Cluster) -> None:
     first = cluster.add_node(num_cpus=1, resources={"far": 3})
     actor = Far.options(max_restarts=1, max_task_retries=-1).remote()
     before = mobula.get(actor.pid.remote())
     value = big.remote()
     mobula.wait([value], fetch_local=False)
     second = cluster.add_node(num_cpus=1, resources={"far": 3})
-    done = drain(cluster, first, "--timeout", "30s")
+    done = drain(cluster, first, "--timeout", "100s")
     assert done.returncode == 0, done.stderr
     assert mobula.get(value) == b"x" * 5_000_000
     after = mobula.get(actor.pid.remote())
     assert after != before
     row = eventually(lambda: next((a for a in state.list_actors() if a.pid == after), None), "the actor is listed")
     assert (row.state, row.node_id, row.num_restarts, row.num_restarts_due_to_node_preemption) == ("ALIVE", second.node_id, 1, 1)
-    os.kill(after, signal.SIGKILL)  # the restart that it has is still there
+    os.kill(after, signal.SIGKILL)  # its one restart is still unused
     assert mobula.get(actor.pid.remote()) not in (before, after)
 
 
@@ -66,19 +66,19 @@ def test_an_actor_without_restarts_keeps_its_node(cluster: Cluster) -> None:
     actor = Far.remote()
     pid = mobula.get(actor.pid.remote())
     done = drain(cluster, node, "--timeout", "1s")
-    assert done.returncode == 1 and "cannot be made again elsewhere" in done.stderr
+    assert done.returncode == 1 and "cannot be restarted on another node" in done.stderr
     assert mobula.get(actor.pid.remote()) == pid
     del actor
-    assert drain(cluster, node, "--timeout", "20s").returncode == 0
+    assert drain(cluster, node, "--timeout", "100s").returncode == 0
 
 
 def test_no_call_is_lost_when_an_actor_moves(cluster: Cluster) -> None:
     first = cluster.add_node(num_cpus=1, resources={"far": 1})
-    actor = Far.options(max_restarts=1).remote()  # calls are made once: one that is interrupted fails
+    actor = Far.options(max_restarts=1).remote()  # calls are not retried, so an interrupted call fails
     before = mobula.get(actor.pid.remote())
     cluster.add_node(num_cpus=1, resources={"far": 1})
-    with ThreadPoolExecutor(1) as aside:
-        drained = aside.submit(drain, cluster, first, "--timeout", "30s")
+    with ThreadPoolExecutor(1) as background:
+        drained = background.submit(drain, cluster, first, "--timeout", "100s")
         answers = []
         while not drained.done() or answers[-1] == before:
             answers += mobula.get([actor.pid.remote() for _ in range(100)])

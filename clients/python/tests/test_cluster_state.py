@@ -37,7 +37,7 @@ def where(text: str) -> int:
 @mobula.remote(num_cpus=0, resources={"far": 1})
 class Far:
     def pid(self) -> int:
-        print("from afar")
+        print("from the far node")
         return os.getpid()
 
     def sleep(self) -> None:
@@ -74,11 +74,11 @@ def test_an_actor_of_another_node_is_told_of_as_one_of_this(nodes: tuple[Cluster
 
 
 def test_logs_and_the_timeline_have_what_ran_elsewhere(nodes: tuple[ClusterNode, ClusterNode]) -> None:
-    ref = where.options(resources={"far": 1}).remote("printed afar")
+    ref = where.options(resources={"far": 1}).remote("printed remotely")
     pid = mobula.get(ref)
     task = ref.task_id().hex()
-    eventually(lambda: "".join(state.get_log(task_id=task)) == "printed afar\n", "the line of the task")
-    assert "printed afar\n" in "".join(state.get_log(pid=pid, node_id=nodes[1].node_id))
+    eventually(lambda: "".join(state.get_log(task_id=task)) == "printed remotely\n", "the line of the task")
+    assert "printed remotely\n" in "".join(state.get_log(pid=pid, node_id=nodes[1].node_id))
     assert any(f"-{pid}.out" in name for name in state.list_logs(node_id=nodes[1].node_id)["worker_out"])
     bars = mobula.timeline()
     assert bars is not None

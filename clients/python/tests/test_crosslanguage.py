@@ -253,7 +253,7 @@ def test_an_unknown_function_is_not_found(go: Any) -> None:
 
 def test_a_program_that_is_none_is_refused(go: Any, tmp_path: Path) -> None:
     missing = mobula.go_function(f"{PACKAGE}.Add", executable=tmp_path / "missing")
-    assert "is not a program of this machine" in str(fails(missing.remote(1, 1), InvalidArgumentError))
+    assert "is not the absolute path of a program" in str(fails(missing.remote(1, 1), InvalidArgumentError))
     assert "does not name the program" in str(fails(mobula.go_function(f"{PACKAGE}.Add").remote(1, 1), InvalidArgumentError))
     other = mobula.go_function(f"{PACKAGE}.Add", executable=shutil.which("true") or "/bin/true", max_retries=0)
     assert "Add" in str(fails(other.remote(1, 1), WorkerStartError))
@@ -339,6 +339,7 @@ def test_a_relative_path_is_that_of_the_caller(go: Any, program: str, monkeypatc
 
 
 @pytest.mark.parametrize(("example", "output"), [("hello", "25"), ("actors", "150")])
+@pytest.mark.check
 def test_the_snippets_of_the_page_work(binary: str, program: str, tmp_path: Path, example: str, output: str) -> None:
     subprocess.run(["go", "build", "-o", str(tmp_path / example), f"./examples/{example}"], cwd=ROOT, check=True)
     blocks = re.findall(r"^```python notest\n(.*?)^```$", (ROOT / "docs" / "python" / "go.md").read_text(), re.MULTILINE | re.DOTALL)

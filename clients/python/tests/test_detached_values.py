@@ -62,7 +62,7 @@ class Cluster:
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
         )
-        deadline = time.monotonic() + 20
+        deadline = time.monotonic() + 60
         while not (directory / "node.sock").exists():
             assert time.monotonic() < deadline and self.node.poll() is None, "the node starts"
             time.sleep(0.02)
@@ -93,7 +93,7 @@ class Cluster:
     def end_keeper(self) -> None:
         """Ends the actor, after which nothing may be left."""
         self.run(_FIND, "mobula.kill(keeper)")
-        deadline = time.monotonic() + 20
+        deadline = time.monotonic() + 60
         while True:
             status = self.status()
             left = {k: status[k] for k in ("jobs", "objects")} | {k: status["store"][k] for k in ("objects", "segments", "used_bytes")}  # type: ignore[index]

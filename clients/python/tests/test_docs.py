@@ -14,6 +14,8 @@ import pytest
 ROOT = Path(__file__).resolve().parents[3]
 TIMEOUT_S = 120
 
+pytestmark = pytest.mark.check
+
 
 def snippets() -> list[tuple[str, str]]:
     """Returns the Python snippets of the pages, each with the place where it begins."""

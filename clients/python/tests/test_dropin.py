@@ -128,6 +128,12 @@ def test_nothing_is_hijacked_without_the_runner(tmp_path: Path) -> None:
     assert done.stdout == "True\n", done.stderr
 
 
+def test_the_hook_imports_little_beyond_what_a_forked_worker_has() -> None:
+    program = "import sys, mobula._zygote as z; z.prepare(); had = set(sys.modules); import mobula.ray._hook; print(*set(sys.modules) - had)"
+    added = run("-c", program).stdout.split()
+    assert "mobula.ray._hook" in added and len(added) < 10, added
+
+
 def test_hook_refuses_when_ray_was_imported_before(tmp_path: Path) -> None:
     (tmp_path / "ray.py").write_text("")
     done = run("-c", "import ray\nfrom mobula.ray import _hook\n_hook.install()", cwd=tmp_path)

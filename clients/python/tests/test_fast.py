@@ -15,7 +15,6 @@ import subprocess
 import sys
 import sysconfig
 import threading
-import time
 import tracemalloc
 import weakref
 from collections import deque
@@ -31,7 +30,7 @@ from hypothesis import strategies as st
 
 from mobula._gen import session_pb2 as pb
 from mobula._gen import value_pb2
-from mobula._session.parts import Waiter
+from mobula._session.shared_types import Waiter
 from mobula._wire import frames as _wire
 from mobula._wire import pure as _pure
 
@@ -40,7 +39,7 @@ try:
 except ImportError:
     _fast = None  # type: ignore[assignment]
 
-SOURCES = sorted((Path(_pure.__file__).parents[1] / "_c").glob("*.c"))
+SOURCES = sorted((Path(__file__).resolve().parents[1] / "src" / "mobula" / "_c").glob("*.c"))  # a wheel does not have them
 BOTH = [pytest.param(_pure, id="python"), pytest.param(_fast, id="c", marks=pytest.mark.skipif(_fast is None, reason="the extension was not built"))]
 needs_c = pytest.mark.skipif(_fast is None, reason="the extension was not built")
 
@@ -201,14 +200,13 @@ def test_both_refuse_the_same_payloads(payload: bytes, kind: int) -> None:
 
 @needs_c
 def test_both_take_or_refuse_the_same_mutations() -> None:
-    chance = random.Random(7)
-    recorded = b"".join(result(n, bytes(chance.randrange(256) for _ in range(chance.choice((5, 5, 9, 130, 20_000))))) for n in range(1, 60))
-    end = time.monotonic() + 3
-    while time.monotonic() < end:
-        data = bytearray(recorded[: chance.randrange(600)])
-        for _ in range(chance.randrange(1, 4)):
+    rng = random.Random(7)
+    recorded = b"".join(result(n, bytes(rng.randrange(256) for _ in range(rng.choice((5, 5, 9, 130, 20_000))))) for n in range(1, 60))
+    for _ in range(600):
+        data = bytearray(recorded[: rng.randrange(600)])
+        for _ in range(rng.randrange(1, 4)):
             if data:
-                data[chance.randrange(len(data))] = chance.choice((0, 1, 8, 34, 127, 128, 255, chance.randrange(256)))
+                data[rng.randrange(len(data))] = rng.choice((0, 1, 8, 34, 127, 128, 255, rng.randrange(256)))
         assert_same(bytes(data))
 
 
@@ -387,7 +385,7 @@ def leader(module: ModuleType, sock: socket.socket) -> Any:
     s._values[oid(1)], s._pending[1] = None, oid(1)
 
     def read(timeout: float | None) -> None:
-        """What Link._read does with the loops in Python, and for what is rare in C."""
+        """What Connection._read does with the loops in Python, and for what is rare in C."""
         if not s._conn._got:
             s._conn._receive_now(0)
         count, _, _, _ = s._conn._got.pop()
@@ -662,6 +660,7 @@ def test_nothing_leaks() -> None:
 # --- building -------------------------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.check
 def test_the_source_compiles_without_a_warning(tmp_path: Path) -> None:
     compiler = shlex.split(os.environ.get("CC") or sysconfig.get_config_var("CC") or "cc")
     include = sysconfig.get_path("include")

@@ -73,7 +73,7 @@ def test_arguments_become_what_is_declared() -> None:
     assert args == [dataclasses.replace(made, next=made), [model.Mood.BAD], {"x": 1}, model.Level.HIGH, model.Level.LOW]
     assert type(args[0].mood) is model.Mood
     assert kwargs == {"d": plain, "e": {"k": made}}
-    assert fit(function, [made, None, None], {}) == ([made, None, None], {})
+    assert fit(function, [made, None, None], {}) == ([made, [], None], {})
     with pytest.raises(ValueError, match="argument b: 'ugly' is not a valid Mood"):
         fit(function, [plain, ["ugly"]], {})
     with pytest.raises(TypeError, match=r"argument a: .*'score'"):

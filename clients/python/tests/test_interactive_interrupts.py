@@ -55,10 +55,10 @@ def test_an_interrupt_while_the_session_opens_leaves_nothing(here: Place, delay:
     program = f"""
 import mobula, os, signal, threading, time
 print("it began", flush=True)
-threading.Timer({delay}, os.kill, (os.getpid(), signal.SIGINT)).start()
 try:
+    threading.Timer({delay}, os.kill, (os.getpid(), signal.SIGINT)).start()
     mobula.init(num_cpus=1)
-    time.sleep(10)
+    time.sleep(60)
 except KeyboardInterrupt:
     print("interrupted")
 mobula.shutdown()

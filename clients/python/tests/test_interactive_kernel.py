@@ -15,6 +15,8 @@ from terminal import SECONDS, Place, place
 jupyter_client = pytest.importorskip("jupyter_client", reason="jupyter_client is not installed: pip install jupyter_client ipykernel")
 pytest.importorskip("ipykernel", reason="ipykernel is not installed: pip install jupyter_client ipykernel")
 
+pytestmark = pytest.mark.check
+
 _COLORS = re.compile(r"\x1b\[[0-9;]*m")
 
 

@@ -153,7 +153,7 @@ def test_children_of_multiprocessing_have_sessions_of_their_own(here: Place, met
             queue = context.Queue()
             process = context.Process(target=child, args=(queue,))
             process.start()
-            print(queue.get(timeout=20), mobula.get(f.remote(1)))
+            print(queue.get(timeout=90), mobula.get(f.remote(1)))
             process.join()
             print(process.exitcode)
         """,
@@ -230,9 +230,9 @@ def test_a_node_that_is_stopped_is_named_and_the_wait_goes_on(here: Place) -> No
     here.write(
         "program.py",
         """
-        import asyncio, os, signal, sys, threading, time
-        from mobula._session import silence
-        silence.SECONDS = 0.5
+        import asyncio, os, signal, sys, time
+        from mobula._session import watchdog
+        watchdog.SECONDS = 0.5
         import mobula
         from mobula._session.process import process
         from mobula._gen import session_pb2
@@ -248,8 +248,15 @@ def test_a_node_that_is_stopped_is_named_and_the_wait_goes_on(here: Place) -> No
             os.kill(pid, signal.SIGSTOP)
             while not all(map(stopped, os.listdir(f"/proc/{pid}/task"))):
                 time.sleep(0.001)  # the signal reaches one thread, and a busy machine lets the others go on for a while
-            threading.Timer(2.0, os.kill, (pid, signal.SIGCONT)).start()
 
+        class Operator:
+            def write(self, text):
+                sys.__stderr__.write(text)
+                if "is stopped" in text:
+                    os.kill(pid, signal.SIGCONT)
+            def flush(self): sys.__stderr__.flush()
+
+        sys.stderr = Operator()
         freeze()
         print("get", mobula.get(f.remote(0)), file=sys.stderr)
         freeze()
@@ -260,6 +267,7 @@ def test_a_node_that_is_stopped_is_named_and_the_wait_goes_on(here: Place) -> No
             process.session.queries.ask(session_pb2.Query(resources=session_pb2.ResourcesQuery()), timeout=0.1)
         except mobula.exceptions.GetTimeoutError as e:
             print("is stopped" in str(e) and f"kill -CONT {pid}" in str(e), file=sys.stderr)
+        os.kill(pid, signal.SIGCONT)
         """,
     )
     lines = here.run("program.py").splitlines()

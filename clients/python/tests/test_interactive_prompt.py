@@ -58,8 +58,7 @@ def test_functions_and_actors_are_redefined_and_a_get_is_interrupted(here: Place
         p.run("a; f; A", r"Actor\(A, \w+\)\s+RemoteFunction\(__main__.f\)\s+ActorClass\(A\)")
         p.run(f"done = {done!r}")
         p.run("@mobula.remote\ndef slow():\n    print('it began', flush=True)\n    while not os.path.exists(done): time.sleep(0.01)\n    return 8\n")
-        p.run("ref = slow.remote()")
-        t.type("mobula.get(ref)\n")
+        t.type("ref = slow.remote(); mobula.get(ref)\n")  # In one line, so that the task cannot print while the prompt waits.
         t.expect("it began")
         t.interrupt()
         t.expect("KeyboardInterrupt")
@@ -125,7 +124,7 @@ def test_a_prompt_is_restored_with_the_cursor_where_it_was() -> None:
 def test_a_traceback_gets_the_lines_that_only_this_process_knows() -> None:
     import linecache
 
-    from mobula._values.typed_lines import with_lines
+    from mobula._values.interactive_source import with_lines
 
     source = ["def f():\n", "    return 1 / 0\n"]
     linecache.cache["<cell 7>"] = (0, None, source, "<cell 7>")

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import math
 import os
+import subprocess
+import sys
 import urllib.error
 import urllib.request
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -76,11 +80,11 @@ def test_what_programs_count_is_added_up_also_when_they_have_ended(port: int) ->
     for server in servers:
         mobula.get([server.serve.remote(x) for x in (0.05, 0.5, 5.0)])
     eventually(lambda: total(port, "ray_num_requests_total", server="one") == 6)
+    eventually(lambda: total(port, "ray_seconds_count", server="one") == 6)  # A report may be made in the middle of a call.
+    eventually(lambda: len([s for s in samples(port)["ray_depth"] if s.value == 5]) == 2)  # one for each process
     assert total(port, "ray_num_requests", server="one") == 6  # by the name that older dashboards have
     assert {s.labels["le"]: s.value for s in samples(port)["ray_seconds_bucket"] if s.labels["server"] == "one"} == {"0.1": 2, "1": 4, "+Inf": 6}
     assert total(port, "ray_seconds_sum", server="one") == pytest.approx(11.1)
-    assert total(port, "ray_seconds_count", server="one") == 6
-    assert len([s for s in samples(port)["ray_depth"] if s.value == 5]) == 2  # one for each process
     servers[0].end.remote()
     eventually(lambda: len([s for s in samples(port)["ray_depth"] if s.value == 5]) == 1)
     assert total(port, "ray_num_requests_total", server="one") == 6
@@ -102,8 +106,53 @@ def test_pages_that_a_browser_shows_cannot_read_it(port: int) -> None:
 
 def test_a_port_that_is_taken_is_refused(port: int) -> None:
     program = f"import mobula\nmobula.init(_metrics_export_port={port})"
-    import subprocess
-    import sys
 
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=60)
     assert done.returncode != 0 and "address already in use" in done.stderr
+
+
+def test_no_value_or_tag_hides_other_metrics(port: int) -> None:
+    @mobula.remote(num_cpus=0)
+    class Diverging:
+        def count(self) -> None:
+            Gauge("loss", description=3).set(math.nan)  # type: ignore[arg-type]
+            Gauge("floor").set(-math.inf)
+            steps = Histogram("steps", boundaries=[1, 1, math.inf])
+            for value in (0.5, math.inf, math.nan):
+                steps.observe(value)
+            with pytest.raises(OverflowError):
+                Histogram("huge", boundaries=[1]).observe(10**400)
+            tagged = Counter("tagged", tag_keys=("model.name", "SessionName"))
+            for model in ("a", "b"):
+                tagged.inc(tags={"model.name": model, "SessionName": "mine"})
+            Counter("tagged", tag_keys=("other",)).inc(tags={"other": "tags"})
+
+    actor = Diverging.remote()
+    mobula.get(actor.count.remote())
+    eventually(lambda: total(port, "ray_tagged_total") == 3)
+    assert total(port, "ray_tagged_total", model_name="a", exported_SessionName="mine") == 1
+    assert math.isnan(total(port, "ray_loss"))
+    assert total(port, "ray_floor") == -math.inf
+    assert {s.labels["le"]: s.value for s in samples(port)["ray_steps_bucket"]} == {"1": 1, "+Inf": 3}
+
+
+def test_a_driver_that_connects_again_is_counted_once(port: int) -> None:
+    program = """
+import sys, mobula
+from mobula.util.metrics import Counter
+counter = Counter("connections")
+for _ in range(2):
+    with mobula.init(address=sys.argv[1]):
+        counter.inc()
+"""
+
+    from mobula._session.process import process
+
+    subprocess.run([sys.executable, "-c", program, process.info["address"]], check=True, timeout=60)
+    assert total(port, "ray_connections_total") == 2
+
+
+def test_a_host_for_metrics_without_a_port_is_refused(binary: str, tmp_path: Path) -> None:
+
+    done = subprocess.run([binary, "up", "--dir", str(tmp_path), "--metrics-host", "127.0.0.1"], capture_output=True, text=True, timeout=60)
+    assert done.returncode != 0 and "--metrics-host needs --metrics-port" in done.stderr

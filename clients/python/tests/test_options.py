@@ -98,7 +98,10 @@ def test_decorators_refuse_what_could_only_fail_later() -> None:
         mobula.method(num_returns="streaming")(Empty.m)
 
 
-def test_init_says_what_to_do_where_no_node_runs(tmp_path: Path) -> None:
+@pytest.mark.usefixtures("binary")
+def test_init_says_what_to_do_where_no_node_runs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("XDG_STATE_HOME", "TMPDIR"):  # where nodes are registered
+        monkeypatch.setenv(name, str(tmp_path))
     ended = tmp_path / "ended"  # what a node leaves behind in its directory
     ended.mkdir()
     (ended / "token").write_text("00" * 32 + "\n")

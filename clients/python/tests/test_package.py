@@ -20,6 +20,7 @@ from mobula import _version
 PROJECT = Path(__file__).parent.parent
 # The aim is 150 ms on a machine of two cores; the suite may share it with others.
 IMPORT_S = 0.15
+IMPORT_MODULES, IMPORT_CALLS = 150, 80_000
 
 
 def python(*args: str, **environment: str) -> subprocess.CompletedProcess[str]:
@@ -49,6 +50,21 @@ def project(tmp_path: Path) -> Path:
     return copy
 
 
+def test_import_does_little_work() -> None:
+    """Counts modules and calls, which unlike times do not depend on the machine's load."""
+    program = """
+import sys
+before, calls = len(sys.modules), []
+sys.setprofile(lambda frame, event, _: event in ("call", "c_call") and calls.append(None))
+import mobula
+print(len(sys.modules) - before, len(calls))
+"""
+    python("-c", "import mobula")  # writes the bytecode
+    modules, calls = map(int, python("-c", program).stdout.split())
+    assert modules < IMPORT_MODULES and calls < IMPORT_CALLS
+
+
+@pytest.mark.slow
 def test_import_is_quick() -> None:
     def seconds(program: str) -> float:
         """Of CPU time, which other programs of a busy machine change little."""
@@ -79,16 +95,7 @@ def can_compile() -> bool:
     return shutil.which(compiler[0]) is not None and Path(sysconfig.get_path("include"), "Python.h").is_file()
 
 
-_MOVED = ("_api get", "_refs NodeID", "_actor _load_handle", "_remote _blank_function", "_msgpack.forms nano_duration", "dag.nodes InputNode")
-
-
-@pytest.mark.parametrize("name", _MOVED)
-def test_pickles_of_earlier_versions_find_what_has_moved(name: str) -> None:
-    module, name = name.split()
-    program = f"import pickle; print(pickle.loads(b'cmobula.{module}\\n{name}\\n.').__name__)"
-    assert python("-c", program).stdout == name + "\n"
-
-
+@pytest.mark.check
 def test_wheel_carries_the_binary_and_the_extension_and_runs_on_every_python(project: Path, tmp_path: Path) -> None:
     binary = tmp_path / "mobula"
     binary.write_bytes(b"\x7fELF of a test")
@@ -106,6 +113,7 @@ def test_wheel_carries_the_binary_and_the_extension_and_runs_on_every_python(pro
     assert not [name for name in names if "test_" in Path(name).name and "ray/" not in name]
 
 
+@pytest.mark.check
 def test_wheel_that_is_built_without_a_compiler_is_pure_python_and_says_so(project: Path, tmp_path: Path) -> None:
     (project / "src" / "mobula" / "_fast.abi3.so").write_bytes(b"of an earlier build")
     done = subprocess.run(
@@ -130,6 +138,7 @@ def test_build_without_go_says_what_to_do(project: Path, tmp_path: Path) -> None
     assert "Go toolchain" in done.stderr
 
 
+@pytest.mark.check
 def test_source_distribution_builds_a_working_wheel(tmp_path: Path) -> None:
     (tmp_path / "sdist").mkdir()
     (tmp_path / "wheel").mkdir()

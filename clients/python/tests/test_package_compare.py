@@ -12,6 +12,8 @@ import pytest
 
 from mobula import _compare, bench
 
+pytestmark = pytest.mark.check
+
 
 def test_runner_goes_before_the_program_and_after_pythons_options() -> None:
     def mobula(*command: str) -> list[str]:
@@ -35,22 +37,25 @@ def test_outputs_are_compared_without_pids() -> None:
 def test_processes_that_leave_their_parent_are_counted_and_ended(tmp_path: Path) -> None:
     script = tmp_path / "leaves.py"
     script.write_text(
-        "import subprocess, sys, time\n"
+        "import os, subprocess, sys, time\n"
         "subprocess.Popen([sys.executable, '-c', 'import time; time.sleep(600)'], start_new_session=True)\n"
         "block = bytearray(64 << 20)\nend = time.process_time() + 0.3\nwhile time.process_time() < end: pass\n"
-        "time.sleep(0.5)\nprint('out')\n"
+        "while not os.path.exists(sys.argv[1]): time.sleep(0.01)\nprint('out')\n"
     )
     program = f"""
 import dataclasses, json, sys
 from mobula import _compare
 _compare._LINGER_S = 0.1
 _compare._adopt_orphans()
-print(json.dumps(dataclasses.asdict(_compare._run("mobula", [sys.executable, {str(script)!r}], True))))
+look, seen = _compare._look, {str(tmp_path / "seen")!r}
+def look_and_release(peak):
+    look(peak)
+    if peak.pss > 64 << 20: open(seen, "w").close()
+_compare._look = look_and_release
+print(json.dumps(dataclasses.asdict(_compare._run("mobula", [sys.executable, {str(script)!r}, seen], True))))
 """
-    import subprocess
-
     # In a process of its own, which becomes the one that adopts.
-    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=60)
+    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=200)
     run = json.loads(done.stdout)
     assert run["output"] == "out\n"
     assert run["status"] == 0

@@ -79,8 +79,9 @@ def test_objects_say_where_they_lie(node: None) -> None:
     from mobula.ray.experimental import get_object_locations
 
     large, small = mobula.put(bytes(1_000_000)), mobula.put(1)
-    pending = mobula.remote(lambda: time.sleep(1)).remote()
+    pending = mobula.remote(lambda: time.sleep(600)).remote()
     found = get_object_locations([large, small, pending])
+    mobula.cancel(pending, force=True)
     assert found[large]["node_ids"] == [mobula.get_runtime_context().get_node_id()] and found[large]["object_size"] >= 1_000_000
     assert found[small]["node_ids"] == [] and found[pending]["object_size"] is None
 

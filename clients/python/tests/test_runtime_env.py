@@ -7,7 +7,6 @@ import os
 import subprocess
 import sys
 import textwrap
-import time
 import zipfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -144,7 +143,8 @@ def test_a_hook_goes_by_value_and_one_that_cannot_is_refused() -> None:
         (["[!ab].c"], ["c.c"], ["a.c"]),
         (["a?"], ["ab"], ["a", "abc"]),
         (["# a", "", "  ", "\\#b"], ["#b"], ["a", "# a"]),
-        (["[z-a]", "[", "/"], [], ["a", "z"]),
+        (["[+--]", "[a&&b]x"], [",", "-", "&x"], ["a", "cx"]),
+        (["[?--]", "[z-a]", "[", "/"], [], ["a", "z"]),
     ],
 )
 def test_patterns_leave_out_what_gitignore_says(lines: list[str], out: list[str], kept: list[str]) -> None:
@@ -367,6 +367,7 @@ def version() -> tuple[Any, ...]:
     return mobula_test_pkg.V, sys.prefix, os.getpid(), cloudpickle.__file__
 
 
+@pytest.mark.check
 @pytest.mark.usefixtures("node")
 def test_packages_are_installed_once_and_beside_those_of_the_driver(project: Path, cache: Path) -> None:
     import cloudpickle
@@ -382,6 +383,7 @@ def test_packages_are_installed_once_and_beside_those_of_the_driver(project: Pat
     assert again[1] == got[0][1] and began == [p.stat().st_mtime_ns for p in cache.glob("environments/*/.mobula-whole")]
 
 
+@pytest.mark.check
 @pytest.mark.usefixtures("node")
 def test_uv_installs_packages_too(project: Path, tmp_path: Path, cache: Path) -> None:
     uv = tmp_path / "uv"  # what is needed of it, on pip
@@ -393,17 +395,15 @@ def test_uv_installs_packages_too(project: Path, tmp_path: Path, cache: Path) ->
     assert got[0] == 2 and got[1].startswith(str(cache))
 
 
+@pytest.mark.check
 @pytest.mark.usefixtures("node")
 def test_packages_that_cannot_be_installed_fail_tasks_and_actors_with_what_the_installer_said(project: Path) -> None:
     env = packages(project, "mobula_no_such_package")
-    began = time.monotonic()
     with pytest.raises(RuntimeEnvSetupError, match="No matching distribution found for mobula_no_such_package"):
         mobula.get(version.options(runtime_env=env).remote(), timeout=60)
-    first = time.monotonic() - began
-    began = time.monotonic()
+    wheel(project, "mobula_no_such_package", "1.0", "")  # The installer would succeed now, but the node remembers the failure.
     with pytest.raises(RuntimeEnvSetupError, match="No matching distribution"):
         mobula.get(version.options(runtime_env=env).remote(), timeout=60)
-    assert time.monotonic() - began < first / 2  # it is known
 
     @mobula.remote
     class A:

@@ -8,13 +8,13 @@ import threading
 import time
 
 import pytest
-from played import SECONDS, Background, PlayedNode, encoded, failure, packed
+from fake_node import SECONDS, Background, FakeNode, encoded, failure, packed
 
 from mobula import _values
 from mobula._gen import session_pb2 as pb
 from mobula._gen import task_pb2, value_pb2
-from mobula._session.parts import FORMAT_ERROR, GetTimeout, Refused, SessionLost, encode_value
 from mobula._session.session import Session
+from mobula._session.shared_types import FORMAT_ERROR, GetTimeout, Refused, SessionLost, encode_value
 from mobula._wire import frames as _wire
 from mobula._worker.run import load
 
@@ -23,7 +23,7 @@ INDEX_0 = b"\0\0\0\0"
 
 @pytest.fixture
 def node():
-    node = PlayedNode()
+    node = FakeNode()
     yield node
     node.close()
 
@@ -95,7 +95,7 @@ def test_frames_that_come_together_with_welcome_are_handled(node):
 
 
 def test_a_submission_has_what_it_was_given(node, session):
-    template = session.announced.template(task_pb2.Template(name="m.f").SerializeToString())
+    template = session.registry.template(task_pb2.Template(name="m.f").SerializeToString())
     ref = b"r" * 20
     task = session.submit(
         template.number,
@@ -104,7 +104,7 @@ def test_a_submission_has_what_it_was_given(node, session):
         ["key"],
         actor_id=b"a" * 16,
         parent=1 << 33,
-        call_site=session.announced.call_site("x.py:1"),
+        call_site=session.registry.call_site("x.py:1"),
         traceparent="00-tp",
     )
     assert node.expect(_wire.TEMPLATE, task_pb2.Template) == task_pb2.Template(id=1, name="m.f")
@@ -134,12 +134,12 @@ def test_sequences_count_without_gaps_and_ids_differ(node, session):
 
 def test_a_template_is_registered_once_and_given_back_when_nobody_has_it(node, session):
     a, b, c = (task_pb2.Template(name=n).SerializeToString() for n in "abc")
-    kept = [session.announced.template(t) for t in (a, b, a, b)]
+    kept = [session.registry.template(t) for t in (a, b, a, b)]
     assert [t.number for t in kept] == [1, 2, 1, 2]
     del kept[0]
-    assert session.announced.template(a).number == 1
+    assert session.registry.template(a).number == 1
     del kept[1]
-    assert session.announced.template(c).number == 1
+    assert session.registry.template(c).number == 1
     session.flush()
     told = [node.expect(_wire.TEMPLATE, task_pb2.Template) for _ in range(4)]
     assert [(t.id, t.name) for t in told] == [(1, "a"), (2, "b"), (1, ""), (1, "c")]
@@ -313,7 +313,7 @@ def test_wait_without_time_sees_what_has_arrived(node, session):
     assert session.waits.wait(ids, 2, 0) == [False, True]
 
 
-def test_wait_asks_only_whether_a_foreign_object_is_ready(node, session):
+def test_wait_asks_only_whether_a_borrowed_object_is_ready(node, session):
     oid = b"e" * 20
     session.hold(oid)
     got = Background(lambda: session.waits.wait([oid], 1, SECONDS))
@@ -647,8 +647,8 @@ def test_notices_are_told_to_a_driver_that_does_nothing(node):
 
 
 def test_everything_resolves_when_the_node_is_lost(node, session):
-    ready, pending, foreign = submit(session), submit(session), b"e" * 20
-    session.hold(foreign)
+    ready, pending, borrowed = submit(session), submit(session), b"e" * 20
+    session.hold(borrowed)
     called = threading.Event()
     session.on_ready(pending, lambda _: called.set())
     stream = session.stream(session.submit(1, packed(), streaming=True))
@@ -656,7 +656,7 @@ def test_everything_resolves_when_the_node_is_lost(node, session):
     session.get([ready], SECONDS)
     waits = [
         Background(lambda: session.get([pending])),
-        Background(lambda: session.get([foreign])),
+        Background(lambda: session.get([borrowed])),
         Background(lambda: session.waits.wait([pending], 1)),
         Background(lambda: session.queries.ask(pb.Query(resources=pb.ResourcesQuery()))),
         Background(stream.next),
@@ -759,11 +759,11 @@ def test_an_interrupted_get_leaves_the_session_whole(node, session):
     assert session._leader is None
 
 
-def test_exceptions_that_strike_anywhere_lose_and_double_nothing(node, session):
+def test_interrupts_anywhere_lose_and_repeat_no_call(node, session):
     """Interrupts a thread that submits and gets all the time, thousands of times, at arbitrary places."""
     stop = threading.Event()
 
-    def play():
+    def act_as_node():
         while True:
             try:
                 kind, payload = node.receive()
@@ -787,7 +787,7 @@ def test_exceptions_that_strike_anywhere_lose_and_double_nothing(node, session):
     sequences: list[int] = []
     outcomes: queue.SimpleQueue[pb.Submit | None] = queue.SimpleQueue()
     node.send(_wire.CREDIT, pb.Credit(bytes=1 << 40, count=1 << 40))
-    for run in (play, answer):
+    for run in (act_as_node, answer):
         threading.Thread(target=run, daemon=True).start()
 
     class Stop(Exception):
@@ -798,20 +798,19 @@ def test_exceptions_that_strike_anywhere_lose_and_double_nothing(node, session):
             raise Stop
 
     armed = False
-    struck = 0
+    interrupted = 0
 
     main = threading.get_ident()
 
-    def strike():
+    def send_signals():
         while not stop.wait(0.0003):
             signal.pthread_kill(main, signal.SIGUSR1)
 
     before = signal.signal(signal.SIGUSR1, interrupt)
-    striker = threading.Thread(target=strike, daemon=True)
-    striker.start()
+    sender = threading.Thread(target=send_signals, daemon=True)
+    sender.start()
     try:
-        end = time.monotonic() + 3
-        while time.monotonic() < end:
+        while interrupted < 500:
             oid = b""
             try:
                 armed = True
@@ -820,17 +819,16 @@ def test_exceptions_that_strike_anywhere_lose_and_double_nothing(node, session):
                 armed = False
             except Stop:
                 armed = False
-                struck += 1
+                interrupted += 1
     finally:
         armed = False
         stop.set()
-        striker.join()
+        sender.join()
         signal.signal(signal.SIGUSR1, before)
     last = submit(session)
     assert session.get([last], SECONDS)[0].meta == last[:16]
     outcomes.put(None)
     assert sequences == list(range(1, len(sequences) + 1))
-    assert struck > 100
     assert not session._pending
 
 
@@ -864,7 +862,7 @@ def test_the_end_of_the_session_ends_the_wait_for_tasks(node, worker):
         waiting.result()
 
 
-def test_a_task_that_waits_lends_its_cpu_and_returns_what_stands_behind_it(node, worker):
+def test_a_task_that_waits_releases_its_cpu_and_returns_the_tasks_queued_behind_it(node, worker):
     node.template()
     for handle, lane in ((1, 1), (2, 1), (3, 9), (4, 1)):
         node.execute(handle, lane)
@@ -874,13 +872,13 @@ def test_a_task_that_waits_lends_its_cpu_and_returns_what_stands_behind_it(node,
     node.expect(_wire.SUBMIT, pb.Submit)
     worker.read_ready()
 
-    def play():
+    def act_as_node():
         assert node.expect(_wire.BLOCKED, pb.Blocked) == pb.Blocked(handle=1, returned=[2, 4], asked=pb.Awaited(object_ids=oid))
         node.result(1, encoded(b"v"))
 
-    played = Background(play)
+    node_side = Background(act_as_node)
     assert worker.get([oid], SECONDS)[0].meta == b"v"
-    played.result()
+    node_side.result()
     worker.flush()
     assert node.expect(_wire.UNBLOCKED, pb.Unblocked) == pb.Unblocked(handle=1)
     assert worker.work.next_execute().handle == 3
@@ -962,23 +960,23 @@ def test_control_messages_come_in_order_with_tasks_when_nobody_takes_them(node, 
     assert got[1].reason == "why"
 
 
-def nudge_when_read(node, worker, *messages):
+def signal_when_read(node, worker, *messages):
     """Sends messages, and the signal beside them."""
     for kind, message in messages:
         node.send(kind, message)
     os.kill(os.getpid(), signal.SIGURG)
 
 
-def test_a_nudge_revokes_while_a_task_runs(node, worker):
+def test_a_signal_revokes_while_a_task_runs(node, worker):
     node.template()
     node.execute(1)
     node.execute(2)
     worker.work.next_execute()
-    nudge_when_read(node, worker, (_wire.REVOKE, pb.Revoke(lane=1)))
+    signal_when_read(node, worker, (_wire.REVOKE, pb.Revoke(lane=1)))
     assert node.expect(_wire.REVOKED, pb.Revoked) == pb.Revoked(lane=1, returned=[2])
 
 
-def test_a_nudge_interrupts_the_task_that_is_cancelled(node, worker):
+def test_a_signal_interrupts_the_task_that_is_cancelled(node, worker):
     node.template()
     node.execute(1)
     worker.work.next_execute()
@@ -990,7 +988,7 @@ def test_a_nudge_interrupts_the_task_that_is_cancelled(node, worker):
 
     worker.work.control = control
     with pytest.raises(KeyboardInterrupt):
-        nudge_when_read(node, worker, (_wire.CANCEL_TASK, pb.CancelTask(handle=1)))
+        signal_when_read(node, worker, (_wire.CANCEL_TASK, pb.CancelTask(handle=1)))
         threading.Event().wait(SECONDS)
     worker.work.control = None
     assert seen == [pb.CancelTask(handle=1)]
@@ -1013,10 +1011,10 @@ def test_a_cancelled_task_is_interrupted_in_its_get(node, worker):
             pass
         node.send(_wire.CANCEL_TASK, pb.CancelTask(handle=1))
 
-    played = Background(cancel)
+    node_side = Background(cancel)
     with pytest.raises(KeyboardInterrupt):
         worker.get([oid], SECONDS)
-    played.result()
+    node_side.result()
     worker.work.control = None
     worker.work.running(None)
     worker.flush()
@@ -1048,13 +1046,13 @@ def test_a_message_that_another_thread_read_reaches_the_main_thread(node, worker
     assert seen == [True]
 
 
-def test_a_nudge_while_the_lock_is_held_comes_again(node, worker):
+def test_a_signal_while_the_lock_is_held_comes_again(node, worker):
     node.template()
     node.execute(1)
     node.execute(2)
     worker.work.next_execute()
     with worker._lock:
-        nudge_when_read(node, worker, (_wire.REVOKE, pb.Revoke(lane=1)))
+        signal_when_read(node, worker, (_wire.REVOKE, pb.Revoke(lane=1)))
     assert node.expect(_wire.REVOKED, pb.Revoked).returned == [2]
 
 
@@ -1088,7 +1086,7 @@ def test_items_spend_credit_and_the_one_that_is_waited_for_needs_none(node, work
         node.send(kind, permission)
         paced.result()
         while (frame := node.receive())[0] != _wire.YIELD:
-            assert frame[0] in (_wire.BLOCKED, _wire.UNBLOCKED)  # it lends its CPU
+            assert frame[0] in (_wire.BLOCKED, _wire.UNBLOCKED)  # it releases its CPU
         assert pb.Yield.FromString(frame[1]).index == index
     worker.work.items.yield_item(running, 4, packed(b"c"))  # credit is left, if only a little
     assert worker.work.items._used == sum(512 + len(encoded(b)) for b in (b"a", b"b", b"b", b"c"))

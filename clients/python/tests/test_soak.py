@@ -179,10 +179,10 @@ def test_nothing_is_left_of_a_days_work(keeper: Any) -> None:
     work(1)  # what is made once and stays
     eventually(lambda: _left() == _KEPT, "that only the keeper and the code of this module are left")
     open_before = _descriptors(os.getpid()), _descriptors(node)
-    templates = len(session().announced._templates)
+    templates = len(session().registry._templates)
     work(3)
     eventually(lambda: _left() == _KEPT, "that only the keeper and the code of this module are left")
-    eventually(lambda: len(session().announced._templates) <= templates, "that no more templates are registered than before")
+    eventually(lambda: len(session().registry._templates) <= templates, "that no more templates are registered than before")
     eventually(lambda: _descriptors(os.getpid()) <= open_before[0] + 2, "that the driver has no more descriptors than before")
     eventually(lambda: _descriptors(node) <= open_before[1] + 2 * os.cpu_count(), "that the node has no more descriptors than before")  # type: ignore[operator]
     if not _ROUNDS:

@@ -9,14 +9,15 @@ import threading
 
 import numpy as np
 import pytest
+from fake_node import SECONDS, Background, FakeNode, packed
 from hypothesis import given
 from hypothesis import strategies as st
-from played import SECONDS, Background, PlayedNode, packed
 
 from mobula._gen import session_pb2 as pb
 from mobula._gen import task_pb2, value_pb2
 from mobula._session import store as _store
-from mobula._session.parts import FORMAT_ERROR, SessionLost, StoreFull
+from mobula._session.shared_types import FORMAT_ERROR, SessionLost, StoreFull
+from mobula._session.store.memory import memfd_create
 from mobula._wire import frames as _wire
 from mobula._wire.frames import ProtocolError
 
@@ -26,7 +27,7 @@ LENGTH = 64 << 20
 
 @pytest.fixture
 def node():
-    node = PlayedNode()
+    node = FakeNode()
     yield node
     node.close()
 
@@ -52,7 +53,7 @@ def test_threads_that_need_the_store_at_once_have_the_same(session):
     interval = sys.getswitchinterval()
     sys.setswitchinterval(1e-6)
     try:
-        stores = [Background(lambda: (together.wait(SECONDS), session.contents.shared())[1]) for _ in range(8)]
+        stores = [Background(lambda: (together.wait(SECONDS), session.payloads.shared())[1]) for _ in range(8)]
         assert len({store.result() for store in stores}) == 1
     finally:
         sys.setswitchinterval(interval)
@@ -224,7 +225,7 @@ def test_space_that_is_freed_while_waiting_for_a_grant_is_taken_and_the_request_
 def test_a_value_with_too_many_refs_is_refused_before_room_is_asked_for(node, session):
     with pytest.raises(ValueError, match="50,001 refs cannot"):
         session.put(packed(b"m" * 200_000, refs=(b"r" * 20,) * 50_001))
-    assert not session.contents.shared()._asking
+    assert not session.payloads.shared()._asking
 
 
 def test_a_put_that_is_interrupted_before_it_is_sent_gives_its_place_back(node, session):
@@ -233,7 +234,7 @@ def test_a_put_that_is_interrupted_before_it_is_sent_gives_its_place_back(node, 
     threading.Timer(0.1, signal.pthread_kill, (threading.main_thread().ident, signal.SIGINT)).start()
     with pytest.raises(KeyboardInterrupt):
         session.put(big())
-    (segment,) = session.contents.store._own.values()
+    (segment,) = session.payloads.store._writable.values()
     assert list(segment.blocks) == [first.offset]
 
 
@@ -302,7 +303,7 @@ class Segment:
     """A segment of somebody else."""
 
     def __init__(self, length: int = 1 << 20) -> None:
-        self.own = _store.Own(77, length)
+        self.own = _store.WritableSegment(77, length)
         self.own.back(length)
 
     def write(self, value, offset=0):
@@ -433,12 +434,12 @@ def test_an_argument_that_is_not_kept_is_not_held(node, worker):
     worker.work.done(task, [packed()], 1)
     worker.flush()
     node.expect(_wire.DONE, pb.Done)
-    assert not worker.contents.store._arguments
+    assert not worker.payloads.store._arguments
 
 
 def test_a_descriptor_that_could_shrink_is_refused(node, session):
     oid = session.submit(1, packed()) + INDEX_0
-    fd = os.memfd_create("unsealed", os.MFD_ALLOW_SEALING)
+    fd = memfd_create("unsealed", 2)  # MFD_ALLOW_SEALING
     os.ftruncate(fd, 1 << 20)
     node.send(_wire.SEGMENT, pb.Segment(segment=5, size=1 << 20), fd)
     os.close(fd)
@@ -481,7 +482,7 @@ def test_under_memory_pressure_the_place_of_what_nobody_reads_is_forgotten(node,
     array = session.get_one(oid, SECONDS).buffers[0]
     node.send(_wire.COLLECT, pb.Collect(held_bytes=1))
     session.read_ready()
-    session.contents.tend()
+    session.payloads.tend()
     assert session.has_value(oid), "somebody reads it"
     del array
     node.send(_wire.COLLECT, pb.Collect(held_bytes=1))
@@ -494,11 +495,11 @@ def test_under_memory_pressure_the_place_of_what_nobody_reads_is_forgotten(node,
 
 
 def test_a_segment_of_one_large_value_needs_no_descriptor_here():
-    own = _store.Own(1, 4 * _store.PAGE)
+    own = _store.WritableSegment(1, 4 * _store.PAGE)
     assert own.take(4 * _store.PAGE) == 0
     own.back(4 * _store.PAGE)
     assert own.fd == -1
-    shared = _store.Own(2, 4 * _store.PAGE)
+    shared = _store.WritableSegment(2, 4 * _store.PAGE)
     shared.take(_store.PAGE)
     shared.back(4 * _store.PAGE)
     assert shared.fd >= 0

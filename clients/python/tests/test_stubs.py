@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from mobula import stubs
+from mobula._calls.declared import reader_of, type_hints
 from mobula.exceptions import BadValueError, InvalidArgumentError
 from mobula.stubs import Arg
 from mobula.stubs._function import Arguments
 from mobula.stubs._programs import program_of
-from mobula.stubs._read import reader_of, type_hints
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -70,11 +70,12 @@ def test_a_value_that_an_enum_does_not_have_is_kept() -> None:
         Level("x")
 
 
-def test_what_is_missing_is_the_zero_value_and_nil_is_no_structure() -> None:
+def test_what_is_missing_is_the_zero_value_and_a_nil_structure_is_none() -> None:
     order = read({"Mood": "good"})
     assert (order.name, order.levels, order.next, order.by_name, order.photo) == ("", [], None, {}, b"")
-    with pytest.raises(BadValueError, match="nil has come where a Order was declared"):
-        read(None)
+    assert read(None) is None
+    with pytest.raises(BadValueError, match="a int has come where a Order was declared"):
+        read(5)
 
 
 def test_arguments_are_sent_by_their_place() -> None:

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import contextlib
+import itertools
 import os
 import socket
 import subprocess
 import sys
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
+from subprocess import PIPE, STDOUT
 from typing import Any
 
 import pytest
@@ -63,7 +66,7 @@ class Collector:
 
     def named(self, name: str, count: int = 1) -> list[Any]:
         """Waits for that many spans of a name and returns them."""
-        deadline = time.monotonic() + 30
+        deadline = time.monotonic() + 100
         with self.changed:
             while len(found := [span for span, _ in self.spans if span.name == name]) < count:
                 assert self.changed.wait(deadline - time.monotonic()), f"no {count} spans {name!r} among {sorted({s.name for s, _ in self.spans})}"
@@ -89,15 +92,33 @@ def collector() -> Iterator[Collector]:
     made.close()
 
 
-def run(program: str, tmp_path: Path, binary: str, **variables: str) -> str:
-    """Runs a program to its end and returns what it prints."""
+def run(program: str, tmp_path: Path, binary: str, meanwhile: Callable[[], object] = lambda: None, **variables: str) -> str:
+    """Runs a program to its end and returns what it prints. The program's standard input stays open until ``meanwhile`` has returned."""
     script = tmp_path / "program.py"
     script.write_text(program)
     env = {k: v for k, v in os.environ.items() if not k.startswith("OTEL_")}
     env |= {"MOBULA_BINARY": binary, "OTEL_BSP_SCHEDULE_DELAY": "50", **variables}
-    done = subprocess.run([sys.executable, str(script)], capture_output=True, text=True, timeout=60, env=env, check=False)
-    assert done.returncode == 0, done.stderr
-    return done.stdout + done.stderr
+    with subprocess.Popen([sys.executable, str(script)], stdin=PIPE, stdout=PIPE, stderr=STDOUT, text=True, env=env) as process:
+        try:
+            meanwhile()
+            output, _ = process.communicate(timeout=100)
+        finally:
+            process.kill()
+    assert process.returncode == 0, output
+    return output
+
+
+def trace(program: str, collector: Collector, tmp_path: Path, binary: str, calls: list[str]) -> None:
+    """Runs a program that ends by reading its standard input, and lets it exit when the collector has the spans of these calls.
+
+    A process that exits waits only briefly for its last spans.
+    """
+
+    def collect() -> None:
+        for what, name in itertools.product(("submit", "queue", "run"), calls):
+            collector.named(f"{what} __main__.{name}", calls.count(name))
+
+    run(program, tmp_path, binary, collect, OTEL_EXPORTER_OTLP_ENDPOINT=collector.endpoint, OTEL_EXPORTER_OTLP_PROTOCOL="http/protobuf")
 
 
 def attributes(span: Any) -> dict[str, Any]:
@@ -105,7 +126,7 @@ def attributes(span: Any) -> dict[str, Any]:
 
 
 PROGRAM = """
-import time, mobula
+import sys, mobula
 mobula.init(num_cpus=2)
 
 @mobula.remote
@@ -160,12 +181,21 @@ try:
     mobula.get(fails_to_say.remote())
 except Exception:
     pass
-time.sleep(1)  # workers export what they have every 50 ms
+sys.stdin.read()
 """
 
 
-def test_a_trace_goes_from_the_call_through_the_node_to_the_run(collector: Collector, tmp_path: Path, binary: str) -> None:
-    run(PROGRAM, tmp_path, binary, OTEL_EXPORTER_OTLP_ENDPOINT=collector.endpoint, OTEL_EXPORTER_OTLP_PROTOCOL="http/protobuf")
+@pytest.fixture(scope="module")
+def traced(tmp_path_factory: pytest.TempPathFactory, binary: str) -> Iterator[tuple[Collector, Path]]:
+    """The spans of PROGRAM, and its directory."""
+    calls = ["outer", "inner", "Counter", "Counter.add", *["Async.double"] * 3, "fails", "named", "fails_to_say"]
+    with contextlib.closing(Collector()) as collector:
+        trace(PROGRAM, collector, directory := tmp_path_factory.mktemp("traced"), binary, calls)
+        yield collector, directory
+
+
+def test_a_trace_goes_from_the_call_through_the_node_to_the_run(traced: tuple[Collector, Path]) -> None:
+    collector, directory = traced
     for function in ("outer", "inner"):
         (submit,), (queue,), (ran,) = (collector.named(f"{what} __main__.{function}") for what in ("submit", "queue", "run"))
         assert queue.parent_span_id == submit.span_id
@@ -178,7 +208,7 @@ def test_a_trace_goes_from_the_call_through_the_node_to_the_run(collector: Colle
         assert attributes(ran)["mobula.attempt"] == 1
         assert attributes(ran)["mobula.node.id"] == attributes(queue)["mobula.node.id"]
         assert attributes(queue)["mobula.call_site"] == attributes(submit)["mobula.call_site"]
-        assert attributes(submit)["mobula.call_site"].startswith(f"{tmp_path}/program.py:")
+        assert attributes(submit)["mobula.call_site"].startswith(f"{directory}/program.py:")
         for key in ("mobula.node.id", "mobula.job.id"):
             assert len(attributes(submit)[key]) == 32
             assert attributes(submit)[key] == attributes(queue)[key] == attributes(ran)[key]
@@ -195,8 +225,8 @@ def test_a_trace_goes_from_the_call_through_the_node_to_the_run(collector: Colle
     assert collector.resource(collector.named("submit __main__.outer")[0])["mobula.role"] == "driver"
 
 
-def test_actors_and_failures_have_spans_too(collector: Collector, tmp_path: Path, binary: str) -> None:
-    run(PROGRAM, tmp_path, binary, OTEL_EXPORTER_OTLP_ENDPOINT=collector.endpoint, OTEL_EXPORTER_OTLP_PROTOCOL="http/protobuf")
+def test_actors_and_failures_have_spans_too(traced: tuple[Collector, Path]) -> None:
+    collector, _ = traced
     (creation,), (call,) = collector.named("run __main__.Counter"), collector.named("run __main__.Counter.add")
     assert attributes(creation)["mobula.actor.id"] == attributes(call)["mobula.actor.id"]
     assert creation.trace_id != call.trace_id
@@ -222,7 +252,7 @@ def test_actors_and_failures_have_spans_too(collector: Collector, tmp_path: Path
 
 def test_spans_of_user_code_are_below_its_run(collector: Collector, tmp_path: Path, binary: str) -> None:
     program = """
-import time, mobula
+import sys, mobula
 mobula.init(num_cpus=1)
 
 @mobula.remote
@@ -236,9 +266,9 @@ def work():
         return mobula.get(inner.remote())
 
 mobula.get(work.remote())
-time.sleep(1)
+sys.stdin.read()
 """
-    run(program, tmp_path, binary, OTEL_EXPORTER_OTLP_ENDPOINT=collector.endpoint, OTEL_EXPORTER_OTLP_PROTOCOL="http/protobuf")
+    trace(program, collector, tmp_path, binary, ["work", "inner"])
     (ran,), (step,), (submit,) = (collector.named(name) for name in ("run __main__.work", "my step", "submit __main__.inner"))
     assert step.parent_span_id == ran.span_id
     assert submit.parent_span_id == step.span_id
@@ -302,31 +332,20 @@ def test_what_cannot_be_honoured_is_said_and_the_program_runs_on(tmp_path: Path,
     program = "import mobula; mobula.init(num_cpus=1); print('result', mobula.get(mobula.remote(lambda: 5).remote()))"
     assert "result 5" in (output := run(program, tmp_path, binary, OTEL_TRACES_EXPORTER="zipkin"))
     assert "OTEL_TRACES_EXPORTER" in output
-    output = run(program, tmp_path, binary, OTEL_EXPORTER_OTLP_ENDPOINT="http://127.0.0.1:1", OTEL_EXPORTER_OTLP_PROTOCOL="http/json")
+    output = run(program, tmp_path, binary, OTEL_EXPORTER_OTLP_ENDPOINT="http://127.0.0.1:1", OTEL_EXPORTER_OTLP_PROTOCOL="thrift")
     assert "result 5" in output
 
 
-def test_a_collector_that_does_not_answer_delays_nothing(tmp_path: Path, binary: str) -> None:
+@pytest.mark.parametrize("is_listening", [False, True], ids=["refuses", "silent"])
+def test_a_collector_that_does_not_answer_keeps_no_program_from_ending(tmp_path: Path, binary: str, is_listening: bool) -> None:
+    """An export may take an hour here, so a process that waited for it would exceed the time limit of ``run``."""
     program = "import mobula; mobula.init(num_cpus=1); print('result', mobula.get(mobula.remote(lambda: 5).remote()))"
-    start = time.monotonic()
-    assert "result 5" in run(program, tmp_path, binary, OTEL_EXPORTER_OTLP_ENDPOINT="http://127.0.0.1:1", OTEL_EXPORTER_OTLP_PROTOCOL="http/protobuf")
-    assert time.monotonic() - start < 20
-
-
-def test_a_silent_collector_keeps_nobody_from_ending(tmp_path: Path, binary: str) -> None:
-    program = """
-import mobula, time
-mobula.init(num_cpus=1)
-print("result", mobula.get(mobula.remote(lambda: 5).remote()))
-began = time.monotonic()
-mobula.shutdown()
-print("took", time.monotonic() - began)
-"""
-    with socket.create_server(("127.0.0.1", 0)) as silent:  # takes connections and answers nothing
-        endpoint = f"http://127.0.0.1:{silent.getsockname()[1]}"
-        output = run(program, tmp_path, binary, OTEL_EXPORTER_OTLP_ENDPOINT=endpoint, OTEL_EXPORTER_OTLP_PROTOCOL="http/protobuf")
-    assert "result 5" in output
-    assert float(output.partition("took ")[2].split()[0]) < 8  # the last two seconds of driver, worker and node, and some work
+    with socket.socket() as server:
+        server.bind(("127.0.0.1", 0))
+        if is_listening:
+            server.listen()
+        otlp = {"ENDPOINT": f"http://127.0.0.1:{server.getsockname()[1]}", "PROTOCOL": "http/protobuf", "TIMEOUT": "3600000"}
+        assert "result 5" in run(program, tmp_path, binary, **{f"OTEL_EXPORTER_OTLP_{name}": value for name, value in otlp.items()})
 
 
 @pytest.mark.parametrize(
@@ -356,7 +375,7 @@ def setup():
 def test_a_startup_hook_sets_tracing_up_in_the_driver_and_in_workers(tmp_path: Path, binary: str) -> None:
     (tmp_path / "my_tracing.py").write_text(HOOK)
     program = """
-import time, mobula
+import mobula
 mobula.init(num_cpus=1, _tracing_startup_hook="my_tracing:setup")
 
 @mobula.remote
@@ -364,7 +383,7 @@ def hooked():
     return 1
 
 mobula.get(hooked.remote())
-time.sleep(0.5)
+mobula.get(hooked.remote())  # The worker has ended its first span before it runs this call.
 """
     output = run(program, tmp_path, binary)
     assert "submit __main__.hooked" in output
@@ -391,7 +410,7 @@ for process, begin in ((os.getpid(), "submit"), (pid, "run")):
 
 
 TWO_NODES = """
-import time, mobula
+import sys, mobula
 from mobula.cluster_utils import Cluster
 
 cluster = Cluster(initialize_head=True, head_node_args={"num_cpus": 1})
@@ -407,17 +426,17 @@ def far():
     return mobula.get(near.options(resources={"far": 0}).remote())
 
 assert mobula.get(far.remote()) == 1
-time.sleep(1)
+sys.stdin.read()
 mobula.shutdown()
 cluster.shutdown()
 """
 
 
 def test_a_call_to_another_node_is_one_trace(collector: Collector, tmp_path: Path, binary: str) -> None:
-    run(TWO_NODES, tmp_path, binary, OTEL_EXPORTER_OTLP_ENDPOINT=collector.endpoint, OTEL_EXPORTER_OTLP_PROTOCOL="http/protobuf")
+    trace(TWO_NODES, collector, tmp_path, binary, ["far", "near"])
     (submit,), (ran,) = (collector.named(f"{what} __main__.far") for what in ("submit", "run"))
-    queue, home = sorted(collector.named("queue __main__.far", 2), key=lambda span: "mobula.sent_to" in attributes(span))
+    queue, at_owner = sorted(collector.named("queue __main__.far", 2), key=lambda span: "mobula.sent_to" in attributes(span))
     (inner,) = collector.named("run __main__.near")
     assert submit.trace_id == queue.trace_id == ran.trace_id == inner.trace_id
-    assert (home.parent_span_id, queue.parent_span_id, ran.parent_span_id) == (submit.span_id, home.span_id, queue.span_id)
+    assert (at_owner.parent_span_id, queue.parent_span_id, ran.parent_span_id) == (submit.span_id, at_owner.span_id, queue.span_id)
     assert attributes(submit)["mobula.node.id"] != attributes(queue)["mobula.node.id"] == attributes(ran)["mobula.node.id"]

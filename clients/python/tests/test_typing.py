@@ -23,6 +23,8 @@ RIGHT = sorted((PROGRAMS / "right").glob("*.py"))
 WRONG = sorted((PROGRAMS / "wrong").glob("*.py"))
 TIMEOUT_S = 100
 
+pytestmark = pytest.mark.check
+
 Found = dict[tuple[str, int], set[str]]
 """What a checker reports: the codes by file and line."""
 
@@ -55,7 +57,7 @@ def pyright(scratch: Path) -> Found:
 def run(module: str, *args: str) -> str:
     """Runs a checker and returns what it prints; a checker that is not there skips the test, one that cannot run fails it."""
     if importlib.util.find_spec(module) is None:
-        pytest.skip(f"{module} is not installed: it is one of requirements-dev.txt")
+        pytest.skip(f"{module} is not installed: it is one of requirements-lint.txt")
     done = subprocess.run([sys.executable, "-m", module, *args], capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
     assert done.returncode in (0, 1), f"{module} ended with {done.returncode}: {done.stdout}{done.stderr}"
     return done.stdout

@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
+import socket
+import sys
 from collections.abc import Iterator
 from typing import Any
+from unittest import mock
 
 import numpy as np
 import pytest
@@ -11,6 +15,7 @@ import pytest
 import mobula
 from mobula.cluster_utils import Cluster
 from mobula.util import collective
+from mobula.util.collective import _tcp
 from mobula.util.collective._group import INLINE_BYTES
 from mobula.util.collective._ring import PIECE_BYTES
 
@@ -39,6 +44,9 @@ class Member:
         collective.allgather(parts, array(own))
         assert all(np.array_equal(part, array(10**i)) for i, part in enumerate(parts))
 
+    def call(self, function: Any, *args: Any) -> Any:
+        return function(*args)
+
 
 @pytest.fixture(scope="module")
 def members(binary: str) -> Iterator[list[Any]]:
@@ -55,6 +63,58 @@ def members(binary: str) -> Iterator[list[Any]]:
         cluster.shutdown()
 
 
-@pytest.mark.parametrize(("size", "stride"), [(0, 1), (INLINE_BYTES, 2), (INLINE_BYTES + 8, 1), (3 * INLINE_BYTES + 8, 2), (3 * PIECE_BYTES + 8, 1)])
+@pytest.mark.parametrize(
+    ("size", "stride"),
+    [(0, 1), (INLINE_BYTES, 2), (INLINE_BYTES + 8, 1), (3 * INLINE_BYTES + 8, 2), (_tcp.SMALLEST_BYTES + 8, 2), (3 * PIECE_BYTES + 8, 1)],
+)
 def test_every_collective_agrees_with_numpy(members: list[Any], size: int, stride: int) -> None:
     mobula.get([member.check.remote(size // 8, stride) for member in members], timeout=100)
+
+
+def everywhere(members: list[Any], function: Any, *args: Any) -> list[Any]:
+    return mobula.get([member.call.remote(function, rank, *args) for rank, member in enumerate(members)], timeout=100)
+
+
+def sum_on_three_machines(rank: int, encrypt: list[bool]) -> tuple[bool, bool]:
+    """Returns whether the sum is right, and whether it went over TCP. Each rank has another loopback address, as on a machine of its own."""
+    collective.init_collective_group(3, rank, group_name=(name := f"machines {encrypt}"), encrypt=encrypt[rank])
+    array = np.full(_tcp.SMALLEST_BYTES, rank, np.int16)
+    with (
+        mock.patch.object(_tcp, "get_node_ip_address", return_value=f"127.0.0.{rank + 1}"),
+        mock.patch.object(_tcp.Ring, "allreduce", autospec=True, side_effect=_tcp.Ring.allreduce) as over_tcp,
+    ):
+        collective.allreduce(array, name)
+    collective.destroy_collective_group(name)
+    return bool((array == 3).all()), over_tcp.called
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="other systems have one loopback address")
+@pytest.mark.parametrize("encrypt", [[True, True, True], [False, True, False], [False, False, False]])
+def test_plain_tcp_between_machines_needs_the_consent_of_all_ranks(members: list[Any], encrypt: list[bool]) -> None:
+    assert everywhere(members, sum_on_three_machines, encrypt) == [(True, not any(encrypt))] * 3
+
+
+def sum_while_rank_one_fails(rank: int) -> tuple[str, bool]:
+    """Returns the error of the first allreduce, and whether a second one is right."""
+    array = np.ones(_tcp.SMALLEST_BYTES)
+    fails = mock.patch.object(_tcp.Ring, "_wait", side_effect=KeyError), mock.patch.object(_tcp.Ring, "_receive", return_value=0)
+    with contextlib.ExitStack() as patches, pytest.raises((KeyError, ConnectionError)) as error:
+        for patch in fails if rank == 1 else ():
+            patches.enter_context(patch)
+        collective.allreduce(array)
+    collective.allreduce(array := np.arange(_tcp.SMALLEST_BYTES))
+    return error.typename, np.array_equal(array, 3 * np.arange(_tcp.SMALLEST_BYTES))
+
+
+def test_a_rank_that_fails_in_an_operation_fails_the_others_and_spoils_no_later_operation(members: list[Any]) -> None:
+    assert everywhere(members, sum_while_rank_one_fails) == [("ConnectionError", True), ("KeyError", True), ("ConnectionError", True)]
+
+
+def test_a_connection_without_the_secret_is_not_taken_for_a_rank() -> None:
+    secret = bytes(range(32))
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        with socket.create_connection(listener.getsockname()) as stranger, socket.create_connection(listener.getsockname()) as rank:
+            stranger.sendall(bytes(16))
+            rank.sendall(secret[:16])
+            with _tcp._accept(listener, secret, 60):
+                assert (stranger.recv(16), rank.recv(16)) == (b"", secret[16:])

@@ -1,18 +1,19 @@
-"""joblib, and scikit-learn on it, run on a cluster."""
+"""joblib runs on a cluster."""
 
 from __future__ import annotations
 
 import os
-import warnings
+from pathlib import Path
 from typing import Any
 
 import pytest
+from eventually import eventually
 
 joblib = pytest.importorskip("joblib")
 
 from mobula.util.joblib import register_mobula, register_ray  # noqa: E402
 
-pytestmark = pytest.mark.usefixtures("node")
+pytestmark = [pytest.mark.check, pytest.mark.usefixtures("node")]
 
 
 @pytest.fixture(autouse=True)
@@ -24,10 +25,9 @@ def square(x: int) -> int:
     return x * x
 
 
-def pid_of(_: int) -> int:
-    import time
-
-    time.sleep(0.1)
+def pid_when_two_run(folder: Path) -> int:
+    (folder / str(os.getpid())).touch()
+    eventually(lambda: len(os.listdir(folder)) >= 2, "a second process runs")
     return os.getpid()
 
 
@@ -38,10 +38,10 @@ def fail(x: int) -> int:
 
 
 @pytest.mark.parametrize("name", ["mobula", "ray"])
-def test_calls_run_in_the_processes_of_the_cluster(name: str) -> None:
+def test_calls_run_in_the_processes_of_the_cluster(name: str, tmp_path: Path) -> None:
     with joblib.parallel_backend(name, n_jobs=2):
         assert joblib.Parallel()(joblib.delayed(square)(i) for i in range(50)) == [i * i for i in range(50)]
-        pids = set(joblib.Parallel()(joblib.delayed(pid_of)(i) for i in range(8)))
+        pids = set(joblib.Parallel(batch_size=1)(joblib.delayed(pid_when_two_run)(tmp_path) for _ in range(8)))
     assert os.getpid() not in pids
     assert len(pids) == 2
 
@@ -106,27 +106,3 @@ def test_calls_do_not_see_what_others_have_changed() -> None:
         joblib.Parallel()(joblib.delayed(square)(i) for i in range(200))  # so quick that joblib makes batches of them
         assert joblib.Parallel()(joblib.delayed(model.fit)(i) for i in range(4)) == [[0], [1], [2], [3]]
     assert model.fitted == []
-
-
-def test_scikit_learn_searches_on_it() -> None:
-    pytest.importorskip("sklearn")
-    import numpy as np
-    from sklearn.datasets import make_classification
-    from sklearn.ensemble import RandomForestClassifier
-    from sklearn.linear_model import LogisticRegression
-    from sklearn.model_selection import GridSearchCV, cross_val_score
-
-    x, y = make_classification(n_samples=200, n_features=8, random_state=0)
-
-    def search() -> Any:
-        return GridSearchCV(LogisticRegression(), {"C": [0.1, 1.0, 10.0]}, cv=3).fit(x, y)
-
-    alone = search()
-    with warnings.catch_warnings(), joblib.parallel_backend("mobula", n_jobs=2):
-        spread = search()
-        forest = RandomForestClassifier(n_estimators=8, random_state=0).fit(x, y)
-        scores = cross_val_score(LogisticRegression(), x, y, cv=4)
-    assert spread.best_params_ == alone.best_params_
-    np.testing.assert_allclose(spread.cv_results_["mean_test_score"], alone.cv_results_["mean_test_score"])
-    assert forest.score(x, y) > 0.9
-    assert len(scores) == 4

@@ -51,7 +51,8 @@ def test_boundaries_rise_from_above_zero(boundaries: list[float]) -> None:
         Histogram("name", boundaries=boundaries)
 
 
-def test_too_many_combinations_of_tags_are_refused() -> None:
+def test_too_many_combinations_of_tags_are_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("mobula.util.metrics._metrics", {})  # Otherwise this process reports 10,000 series to every later node.
     counter = Counter("ids", tag_keys=("id",))
     with pytest.raises(ValueError, match="combinations"):
         for i in range(20_000):

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from eventually import eventually
 
 import mobula
 from mobula.util.multiprocessing import Pool
@@ -34,11 +35,6 @@ def fail(x: int) -> int:
 def slow(seconds: float) -> float:
     time.sleep(seconds)
     return seconds
-
-
-def pid_of(_: int = 0) -> int:
-    time.sleep(0.02)
-    return os.getpid()
 
 
 @pytest.fixture(scope="module")
@@ -90,7 +86,7 @@ def test_what_cannot_be_cut_into_chunks_is_refused_at_once(pool: Pool) -> None:
 
 def test_processes_are_replaced_after_maxtasksperchild() -> None:
     with Pool(1, maxtasksperchild=2) as pool:
-        pids = [pool.apply(pid_of) for _ in range(6)]
+        pids = [pool.apply(os.getpid) for _ in range(6)]
     assert pids[0] == pids[1] and pids[2] == pids[3] and pids[4] == pids[5]
     assert len(set(pids)) == 3
 
@@ -125,9 +121,15 @@ def test_a_process_that_dies_fails_its_call_and_the_pool_goes_on() -> None:
         assert pool.apply(square, (3,)) == 9
 
 
-def test_by_default_it_has_a_process_per_cpu() -> None:
+def pid_when_four_run(folder: Path, _: int) -> int:
+    (folder / str(os.getpid())).touch()
+    eventually(lambda: len(os.listdir(folder)) >= 4, "four processes run")
+    return os.getpid()
+
+
+def test_by_default_it_has_a_process_per_cpu(tmp_path: Path) -> None:
     with Pool() as pool:
-        assert len(set(pool.map(pid_of, range(16), chunksize=1))) == 4
+        assert len(set(pool.map(partial(pid_when_four_run, tmp_path), range(16), chunksize=1))) == 4
 
 
 def test_options_of_the_actors_can_be_given() -> None:

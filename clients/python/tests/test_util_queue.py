@@ -66,8 +66,8 @@ def test_a_get_that_a_signal_interrupts_takes_nothing() -> None:
     q = Queue()
     before = signal.signal(signal.SIGALRM, late)
     try:
-        signal.setitimer(signal.ITIMER_REAL, 0.1)
         with pytest.raises(Late):
+            signal.setitimer(signal.ITIMER_REAL, 0.1)
             q.get()
     finally:
         signal.setitimer(signal.ITIMER_REAL, 0)

@@ -23,7 +23,7 @@ class Keeper:
         return 1
 
     def wait(self) -> None:
-        time.sleep(60)
+        time.sleep(600)
 
 
 @mobula.remote(num_cpus=0)
@@ -38,7 +38,7 @@ def broken() -> None:
 
 @mobula.remote(num_cpus=0)
 def endless(after: Any = None) -> None:
-    time.sleep(60)
+    time.sleep(600)
 
 
 @pytest.fixture(scope="module")
@@ -51,7 +51,7 @@ def work(node: None) -> Iterator[dict[str, Any]]:
     made["call"] = actor.wait.remote()
     made["object"] = mobula.put(b"x" * 1_000_000)
     mobula.wait([made["done"], made["failed"]], num_returns=2)
-    eventually(lambda: state.list_tasks(filters=[("name", "=", "endless"), ("state", "=", "RUNNING")]))
+    eventually(lambda: [state.get_task(made[name]).state for name in ("running", "call")] == ["RUNNING"] * 2)
     yield made
     mobula.kill(actor)
     for name in ("waiting", "running"):

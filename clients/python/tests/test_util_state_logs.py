@@ -71,7 +71,7 @@ def test_files_are_listed_by_what_they_are_of(node: None) -> None:
     here = mobula.get_runtime_context().get_node_id()
     assert "node.log" in state.list_logs(node_id=here)["node"]
     assert state.list_logs(glob_filter="nothing*") == {}
-    assert "node begins" in text(filename="node.log", node_id=here)
+    assert "node started" in text(filename="node.log", node_id=here)
     assert lines_of("err 1\n", filename=files["worker_err"][0], tail=1) == "err 1\n"
     assert text(pid=pid, tail=1).startswith("out")
 

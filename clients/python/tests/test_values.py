@@ -114,7 +114,7 @@ VALUES: list[Any] = [
     [[1], {"a": (2,)}],
     {"a": 1, 2: {3}},
     {1, 2},
-    frozenset("ab"),
+    frozenset({1, 2}),
     Ellipsis,
     range(3),
     slice(1, 2),

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any
 
 from mobula import _moved
 from mobula._calls.actor import ActorClass, exit_actor
+from mobula._calls.api import cancel, get, kill, put, wait
 from mobula._calls.decorator import go_actor, go_function, remote
 from mobula._calls.handle import ActorHandle, ActorMethod, get_actor, list_named_actors
 from mobula._calls.ids import ActorID, JobID, NodeID, PlacementGroupID, TaskID, UniqueID, WorkerID
@@ -26,7 +27,6 @@ from mobula._calls.method import Actor, method
 from mobula._calls.refs import ObjectRef
 from mobula._calls.streams import DynamicObjectRefGenerator, ObjectRefGenerator
 from mobula._calls.typescript import typescript_actor, typescript_function
-from mobula._calls.verbs import cancel, get, kill, put, wait
 from mobula._program.cluster import available_resources, cluster_resources, nodes, timeline
 from mobula._program.context import get_gpu_ids, get_runtime_context
 from mobula._program.init import Context, init, is_initialized, shutdown

@@ -1,4 +1,4 @@
-"""A worker process, from its takeover to its end."""
+"""Runs a worker process, from its takeover to its exit."""
 
 from __future__ import annotations
 
@@ -24,17 +24,17 @@ if TYPE_CHECKING:
 
 
 def reseed() -> None:
-    """Gives this process random numbers of its own: a fork begins with those of its parent."""
+    """Reseeds the random number generators, because a forked process starts with its parent's state."""
     if (random := sys.modules.get("random")) is not None:
         random.seed()
     if (numpy_random := sys.modules.get("numpy.random")) is not None:
         numpy_random.seed()
     if (generator := getattr(sys.modules.get("torch"), "default_generator", None)) is not None:
-        generator.seed()  # those of GPUs are made when they are first used
+        generator.seed()  # the generators of GPUs are created on first use
 
 
 def _set_path() -> None:
-    """Has the worker import what the driver can import."""
+    """Adds the driver's import path to sys.path."""
     path = os.environ.pop("MOBULA_DRIVER_PATH", None)
     if path is None:
         return
@@ -45,21 +45,21 @@ def _set_path() -> None:
 
 
 def _handle_signals(worker: Worker) -> None:
-    """Has SIGTERM run exit handlers, and SIGINT interrupt the running task; user code may install handlers of its own here as well.
+    """Makes SIGTERM run the exit handlers, and SIGINT interrupt the running task. User code may install its own handlers.
 
-    What user code forks is an ordinary process, which both end as they end others.
+    A child that user code forks gets the default handlers for both signals.
     """
     signals: dict[int, Handler] = {signal.SIGTERM: signal.SIG_DFL, signal.SIGINT: signal.default_int_handler}  # as in an ordinary process
     forking = threading.local()
 
     def terminate(number: int, frame: object) -> None:
-        if os.getpid() != worker.pid:  # an extension forked, and no hook was run
+        if os.getpid() != worker.pid:  # an extension forked without running the fork hooks
             signal.signal(number, signal.SIG_DFL)
             os.kill(os.getpid(), number)
         leave(0)
 
     def fork() -> None:
-        # Python forgets what a child was sent before its first step, so signals wait until the child has its own handlers.
+        # Python discards signals that reach a child before it starts to run, so they are blocked until the child has its own handlers.
         forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, signals)
 
     def forked() -> None:
@@ -77,7 +77,7 @@ def _handle_signals(worker: Worker) -> None:
 
 
 def _trace(s: Session, worker_id: bytes) -> None:
-    """Turns tracing on, if the variables say so."""
+    """Turns tracing on if the environment variables request it."""
     import atexit
 
     from mobula._calls import tracing
@@ -85,7 +85,7 @@ def _trace(s: Session, worker_id: bytes) -> None:
     if hook := os.environ.get("MOBULA_TRACING_HOOK"):
         try:
             tracing.call_hook(hook)
-        except Exception as e:  # of user code: its tasks run without tracing
+        except Exception as e:  # from user code; the tasks still run
             sys.excepthook(type(e), e, e.__traceback__)
     process.tracer = tracer = tracing.open_tracer("worker")
     if tracer is not None:
@@ -94,11 +94,11 @@ def _trace(s: Session, worker_id: bytes) -> None:
 
 
 def main(role: takeover.Role) -> NoReturn:
-    """Is the worker that a role asks for: opens the session on its connection, runs until the node says to end, and ends the process."""
+    """Runs the worker for a role: opens the session, runs tasks until the node sends Exit, and exits the process."""
     from mobula._gen import session_pb2
     from mobula._session.opening import connect
-    from mobula._session.parts import SessionLost
     from mobula._session.session import Session
+    from mobula._session.shared_types import SessionLost
 
     try:
         _set_path()
@@ -124,7 +124,8 @@ def main(role: takeover.Role) -> NoReturn:
         s = Session(connection, hello)
         if role.socket:
             role.ready()
-    except BaseException as e:  # of the takeover: there is nothing to run
+    except BaseException as e:  # the takeover failed, so there is nothing to run
+        sys.excepthook(type(e), e, e.__traceback__)  # the node puts the last lines of the output into the error of the task
         takeover.fail(e)
         raise AssertionError("fail returned") from e
     worker = Worker(s, role.worker, role.settings)
@@ -135,9 +136,9 @@ def main(role: takeover.Role) -> NoReturn:
         _trace(s, role.worker)
     children.call_before(stdio.install(worker.source))
     if "MOBULA_LOGGING" in os.environ:
-        from mobula._program import records
+        from mobula._program import logging_config
 
-        records.configure_worker()
+        logging_config.configure_worker()
     status = 0
     try:
         if "runtime_env" in process.info:
@@ -145,20 +146,20 @@ def main(role: takeover.Role) -> NoReturn:
 
             _runtime_env.run_hook()
         status = worker.run()
-    except SessionLost:  # the node is gone, and with it everybody who could want anything of this process
+    except SessionLost:  # the session is gone, so this process gets no more work
         stdio.flush()
-        if not _is_open(s.fileno()):  # the node is not: it ends the group, and shall not take this for a kill
+        if not _is_open(s.fileno()):  # the node is alive: it stops the process group, and must not mistake this exit for a kill
             print("mobula: user code closed the descriptor of this worker's connection to its node", file=sys.stderr, flush=True)
             os._exit(1)
         takeover.end_group(0)
-    except BaseException as e:  # a setup hook that fails, or a defect of the worker itself: say so, and let the node see it
+    except BaseException as e:  # a failed setup hook or a bug in the worker; the exit status reports it to the node
         sys.excepthook(type(e), e, e.__traceback__)
         status = 1
     leave(status)
 
 
 def _is_open(descriptor: int) -> bool:
-    """Reports whether a descriptor is that of something open."""
+    """Reports whether a descriptor is open."""
     try:
         os.fstat(descriptor)
     except OSError:

@@ -65,6 +65,50 @@ class Request:
         self.files = files
 
 
+class Children:
+    """Watches the forked workers for their exit, without reaping them.
+
+    It uses SIGCHLD, because kernels before Linux 5.3, some sandboxes and the Pythons of conda have no ``pidfd_open``.
+    """
+
+    def __init__(self) -> None:
+        self._running: set[int] = set()
+        self._read_end, self._write_end = os.pipe()
+        os.set_blocking(self._write_end, False)
+        self._former_handler = signal.signal(signal.SIGCHLD, lambda number, frame: None)  # only a signal with a handler is written to the pipe
+        self._former_wakeup = signal.set_wakeup_fd(self._write_end, warn_on_full_buffer=False)
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGCHLD])
+
+    def fileno(self) -> int:
+        """Returns a descriptor that is readable when a worker may have exited."""
+        return self._read_end
+
+    def add(self, pid: int) -> None:
+        """Watches a worker."""
+        self._running.add(pid)
+
+    def exited(self) -> list[tuple[int, int]]:
+        """Returns the process id and wait status of each worker that has exited since the last call. The descriptor must be readable."""
+        os.read(self._read_end, 4096)  # first, so that a worker that exits during the loop makes the descriptor readable again
+        results = [os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT | os.WNOHANG) for pid in self._running]
+        exits = [(result.si_pid, _wait_status(result.si_code, result.si_status)) for result in results if result is not None]
+        self._running.difference_update(pid for pid, _ in exits)
+        return exits
+
+    def close(self) -> None:
+        """Restores the handling of signals. A forked worker calls it."""
+        signal.set_wakeup_fd(self._former_wakeup)
+        signal.signal(signal.SIGCHLD, signal.SIG_DFL if self._former_handler is None else self._former_handler)
+        _close([self._read_end, self._write_end])
+
+
+def _wait_status(code: int, status: int) -> int:
+    """Converts the result of waitid(2) to the status that wait(2) returns."""
+    if code == os.CLD_EXITED:
+        return status << 8
+    return status | 0x80 if code == os.CLD_DUMPED else status
+
+
 class Zygote:
     """The state of the fork server. ``serve`` returns only in a forked worker."""
 
@@ -72,7 +116,8 @@ class Zygote:
         self._connection = connection
         self._poll = select.poll()
         self._poll.register(connection, select.POLLIN)
-        self._children: dict[int, int] = {}  # pidfd to pid
+        self._children = Children()
+        self._poll.register(self._children, select.POLLIN)
         self._received = bytearray()
         self._files: list[int] = []
         self._later = list(reversed(_LATER))
@@ -83,8 +128,9 @@ class Zygote:
         while True:
             ready = self._poll.poll(_QUIET_MS if self._later else None)
             for fd, _ in ready:
-                if fd in self._children:
-                    self._ended(fd)
+                if fd == self._children.fileno():
+                    for pid, status in self._children.exited():
+                        self._send({"op": "exited", "pid": pid, "status": status})
                     continue
                 request = self._read()
                 if request is not None:
@@ -148,9 +194,7 @@ class Zygote:
             os.setpgid(pid, pid)  # the child does it too: whoever comes first
         except OSError:
             pass  # it has ended
-        pidfd = os.pidfd_open(pid)
-        self._children[pidfd] = pid
-        self._poll.register(pidfd, select.POLLIN)
+        self._children.add(pid)
         self._send({"op": "forked", "worker": worker, "pid": pid})
         return None
 
@@ -161,21 +205,8 @@ class Zygote:
             os._exit(1)
         os.setpgid(0, 0)
         self._connection.close()
-        _close(list(self._children))
+        self._children.close()
         _close(self._files)
-
-    def _ended(self, pidfd: int) -> None:
-        """Tells of a worker that has ended, which keeps its number until the node says so."""
-        pid = self._children.pop(pidfd)
-        self._poll.unregister(pidfd)
-        os.close(pidfd)
-        result = os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)
-        status = 0
-        if result is not None:
-            status = result.si_status << 8 if result.si_code == os.CLD_EXITED else result.si_status
-            if result.si_code == os.CLD_DUMPED:
-                status |= 0x80
-        self._send({"op": "exited", "pid": pid, "status": status})
 
     def _send(self, message: dict[str, Any]) -> None:
         body = json.dumps(message).encode()
@@ -216,8 +247,7 @@ def mark(value: str) -> None:
 
 def prepare() -> None:
     """Imports what every worker needs."""
-    import cloudpickle  # noqa: F401
-
+    import mobula._cloudpickle
     import mobula._gen.session_pb2
     import mobula._session.session
     import mobula._values.errors
@@ -268,7 +298,7 @@ def main() -> NoReturn:
         work(role)
     gc.disable()
     prepare()
-    freeze()
+    gc.freeze()  # A collection would delay the first worker, and these imports leave little garbage.
     zygote = Zygote(role.connection)
     role.ready()
     del role

@@ -85,9 +85,10 @@ class RayActorError(RayError):
 
 
 class ActorDiedError(RayActorError):
-    """The actor is dead for good; `cause` is its constructor's RayTaskError if that failed."""
+    """The actor is permanently dead; `cause` is its constructor's RayTaskError if that failed."""
 
     _base = "The actor died unexpectedly before finishing this task."
+    _why = ""  # a short cause of death, for libraries that summarize errors; empty if it is not known
 
     def __init__(self, cause: RayTaskError | str | None = None) -> None:
         failed = isinstance(cause, RayTaskError)
@@ -194,7 +195,7 @@ class QueueFullError(RayError):
 
 
 class ObjectLostError(RayError):
-    """The value was lost and cannot be made again."""
+    """The value was lost and cannot be reconstructed."""
 
     _words = "All copies of it are lost."
 
@@ -236,7 +237,7 @@ class ReferenceCountingAssertionError(ObjectLostError, AssertionError):
 class ObjectReconstructionFailedError(ObjectLostError):
     """The task that makes the object could not be run again."""
 
-    _words = "It could not be made again."
+    _words = "It could not be reconstructed."
 
     def __init__(
         self,
@@ -408,7 +409,7 @@ class RayDirectTransportError(RaySystemError):
 
 
 class StreamingGeneratorReplayInconsistentError(RaySystemError):
-    """A stream that was made again has other items than the first time."""
+    """A reconstructed stream has different items than in its first run."""
 
 
 class UnavailableError(RaySystemError):

@@ -269,7 +269,7 @@ def test_max_pending_calls_refuses_at_the_call():
     @ray.remote(max_pending_calls=5)
     class Slow:
         def work(self):
-            time.sleep(0.5)
+            time.sleep(600)
 
     slow = Slow.remote()
     refs = []

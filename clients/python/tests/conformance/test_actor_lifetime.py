@@ -64,9 +64,12 @@ def test_kill_ends_the_process():
 
 def test_kill_twice_is_fine():
     actor = Actor.remote()
-    ray.get(actor.pid.remote())
+    pid = ray.get(actor.pid.remote())
     ray.kill(actor)
     ray.kill(actor)
+    with pytest.raises(ActorDiedError):
+        ray.get(actor.pid.remote(), timeout=20)
+    wait_until(lambda: not alive(pid))
 
 
 def test_exit_actor_ends_after_the_call():

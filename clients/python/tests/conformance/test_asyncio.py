@@ -18,6 +18,13 @@ def sleep(seconds, value=None):
     return value
 
 
+@ray.remote(num_cpus=0)
+def after(gate, value):
+    """Returns the value when the signal has been sent."""
+    ray.get(gate.wait.remote())
+    return value
+
+
 @ray.remote(num_cpus=0, max_retries=0)
 def fail(text):
     """Fails."""
@@ -33,22 +40,28 @@ def test_gather_with_exceptions():
     assert isinstance(error, ValueError)
 
 
-def test_wait_takes_refs():
+def test_wait_takes_refs(signal):
+    gate = signal()
+
     async def main():
-        fast, slow = asyncio.ensure_future(sleep.remote(0, "fast")), asyncio.ensure_future(sleep.remote(5, "slow"))
+        fast, slow = asyncio.ensure_future(sleep.remote(0, "fast")), asyncio.ensure_future(gate.wait.remote())
         done, pending = await asyncio.wait([fast, slow], return_when=asyncio.FIRST_COMPLETED)
         assert done == {fast} and pending == {slow}
         slow.cancel()
+        await gate.send.remote()
         return fast.result()
 
     assert asyncio.run(main()) == "fast"
 
 
-def test_timeout_leaves_the_task_alone():
+def test_timeout_leaves_the_task_alone(signal):
+    gate = signal()
+
     async def main():
-        ref = sleep.remote(0.6, "value")
+        ref = after.remote(gate, "value")
         with pytest.raises(asyncio.TimeoutError):
             await asyncio.wait_for(asyncio.wrap_future(ref.future()), 0.1)
+        gate.send.remote()
         return await ref
 
     assert asyncio.run(main()) == "value"
@@ -66,35 +79,39 @@ def test_a_ref_is_awaited_by_many():
     assert asyncio.run(main()) == ["value"] * 10
 
 
-def test_loop_stays_free_while_refs_are_awaited():
+def test_loop_stays_free_while_refs_are_awaited(signal):
+    gate = signal()
+
+    async def tick_and_send():
+        for _ in range(10):
+            await asyncio.sleep(0.01)
+        await gate.send.remote()
+
     async def main():
-        ticks = 0
+        ticker = asyncio.create_task(tick_and_send())
+        value = await after.remote(gate, "value")
+        await ticker
+        return value
 
-        async def tick():
-            nonlocal ticks
-            while True:
-                await asyncio.sleep(0.01)
-                ticks += 1
-
-        ticker = asyncio.create_task(tick())
-        await sleep.remote(0.5)
-        ticker.cancel()
-        return ticks
-
-    assert asyncio.run(main()) > 10
+    assert asyncio.run(main()) == "value"
 
 
-def test_task_group_and_as_completed():
+def test_task_group_and_as_completed(signal):
+    gate = signal()
+
     async def take(ref):
         return await ref
 
     async def main():
         async with asyncio.TaskGroup() as group:
             tasks = [group.create_task(take(sleep.remote(0, i))) for i in range(4)]
-        first = [await each for each in asyncio.as_completed([take(sleep.remote(s, s)) for s in (0.3, 0)])]
-        return [task.result() for task in tasks], first
+        order = []
+        for each in asyncio.as_completed([take(after.remote(gate, "late")), take(sleep.remote(0, "early"))]):
+            order.append(await each)
+            gate.send.remote()
+        return [task.result() for task in tasks], order
 
-    assert asyncio.run(main()) == ([0, 1, 2, 3], [0, 0.3])
+    assert asyncio.run(main()) == ([0, 1, 2, 3], ["early", "late"])
 
 
 def test_refs_in_loops_of_threads():

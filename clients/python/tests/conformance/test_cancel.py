@@ -143,8 +143,8 @@ def test_children_are_cancelled_too(sleep, tmp_path):
 
     @ray.remote(num_cpus=0, max_retries=0)
     def child():
-        path.touch()
         try:
+            path.touch()
             for _ in range(1000):
                 time.sleep(0.05)
         except KeyboardInterrupt:
@@ -163,17 +163,19 @@ def test_children_are_cancelled_too(sleep, tmp_path):
     wait_until(ended.exists)
 
 
-def test_pending_method_is_dropped():
+def test_pending_method_is_dropped(tmp_path):
     @ray.remote(num_cpus=0)
     class Actor:
-        def sleep(self, seconds):
-            time.sleep(seconds)
+        def sleep(self):
+            wait_until((tmp_path / "cancelled").exists)
             return "slept"
 
     actor = Actor.remote()
-    running = actor.sleep.remote(0.7)
-    pending = actor.sleep.remote(0)
+    running = actor.sleep.remote()
+    pending = actor.sleep.remote()
     ray.cancel(pending)
+    ray.get(Actor.remote().__ray_ready__.remote())  # The node has handled the cancellation when it has handled a later call.
+    (tmp_path / "cancelled").touch()
     with pytest.raises(TaskCancelledError):
         ray.get(pending, timeout=20)
     assert ray.get(running, timeout=20) == "slept"
@@ -217,7 +219,7 @@ def test_running_sync_method_goes_on_and_can_look(tmp_path, threads):
     class Actor:
         def work(self):
             begun.touch()
-            for _ in range(200):
+            for _ in range(3000):
                 time.sleep(0.02)
                 if ray.get_runtime_context().is_canceled():
                     seen.touch()
@@ -266,7 +268,7 @@ def test_cancelled_is_never_retried(tmp_path):
         return 1
 
     ref = work.remote()
-    wait_until(path.exists)
+    wait_until(lambda: path.exists() and path.read_text())
     ray.cancel(ref)
     with pytest.raises(TaskCancelledError):
         ray.get(ref, timeout=20)

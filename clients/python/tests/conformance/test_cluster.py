@@ -268,7 +268,7 @@ def test_an_actor_without_restarts_dies_with_its_node(cluster, extra):
         ray.get(counter.add.remote(), timeout=60)
 
 
-def test_results_that_were_at_a_lost_node_are_made_again(cluster, extra):
+def test_results_that_were_at_a_lost_node_are_reconstructed(cluster, extra):
     array = make.options(num_cpus=0, resources={"spare": 0.1}).remote(1_000_000)
     ray.wait([array], timeout=30, fetch_local=False)
     cluster.remove_node(extra, allow_graceful=False)
@@ -277,7 +277,7 @@ def test_results_that_were_at_a_lost_node_are_made_again(cluster, extra):
     cluster.remove_node(other)
 
 
-def test_results_of_calls_that_were_at_a_lost_node_are_made_again(cluster, extra):
+def test_results_of_calls_that_were_at_a_lost_node_are_reconstructed(cluster, extra):
     @ray.remote(num_cpus=0, resources={"spare": 0.1}, max_restarts=-1, max_task_retries=-1)
     class Maker:
         def make(self, n):

@@ -258,7 +258,7 @@ def test_spread_actors_live_at_all_nodes():
         ({"disk": NotIn("fast", "slow")}, ["head"]),
         ({"disk": Exists()}, ["left", "right"]),
     ],
-    ids=str,
+    ids=["in one", "in two", "not in", "exists"],
 )
 def test_labels(hard, names):
     strategy = NodeLabelSchedulingStrategy(hard)
@@ -275,6 +275,15 @@ def test_the_head_by_its_name():
         return ray.get(where.options(resources={"node:__internal_head__": 0.001}).remote())
 
     assert ray.get(from_elsewhere.options(**on("left")).remote(), timeout=30) == node_of("head")
+
+
+def test_the_stores_of_all_nodes_count_and_fill_up():
+    stores = [node["Resources"]["object_store_memory"] for node in ray.nodes() if node["Alive"]]
+    assert len(stores) == 3
+    assert ray.cluster_resources()["object_store_memory"] == sum(stores)
+    block = ray.remote(lambda: bytes(20 << 20)).options(resources={"left": 1}).remote()
+    assert len(ray.get(block, timeout=60)) == 20 << 20
+    assert 0 < ray.available_resources()["object_store_memory"] <= sum(stores) - (20 << 20)
 
 
 def test_resources_add_up_and_come_back():

@@ -84,7 +84,7 @@ def test_get_from_many_threads(sleep):
     for thread in threads:
         thread.start()
     for thread in threads:
-        thread.join(10)
+        thread.join(60)
     assert results == ["value"] * 8
 
 
@@ -159,7 +159,7 @@ def test_wait_in_a_loop_sees_every_ref_once(sleep):
     assert sorted(seen) == list(range(10))
 
 
-def test_get_in_a_task_lends_its_cpu():
+def test_get_in_a_task_releases_its_cpu():
     @ray.remote(num_cpus=4)
     def child():
         return "child"
@@ -181,8 +181,8 @@ def test_a_time_limit_by_a_signal_ends_the_wait_and_nothing_else(kind, signal):
     before = signals.signal(signals.SIGALRM, too_late)
     try:
         for wait in (lambda: ray.get(slow), lambda: ray.wait([slow]), lambda: ray.get([kept, slow], timeout=30)):
-            signals.setitimer(signals.ITIMER_REAL, 0.1)
             with pytest.raises(kind, match="the time is over"):
+                signals.setitimer(signals.ITIMER_REAL, 0.1)
                 wait()
     finally:
         signals.setitimer(signals.ITIMER_REAL, 0)

@@ -103,8 +103,8 @@ def test_interrupt_ends_a_get(program):
             time.sleep(1000)
 
         ref = forever.remote()
-        threading.Timer(1, os.kill, (os.getpid(), signal.SIGINT)).start()
         try:
+            threading.Timer(1, os.kill, (os.getpid(), signal.SIGINT)).start()
             ray.get(ref)
         except KeyboardInterrupt:
             print("interrupted")

@@ -1,4 +1,4 @@
-"""What outlives what: tasks, actors and objects whose makers are gone, and handles that went round about."""
+"""Lifetimes of tasks, actors and objects whose creators are gone, and of handles that were passed between processes."""
 
 from __future__ import annotations
 

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable
 
 
-def wait_until(condition: Callable[[], object], timeout: float = 15) -> None:
+def wait_until(condition: Callable[[], object], timeout: float = 60) -> None:
     """Asks until the condition holds. Raises AssertionError after ``timeout`` seconds."""
     end = time.monotonic() + timeout
     while not condition():

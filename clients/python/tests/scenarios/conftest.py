@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from .rig import Site
-from .work import Tally
+from .work import RunLog
 
 
 @pytest.fixture
@@ -47,12 +47,12 @@ def served(site: Site) -> Site:
 
 
 @pytest.fixture
-def runs(tmp_path: Path) -> Tally:
+def runs(tmp_path: Path) -> RunLog:
     """Counts how often something has run."""
-    return Tally(tmp_path / "runs")
+    return RunLog(tmp_path / "runs")
 
 
 @pytest.fixture
-def gate(tmp_path: Path) -> Tally:
+def gate(tmp_path: Path) -> RunLog:
     """Holds work until the test adds to it."""
-    return Tally(tmp_path / "gate")
+    return RunLog(tmp_path / "gate")

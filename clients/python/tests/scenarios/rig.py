@@ -1,4 +1,4 @@
-"""Nodes as an operator runs them, with the mobula program, and what a test does to them."""
+"""Starts nodes with the mobula program, as an operator does, and injects failures."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ from typing import Any
 
 import mobula
 
-PATIENCE_S = 40
+TIMEOUT_S = 40
 STORE_BYTES = 64 << 20
 FAR: dict[str, Any] = {"num_cpus": 0, "resources": {"far": 0.01}}
 
 
-def until(condition: Callable[[], object], timeout: float = PATIENCE_S) -> None:
-    """Asks until the condition holds."""
+def until(condition: Callable[[], object], timeout: float = TIMEOUT_S) -> None:
+    """Polls until the condition is true."""
     end = time.monotonic() + timeout
     while not condition():
         assert time.monotonic() < end, "it did not become true in time"
@@ -33,17 +33,17 @@ def until(condition: Callable[[], object], timeout: float = PATIENCE_S) -> None:
 
 
 def get(refs: Any) -> Any:
-    """Is ``mobula.get``, for which a hang is an error."""
-    return mobula.get(refs, timeout=PATIENCE_S)
+    """Is ``mobula.get`` with a timeout, so that a hang fails the test."""
+    return mobula.get(refs, timeout=TIMEOUT_S)
 
 
 def finish(*refs: Any) -> None:
-    """Waits until results are made, and leaves them where they are."""
-    assert not mobula.wait(list(refs), num_returns=len(refs), timeout=PATIENCE_S, fetch_local=False)[1]
+    """Waits for results without fetching them."""
+    assert not mobula.wait(list(refs), num_returns=len(refs), timeout=TIMEOUT_S, fetch_local=False)[1]
 
 
 def ended(pid: int) -> bool:
-    """Says whether a process has ended."""
+    """Reports whether a process has exited."""
     try:
         return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] == "Z"
     except (FileNotFoundError, ProcessLookupError):
@@ -51,13 +51,13 @@ def ended(pid: int) -> bool:
 
 
 def kill(pid: int) -> None:
-    """Kills a process of the test, and waits until it has ended."""
+    """Kills a process of the test, and waits until it has exited."""
     os.kill(pid, signal.SIGKILL)
     until(lambda: ended(pid))
 
 
 class Node:
-    """A node with a directory, and a loopback address of its own: nobody takes its port while it is down."""
+    """A node with a directory and its own loopback address, so that no other process takes its port while it is down."""
 
     def __init__(self, binary: str, directory: Path, command: list[str], flags: tuple[str, ...]) -> None:
         self.binary, self.directory = binary, directory
@@ -68,7 +68,7 @@ class Node:
         self.start()
 
     def start(self) -> None:
-        """Starts its next life."""
+        """Starts or restarts the node."""
         with self._output.open("w") as output:
             self.process = subprocess.Popen(self._command, stdout=output, stderr=output)
         until(lambda: "Mobula is ready" in self.log() or self.process.poll() is not None)
@@ -76,13 +76,13 @@ class Node:
         self.id: str = json.loads((self.directory / "node").read_text())["node"]
 
     def log(self) -> str:
-        """Returns what this life has printed."""
+        """Returns the node's output since its last start."""
         return self._output.read_text()
 
     def end(self, how: signal.Signals = signal.SIGKILL) -> None:
-        """Ends it with a signal."""
+        """Stops the node with a signal."""
         self.process.send_signal(how)
-        self.process.wait(PATIENCE_S)
+        self.process.wait(TIMEOUT_S)
 
     def connect(self) -> None:
         """Makes this process a driver at the node."""
@@ -90,7 +90,7 @@ class Node:
 
     def run(self, *words: str) -> subprocess.CompletedProcess[str]:
         """Runs a command of the mobula program at the node."""
-        return subprocess.run([self.binary, *words, f"--address={self.directory}"], capture_output=True, text=True, timeout=PATIENCE_S)
+        return subprocess.run([self.binary, *words, f"--address={self.directory}"], capture_output=True, text=True, timeout=TIMEOUT_S)
 
     def status(self) -> Any:
         """Returns what ``mobula status`` says."""
@@ -151,7 +151,7 @@ class Site:
         return driver
 
     def close(self) -> None:
-        """Ends everything. The logs are shown if the test has failed."""
+        """Stops all processes. The logs are shown if the test has failed."""
         mobula.shutdown()
         for driver in self._drivers:
             with driver:

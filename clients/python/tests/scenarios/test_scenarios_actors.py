@@ -1,4 +1,4 @@
-"""Actors that die, restart and lose their makers."""
+"""Actors that die, restart and lose their creators."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ import mobula
 from mobula import exceptions
 
 from .rig import FAR, Site, ended, finish, get, kill, until
-from .work import Counter, Tally, call, hold, large
+from .work import Counter, RunLog, call, hold, large
 
-LASTING: dict[str, Any] = {"max_restarts": -1, "max_task_retries": -1}
+RESTARTABLE: dict[str, Any] = {"max_restarts": -1, "max_task_retries": -1}
 
 
 def in_order(counts: list[int]) -> bool:
-    """Says whether a counter has counted on, or begun anew."""
+    """Says whether a counter has continued or restarted."""
     return all(after in (before + 1, 1) for before, after in pairwise(counts))
 
 
@@ -33,9 +33,9 @@ def test_a02_wrong_calls_stay_with_the_caller(one: Site) -> None:
     assert get(counter.add.remote()) == 1
 
 
-def test_a06_calls_outlive_the_node(two: Site, runs: Tally, gate: Tally) -> None:
+def test_a06_calls_outlive_the_node(two: Site, runs: RunLog, gate: RunLog) -> None:
     """A node dies under 100 calls of a detached actor; it goes on elsewhere, and none fails."""
-    counter = Counter.options(name="counter", lifetime="detached", **FAR, **LASTING).remote()
+    counter = Counter.options(name="counter", lifetime="detached", **FAR, **RESTARTABLE).remote()
     held = counter.call.remote(lambda: (runs.add(), gate.wait()))
     calls = [counter.add.remote() for _ in range(100)]
     runs.wait()
@@ -44,25 +44,25 @@ def test_a06_calls_outlive_the_node(two: Site, runs: Tally, gate: Tally) -> None
     assert get(held) and get(calls) == list(range(1, 101))
 
 
-def test_a07_restart_without_a_call(one: Site, runs: Tally) -> None:
+def test_a07_restart_without_a_call(one: Site, runs: RunLog) -> None:
     """An actor restarts though nobody calls it, and has its resources again."""
-    counter = Counter.options(num_cpus=3, max_restarts=1).remote(lives=runs)
+    counter = Counter.options(num_cpus=3, max_restarts=1).remote(starts=runs)
     kill(get(counter.pid.remote()))
     runs.wait(2)
     assert mobula.available_resources()["CPU"] == 1
 
 
 def test_a08_a_caller_restarts(one: Site) -> None:
-    """An actor takes the calls of another's next life."""
-    callee, caller = Counter.remote(), Counter.options(**LASTING).remote()
+    """An actor accepts calls from the next incarnation of another actor."""
+    callee, caller = Counter.remote(), Counter.options(**RESTARTABLE).remote()
     for count in (1, 2, 3):
         assert get(caller.call.remote(lambda: get(callee.add.remote()))) == count
         kill(get(caller.pid.remote()))
 
 
 def test_a09_many_actors_restart(two: Site) -> None:
-    """18 actors lose five nodes in turn; each result is the one before plus one, or the first of a new life."""
-    calls = [(Counter.options(**FAR, **LASTING).remote(), []) for _ in range(18)]
+    """18 actors lose five nodes in turn; each result is the one before plus one, or the first of a new incarnation."""
+    calls = [(Counter.options(**FAR, **RESTARTABLE).remote(), []) for _ in range(18)]
     for _ in range(5):
         for counter, refs in calls:
             refs.extend(counter.add.remote() for _ in range(10))
@@ -71,7 +71,7 @@ def test_a09_many_actors_restart(two: Site) -> None:
     assert all(in_order(get(refs)) for _, refs in calls)
 
 
-def test_a10_calls_of_the_dead_are_ready(one: Site, gate: Tally) -> None:
+def test_a10_calls_of_the_dead_are_ready(one: Site, gate: RunLog) -> None:
     """`wait` returns the calls of a dead actor as ready, in the driver and in another actor."""
     counter = Counter.remote()
     pid = get(counter.pid.remote())
@@ -83,27 +83,27 @@ def test_a10_calls_of_the_dead_are_ready(one: Site, gate: Tally) -> None:
         get(refs[1])
 
 
-def test_a11_an_actor_outlives_its_maker(one: Site, runs: Tally, gate: Tally) -> None:
-    """The process that has made an actor dies while the constructor waits for an argument; the actor comes to life all the same."""
-    maker = Counter.remote()
-    made = get(maker.call.remote(lambda refs: Counter.remote(refs[0]), [hold.remote(runs, gate, 7)]))
-    kill(get(maker.pid.remote()))
+def test_a11_an_actor_outlives_its_creator(one: Site, runs: RunLog, gate: RunLog) -> None:
+    """The process that created an actor dies while the constructor waits for an argument. The actor still starts."""
+    creator = Counter.remote()
+    made = get(creator.call.remote(lambda refs: Counter.remote(refs[0]), [hold.remote(runs, gate, 7)]))
+    kill(get(creator.pid.remote()))
     gate.add()
     assert get(made.swap.remote(None)) == 7
 
 
-def test_a12_an_actor_outlives_its_makers_node(two: Site, runs: Tally, gate: Tally) -> None:
-    """The same when the maker's node dies."""
-    made = get(call.options(**FAR).remote(lambda refs: Counter.options(**LASTING).remote(refs[0]), [hold.remote(runs, gate, 7)]))
+def test_a12_an_actor_outlives_its_creators_node(two: Site, runs: RunLog, gate: RunLog) -> None:
+    """The same when the creator's node dies."""
+    made = get(call.options(**FAR).remote(lambda refs: Counter.options(**RESTARTABLE).remote(refs[0]), [hold.remote(runs, gate, 7)]))
     two.far.end()
     gate.add()
     assert get(made.swap.remote(None)) == 7
 
 
-def test_a14_only_unfinished_calls_are_repeated(one: Site, runs: Tally, gate: Tally) -> None:
+def test_a14_only_unfinished_calls_are_repeated(one: Site, runs: RunLog, gate: RunLog) -> None:
     """Of the calls of an async actor that dies, only those that had not ended run again."""
 
-    @mobula.remote(**LASTING)
+    @mobula.remote(**RESTARTABLE)
     class Async:
         async def slow(self) -> int:
             return await asyncio.to_thread(gate.wait)
@@ -120,7 +120,7 @@ def test_a14_only_unfinished_calls_are_repeated(one: Site, runs: Tally, gate: Ta
     assert get(actor.quick.remote()) == 2
 
 
-def test_a15_callbacks_may_call_the_dying(one: Site, gate: Tally) -> None:
+def test_a15_callbacks_may_call_the_dying(one: Site, gate: RunLog) -> None:
     """Callbacks that call an actor while it dies do not deadlock."""
     counter, later = Counter.remote(), []
     pid = get(counter.pid.remote())
@@ -133,7 +133,7 @@ def test_a15_callbacks_may_call_the_dying(one: Site, gate: Tally) -> None:
             get(ref)
 
 
-def test_a16_calls_do_not_wait_for_a_stuck_restart(two: Site, runs: Tally, gate: Tally) -> None:
+def test_a16_calls_do_not_wait_for_a_stuck_restart(two: Site, runs: RunLog, gate: RunLog) -> None:
     """A call without retries fails with its actor's node, though the restart finds no other."""
     counter = Counter.options(max_restarts=-1, **FAR).remote()
     ref = counter.call.remote(lambda: (runs.add(), gate.wait()))
@@ -143,9 +143,9 @@ def test_a16_calls_do_not_wait_for_a_stuck_restart(two: Site, runs: Tally, gate:
         get(ref)
 
 
-def test_a17_an_actor_is_revived_for_its_results(two: Site) -> None:
-    """An actor that has ended with its last handle is made again when its results are lost."""
-    counter = Counter.options(**FAR, **LASTING).remote()
+def test_a17_an_actor_is_restarted_to_reconstruct_its_results(two: Site) -> None:
+    """An actor that exited when its last handle was dropped is restarted if its results are lost."""
+    counter = Counter.options(**FAR, **RESTARTABLE).remote()
     refs = [counter.call.remote(large, i) for i in range(2)]
     pid = get(counter.pid.remote())
     del counter
@@ -167,7 +167,7 @@ def test_a18_orderly_ends_are_silent(one: Site, capfd: pytest.CaptureFixture[str
 
 def test_a20_calls_under_kills(two: Site) -> None:
     """16 actors have 300 calls each while their nodes are killed; all calls end."""
-    counters = [Counter.options(**FAR, **LASTING).remote() for _ in range(16)]
+    counters = [Counter.options(**FAR, **RESTARTABLE).remote() for _ in range(16)]
     refs = [counter.call.remote(lambda n: time.sleep(0.002) or n, i) for i in range(300) for counter in counters]
     for reached in (1000, 3000):
         get(refs[reached])

@@ -13,8 +13,8 @@ from mobula.ray.experimental import internal_kv
 from mobula.util import placement_group, remove_placement_group, state
 from mobula.util.scheduling_strategies import PlacementGroupSchedulingStrategy
 
-from .rig import FAR, PATIENCE_S, Site, ended, get, kill, until
-from .work import LARGE, Counter, Tally, call, here, hold, large
+from .rig import FAR, TIMEOUT_S, Site, ended, get, kill, until
+from .work import LARGE, Counter, RunLog, call, here, hold, large
 
 
 def states() -> dict[str, str]:
@@ -30,7 +30,7 @@ def test_g01_restart(served: Site) -> None:
     assert get([mobula.get_actor("old").add.remote(), Counter.options(name="new").remote().add.remote(), call.remote(abs, -3)]) == [2, 1, 3]
 
 
-def test_g02_restart_during_creation(served: Site, runs: Tally, gate: Tally) -> None:
+def test_g02_restart_during_creation(served: Site, runs: RunLog, gate: RunLog) -> None:
     """20 named actors that are being made at the restart all become ready."""
     argument = hold.remote(runs, gate)
     counters = [Counter.options(name=str(i)).remote(argument) for i in range(20)]
@@ -73,7 +73,7 @@ def test_g05_a_handle_is_dropped_afterwards(served: Site) -> None:
     assert get(Counter.options(name="counter").remote().add.remote()) == 1
 
 
-def test_g06_a_parent_dies_afterwards(served: Site, runs: Tally, gate: Tally) -> None:
+def test_g06_a_parent_dies_afterwards(served: Site, runs: RunLog, gate: RunLog) -> None:
     """A task whose submitter dies after the restart goes on, and its ref resolves."""
     parent = Counter.remote()
     child = get(parent.call.remote(lambda: hold.remote(runs, gate, 7)))
@@ -84,7 +84,7 @@ def test_g06_a_parent_dies_afterwards(served: Site, runs: Tally, gate: Tally) ->
     assert (get(child), runs.count()) == (7, 1)
 
 
-def test_g07_an_actor_becomes_ready_meanwhile(served: Site, runs: Tally, gate: Tally) -> None:
+def test_g07_an_actor_becomes_ready_meanwhile(served: Site, runs: RunLog, gate: RunLog) -> None:
     """An actor that becomes ready meanwhile serves at once."""
     counter = Counter.options(name="counter").remote(hold.remote(runs, gate))
     until(mobula.util.list_named_actors)
@@ -136,7 +136,7 @@ def test_g13_nodes_end_with_their_cluster(two: Site) -> None:
     pid = get(counter.pid.remote())
     with two.down():
         shutil.rmtree(head.directory)
-    assert two.far.process.wait(PATIENCE_S) == 1
+    assert two.far.process.wait(TIMEOUT_S) == 1
     until(lambda: ended(pid))
 
 
@@ -162,7 +162,7 @@ def test_g15_the_job_of_a_lost_head_fails(served: Site) -> None:
 
 def test_g16_the_right_actors_stay(served: Site) -> None:
     """Of a job that dies meanwhile, exactly the detached actors live afterwards."""
-    code = "from scenarios.work import Counter\nboth = [Counter.options(name=life, lifetime=life).remote() for life in ('detached', 'non_detached')]"
+    code = "from scenarios.work import Counter\nboth = [Counter.options(name=kind, lifetime=kind).remote() for kind in ('detached', 'non_detached')]"
     driver = served.drive(served.nodes[3], code + "\nmobula.get([actor.add.remote() for actor in both])")
     with served.down():
         kill(driver.pid)
@@ -173,10 +173,10 @@ def test_g17_a_group_is_removed_meanwhile(served: Site) -> None:
     """The resources of a group that is removed meanwhile come back."""
     served.start_far()
     group = placement_group([{"far": 1}])
-    assert group.wait(PATIENCE_S)
+    assert group.wait(TIMEOUT_S)
     with served.down():
         remove_placement_group(group)
-    assert placement_group([{"far": 1}]).wait(PATIENCE_S)
+    assert placement_group([{"far": 1}]).wait(TIMEOUT_S)
 
 
 def test_g18_a_job_ends_once(site: Site) -> None:
@@ -206,7 +206,7 @@ def test_p02_restart_while_a_group_is_placed_again(served: Site) -> None:
     """A group that has lost a node when the servers restart gets another."""
     served.start_far()
     group = placement_group([{"far": 1}])
-    assert group.wait(PATIENCE_S)
+    assert group.wait(TIMEOUT_S)
     served.far.end()
     with served.down():
         pass

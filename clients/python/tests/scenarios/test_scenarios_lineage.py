@@ -1,4 +1,4 @@
-"""Results and streams that are lost with a node, and made again."""
+"""Lineage reconstruction of results and streams that are lost with a node."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from mobula import exceptions
 from mobula.util import state
 
 from .rig import FAR, Site, finish, get, until
-from .work import LARGE, Counter, Tally, call, large, make
+from .work import LARGE, Counter, RunLog, call, large, make
 
 
 def lose(site: Site, *refs: Any) -> None:
@@ -27,22 +27,22 @@ def first_byte(ref: Any) -> int:
     return get(call.options(**FAR).remote(lambda value: value[0], ref))
 
 
-def test_r01_a_copy_spares_a_run(two: Site, runs: Tally) -> None:
-    """A result of which another node has a copy is not made again."""
+def test_r01_a_copy_avoids_reconstruction(two: Site, runs: RunLog) -> None:
+    """A result that has a copy on another node is not reconstructed."""
     ref = make.options(**FAR).remote(runs)
     get(call.options(num_cpus=2).remote(len, ref))
     lose(two, ref)
     assert (first_byte(ref), runs.count()) == (1, 1)
 
 
-def test_r02_only_the_lost_step_runs(two: Site, runs: Tally) -> None:
+def test_r02_only_the_lost_step_runs(two: Site, runs: RunLog) -> None:
     """When the argument is still there, only the lost step runs again."""
     ref = make.options(**FAR).remote(runs, make.options(num_cpus=2).remote(runs))
     lose(two, ref)
     assert (get(ref), runs.count()) == (large(2), 3)
 
 
-def test_r03_losses_use_retries(two: Site, runs: Tally) -> None:
+def test_r03_losses_use_retries(two: Site, runs: RunLog) -> None:
     """With one retry a result survives one loss; the second is an error that says so."""
     ref = make.options(max_retries=1, **FAR).remote(runs)
     lose(two, ref)
@@ -52,8 +52,8 @@ def test_r03_losses_use_retries(two: Site, runs: Tally) -> None:
         get(ref)
 
 
-def test_r04_puts_have_no_lineage(two: Site, runs: Tally) -> None:
-    """A result is made again from a value that was put; what was put at the lost node is lost."""
+def test_r04_puts_have_no_lineage(two: Site, runs: RunLog) -> None:
+    """A result is reconstructed from a value that was put. A value that was put on the lost node is lost."""
     result, put = make.options(**FAR).remote(runs, mobula.put(large(4))), get(call.options(**FAR).remote(lambda: mobula.put(large())))
     lose(two, result)
     assert get(result) == large(5)
@@ -61,7 +61,7 @@ def test_r04_puts_have_no_lineage(two: Site, runs: Tally) -> None:
         get(put)
 
 
-def test_r05_calls_are_made_again(two: Site) -> None:
+def test_r05_method_results_are_reconstructed(two: Site) -> None:
     """The result of a call with retries survives ten losses of its actor's node."""
     counter = Counter.options(max_restarts=-1, max_task_retries=-1, **FAR).remote()
     ref = counter.call.remote(large, 3)
@@ -70,9 +70,9 @@ def test_r05_calls_are_made_again(two: Site) -> None:
         assert (first_byte(ref), get(counter.add.remote())) == (3, 1)
 
 
-def test_r06_calls_without_retries_are_not(two: Site, runs: Tally) -> None:
+def test_r06_calls_without_retries_are_not(two: Site, runs: RunLog) -> None:
     """The result of a call without retries is lost, and its actor goes on."""
-    counter = Counter.options(max_restarts=1, **FAR).remote(lives=runs)
+    counter = Counter.options(max_restarts=1, **FAR).remote(starts=runs)
     ref = counter.call.remote(large)
     lose(two, ref)
     with pytest.raises(exceptions.ObjectLostError):
@@ -80,17 +80,17 @@ def test_r06_calls_without_retries_are_not(two: Site, runs: Tally) -> None:
     assert get(counter.add.options(max_task_retries=-1).remote()) == 1
 
 
-def test_r07_arguments_of_constructors(two: Site, runs: Tally) -> None:
-    """The lost argument of a constructor is made again; where it cannot be, the actor's death says so."""
-    lasting = Counter.options(max_restarts=1, max_task_retries=1, **FAR)
-    lives, dies = (lasting.remote(make.options(max_retries=retries, **FAR).remote(runs)) for retries in (1, 0))
+def test_r07_arguments_of_constructors(two: Site, runs: RunLog) -> None:
+    """The lost argument of a constructor is reconstructed. If that is impossible, the actor's death says so."""
+    restartable = Counter.options(max_restarts=1, max_task_retries=1, **FAR)
+    lives, dies = (restartable.remote(make.options(max_retries=retries, **FAR).remote(runs)) for retries in (1, 0))
     lose(two, lives.pid.remote(), dies.pid.remote())
     assert get(lives.swap.remote(None)) == large(1)
     with pytest.raises(exceptions.RayActorError, match="argument"):
         get(dies.pid.remote())
 
 
-def test_r08_dependents_share_a_run(two: Site, runs: Tally) -> None:
+def test_r08_dependents_share_a_run(two: Site, runs: RunLog) -> None:
     """Four results of one source survive two losses, and the source runs once for each."""
     source = make.options(**FAR).remote(runs)
     refs = [make.options(**FAR).remote(runs, source) for _ in range(4)]
@@ -99,8 +99,8 @@ def test_r08_dependents_share_a_run(two: Site, runs: Tally) -> None:
         assert ([first_byte(ref) for ref in refs], runs.count()) == ([2] * 4, total)
 
 
-def test_r09_a_chain_is_made_again(two: Site, runs: Tally) -> None:
-    """A chain of 20 is made again from its root."""
+def test_r09_a_chain_is_reconstructed(two: Site, runs: RunLog) -> None:
+    """A chain of 20 is reconstructed from its root."""
     ref = b"\0"
     for _ in range(20):
         ref = make.options(**FAR).remote(runs, ref)
@@ -117,15 +117,15 @@ def test_r10_a_thousand_results(two: Site) -> None:
         assert get([far.remote(lambda value: value[0], ref) for ref in refs]) == [i % 256 for i in range(1000)]
 
 
-def test_r11_the_second_run_differs(two: Site, runs: Tally) -> None:
-    """A second run returns a small value in place of a large one, and its dependents finish."""
+def test_r11_the_reconstructed_result_differs(two: Site, runs: RunLog) -> None:
+    """A reconstruction returns a small value in place of a large one, and its dependents finish."""
     ref = call.options(**FAR).remote(lambda: large() if runs.add() == 1 else b"\7")
     lose(two, ref)
     assert first_byte(ref) == 7
 
 
-def test_r12_a_slow_second_run(two: Site, runs: Tally, gate: Tally) -> None:
-    """A second run that lasts until after the cluster has given the node up stays the only one."""
+def test_r12_a_slow_reconstruction(two: Site, runs: RunLog, gate: RunLog) -> None:
+    """A reconstruction that is still running when the node is declared dead is not started again."""
     ref, lost = call.options(**FAR).remote(lambda: (runs.add() == 1 or gate.wait()) and large()), two.far
     lose(two, ref)
     readers = [call.remote(len, ref) for _ in range(5)]
@@ -134,15 +134,15 @@ def test_r12_a_slow_second_run(two: Site, runs: Tally, gate: Tally) -> None:
     assert (get(readers), runs.count()) == ([LARGE] * 5, 2)
 
 
-def test_r14_one_run_for_all_results(two: Site, runs: Tally) -> None:
-    """One run makes both lost results of a task again."""
+def test_r14_one_run_for_all_results(two: Site, runs: RunLog) -> None:
+    """One run reconstructs both lost results of a task."""
     refs = call.options(num_returns=2, **FAR).remote(lambda: runs.add() and (large(1), large(2)))
     lose(two, *refs)
     assert (get(list(refs)), runs.count()) == ([large(1), large(2)], 2)
 
 
 def test_r15_nested_and_spilled(two: Site) -> None:
-    """Results that lay on the lost node's disk, of tasks that put values and call others, are made again."""
+    """Results that were spilled on the lost node are reconstructed, also for tasks that put values and call other tasks."""
     refs = [call.options(**FAR).remote(lambda i: get(call.remote(bytes, mobula.put(large(i)))) * 40, i) for i in range(12)]
     finish(*refs)
     assert two.far.status()["store"]["disk_bytes"] > 0
@@ -150,8 +150,8 @@ def test_r15_nested_and_spilled(two: Site) -> None:
     assert all(get(ref) == large(i) * 40 for i, ref in enumerate(refs))
 
 
-def test_r16_a_dropped_argument(two: Site, runs: Tally) -> None:
-    """A result is made again though the program has let go of its argument.
+def test_r16_a_dropped_argument(two: Site, runs: RunLog) -> None:
+    """A result is reconstructed although the program has released its argument.
 
     Objects cannot be freed by hand, so lineage keeps what it needs.
     """
@@ -163,8 +163,8 @@ def test_r16_a_dropped_argument(two: Site, runs: Tally) -> None:
     assert get(ref) == large(2)
 
 
-def test_r17_second_runs_are_listed(two: Site, runs: Tally, gate: Tally) -> None:
-    """The list of tasks shows a second run as running."""
+def test_r17_reconstructions_are_listed(two: Site, runs: RunLog, gate: RunLog) -> None:
+    """The list of tasks shows a reconstruction as running."""
     ref = call.options(**FAR).remote(lambda: (runs.add() == 1 or gate.wait()) and large())
     finish(ref)
     two.far.end(signal.SIGTERM)  # so that all nodes that are listed answer
@@ -174,7 +174,7 @@ def test_r17_second_runs_are_listed(two: Site, runs: Tally, gate: Tally) -> None
 
 
 @mobula.remote(**FAR)
-def items(runs: Tally, gate: Tally, fails: bool = False) -> Iterator[bytes]:
+def items(runs: RunLog, gate: RunLog, fails: bool = False) -> Iterator[bytes]:
     """Yields three items, and three more when the gate opens."""
     yield from map(large, range(3))
     if runs.add() > 1 and fails:
@@ -183,7 +183,7 @@ def items(runs: Tally, gate: Tally, fails: bool = False) -> Iterator[bytes]:
     yield from map(large, range(3, 6))
 
 
-def test_s01_a_stream_outlives_its_node(two: Site, runs: Tally, gate: Tally) -> None:
+def test_s01_a_stream_outlives_its_node(two: Site, runs: RunLog, gate: RunLog) -> None:
     """A stream that was read in part loses its node twice, and all items are right."""
     stream = items.options(max_retries=2).remote(runs, gate)
     assert get(next(stream)) == large(0)
@@ -194,8 +194,8 @@ def test_s01_a_stream_outlives_its_node(two: Site, runs: Tally, gate: Tally) -> 
     assert [get(ref)[0] for ref in stream] == [1, 2, 3, 4, 5]
 
 
-def test_s02_the_second_run_fails(two: Site, runs: Tally, gate: Tally) -> None:
-    """The second run of a stream fails at its fourth item: three are good, then comes the error."""
+def test_s02_the_reconstruction_fails(two: Site, runs: RunLog, gate: RunLog) -> None:
+    """The reconstruction of a stream fails at its fourth item: three are good, then comes the error."""
     stream = items.remote(runs, gate, fails=True)
     runs.wait()
     two.replace_far()
@@ -223,8 +223,8 @@ def test_s04_dropped_streams_leave_nothing(one: Site) -> None:
         until(lambda: not any(one.nodes[0].status()["tasks"].values()) and not one.nodes[0].stored())
 
 
-def test_s05_items_outlive_their_stream(two: Site, runs: Tally, gate: Tally) -> None:
-    """Items are made again after their stream has ended and was dropped."""
+def test_s05_items_outlive_their_stream(two: Site, runs: RunLog, gate: RunLog) -> None:
+    """Items are reconstructed after their stream has ended and was dropped."""
     gate.add()
     refs = list(items.remote(runs, gate))
     lose(two, *refs)

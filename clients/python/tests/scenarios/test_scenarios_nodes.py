@@ -12,8 +12,8 @@ from mobula import exceptions
 from mobula.util import placement_group, remove_placement_group, state
 from mobula.util.scheduling_strategies import NodeAffinitySchedulingStrategy, PlacementGroupSchedulingStrategy
 
-from .rig import FAR, PATIENCE_S, Node, Site, ended, get, until
-from .work import Counter, Tally, call, here, hold, large
+from .rig import FAR, TIMEOUT_S, Node, Site, ended, get, until
+from .work import Counter, RunLog, call, here, hold, large
 
 
 def death_of(node: Node) -> str:
@@ -44,16 +44,16 @@ def test_n03_draining_may_be_repeated(two: Site) -> None:
     assert sorted(node.state for node in state.list_nodes()) == ["ALIVE", "DEAD", "DEAD"]
 
 
-def test_n06_a_busy_node_says_what_it_has(two: Site, runs: Tally, gate: Tally) -> None:
+def test_n06_a_busy_node_says_what_it_has(two: Site, runs: RunLog, gate: RunLog) -> None:
     """A busy node says why it has not left, and leaves when it is idle."""
     ref = hold.options(**FAR).remote(runs, gate, 7)
     runs.wait()
     assert "it still has 1 task" in two.nodes[0].run("drain", two.far.id, "--timeout=1ms").stderr
     gate.add()
-    assert (get(ref), two.far.process.wait(PATIENCE_S), runs.count()) == (7, 0, 1)
+    assert (get(ref), two.far.process.wait(TIMEOUT_S), runs.count()) == (7, 0, 1)
 
 
-def test_n07_a_deadline_ends_a_busy_node(two: Site, runs: Tally, gate: Tally) -> None:
+def test_n07_a_deadline_ends_a_busy_node(two: Site, runs: RunLog, gate: RunLog) -> None:
     """A negative deadline is refused; at a proper one a busy node ends."""
     ref = hold.options(max_retries=0, **FAR).remote(runs, gate)
     runs.wait()
@@ -84,7 +84,7 @@ def test_n09_a_death_by_draining_says_so(two: Site) -> None:
 
 
 def test_n10_the_driver_hears_of_a_death(two: Site, capfd: pytest.CaptureFixture[str]) -> None:
-    """The driver is told of a node that the cluster has given up."""
+    """The driver is told of a node that was declared dead."""
     two.far.end()
     until(lambda: f"node {two.far.id}" in capfd.readouterr().err)
 
@@ -102,8 +102,8 @@ def test_p01_bundles_are_placed_again(site: Site) -> None:
     site.start("--fault=PlaceBundles:delay=500ms").connect()
     nodes = [site.start_far() for _ in range(4)]
     group = placement_group([{"far": 1}] * 4)
-    lasting = {"max_restarts": -1, "max_task_retries": -1, **FAR}
-    actors = [Counter.options(scheduling_strategy=PlacementGroupSchedulingStrategy(group, i), **lasting).remote() for i in range(4)]
+    restartable = {"max_restarts": -1, "max_task_retries": -1, **FAR}
+    actors = [Counter.options(scheduling_strategy=PlacementGroupSchedulingStrategy(group, i), **restartable).remote() for i in range(4)]
     get([actor.pid.remote() for actor in actors])
     for node in nodes[1:]:
         node.end()
@@ -116,7 +116,7 @@ def test_p03_slow_placing(site: Site) -> None:
     site.start("--fault=PlaceBundles:delay=2s").connect()
     site.start_far()
     group = placement_group([{"far": 1}])
-    assert not group.wait(0.2) and group.wait(PATIENCE_S)
+    assert not group.wait(0.2) and group.wait(TIMEOUT_S)
     remove_placement_group(group)
     until(lambda: site.far.status()["resources"]["far"]["free"] == 1)
 
@@ -132,7 +132,7 @@ def faulty(site: Site) -> Iterator[Site]:
     assert all(f"fault={kind}" in head.log() for kind in kinds)
 
 
-def test_x01_room_is_granted_once(faulty: Site, runs: Tally) -> None:
+def test_x01_room_is_granted_once(faulty: Site, runs: RunLog) -> None:
     """With RPCs lost and repeated, each task runs once and all resources come back."""
     get([call.options(resources={"far": 1}).remote(runs.add) for _ in range(50)])
     assert runs.count() == 50
@@ -143,10 +143,10 @@ def test_x02_effects_happen_once(faulty: Site) -> None:
     """Likewise, groups give their bundles back, and a drained node leaves."""
     for _ in range(3):
         group = placement_group([{"far": 1}])
-        assert group.wait(PATIENCE_S)
+        assert group.wait(TIMEOUT_S)
         remove_placement_group(group)
     assert "has left" in faulty.nodes[1].run("drain", faulty.far.id).stdout
-    assert faulty.far.process.wait(PATIENCE_S) == 0
+    assert faulty.far.process.wait(TIMEOUT_S) == 0
 
 
 def test_x03_a_kill_ends_the_process(faulty: Site) -> None:

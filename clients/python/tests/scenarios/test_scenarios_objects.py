@@ -14,7 +14,7 @@ from mobula import exceptions
 from mobula.util import state
 
 from .rig import FAR, STORE_BYTES, Node, Site, finish, get, kill, until
-from .work import LARGE, Counter, Tally, call, hold, large, make
+from .work import LARGE, Counter, RunLog, call, hold, large, make
 
 
 def emptied(*nodes: Node) -> None:
@@ -27,7 +27,7 @@ def press() -> None:
     finish(*refs)
 
 
-def test_o03_pressure_evicts_nothing_that_is_held(one: Site, runs: Tally, gate: Tally) -> None:
+def test_o03_pressure_evicts_nothing_that_is_held(one: Site, runs: RunLog, gate: RunLog) -> None:
     """A full store loses neither what a ref holds nor the argument of a waiting task."""
     held, waiting = mobula.put(large(1)), call.remote(lambda value, _: value[0], mobula.put(large(2)), hold.remote(runs, gate))
     press()
@@ -52,7 +52,7 @@ def test_o05_a_captured_ref_holds(one: Site) -> None:
     assert get(task.remote()) == 1
 
 
-def test_o06_a_nested_ref_is_held_for_its_task(one: Site, runs: Tally, gate: Tally) -> None:
+def test_o06_a_nested_ref_is_held_for_its_task(one: Site, runs: RunLog, gate: RunLog) -> None:
     """A ref inside an argument holds through a retry, and no longer when the task has died for good."""
 
     def use(refs: list[Any]) -> None:
@@ -67,7 +67,7 @@ def test_o06_a_nested_ref_is_held_for_its_task(one: Site, runs: Tally, gate: Tal
     emptied(*one.nodes)
 
 
-def test_o07_a_ref_is_handed_down(two: Site, gate: Tally) -> None:
+def test_o07_a_ref_is_handed_down(two: Site, gate: RunLog) -> None:
     """A ref that is handed down five tasks lives until the last has ended."""
 
     def hand(refs: list[Any], depth: int) -> Any:
@@ -92,13 +92,13 @@ def test_o08_an_actor_keeps_a_ref(one: Site) -> None:
 
 def test_o11_a_ref_is_returned_upwards(one: Site) -> None:
     """A ref that was returned through five tasks resolves after the process that put it was killed."""
-    maker = Counter.remote()
+    creator = Counter.remote()
 
     def fetch(depth: int) -> Any:
-        return get(call.remote(fetch, depth - 1) if depth else maker.call.remote(lambda: mobula.put(large())))
+        return get(call.remote(fetch, depth - 1) if depth else creator.call.remote(lambda: mobula.put(large())))
 
     ref = fetch(5)
-    kill(get(maker.pid.remote()))
+    kill(get(creator.pid.remote()))
     assert get(ref) == large()
 
 
@@ -121,7 +121,7 @@ def test_o13_stores_become_empty(two: Site) -> None:
     until(lambda: head.status()["store"]["object_bytes"] == 0)
 
 
-def test_o14_replies_are_lost(two: Site, runs: Tally, gate: Tally) -> None:
+def test_o14_replies_are_lost(two: Site, runs: RunLog, gate: RunLog) -> None:
     """A task that returns a borrowed ref loses its node three times before it can answer; the ref resolves."""
     ref = hold.options(**FAR).remote(runs, gate, [mobula.put(large())])
     for attempt in (1, 2, 3):
@@ -154,8 +154,8 @@ def test_o16_a_freed_object_is_lost(one: Site) -> None:
             get(use)
 
 
-def test_o17_a_loss_names_the_call(two: Site, runs: Tally) -> None:
-    """The error of an object that cannot be made again says where it was asked for."""
+def test_o17_a_loss_names_the_call(two: Site, runs: RunLog) -> None:
+    """The error of an object that cannot be reconstructed names its call site."""
     ref = make.options(max_retries=0, **FAR).remote(runs)
     finish(ref)
     two.far.end()
@@ -179,7 +179,7 @@ def test_o20_writers_take_turns(one: Site) -> None:
     assert [len(get(ref)) for ref in refs] == [STORE_BYTES // 2] * 5
 
 
-def test_m04_lack_of_memory_is_listed(site: Site, gate: Tally, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_m04_lack_of_memory_is_listed(site: Site, gate: RunLog, monkeypatch: pytest.MonkeyPatch) -> None:
     """The list of tasks says of one that it was ended for lack of memory."""
     monkeypatch.setenv("MOBULA_MEMORY_THRESHOLD", "0.00001")
     site.start().connect()

@@ -14,23 +14,23 @@ from mobula.util import placement_group, remove_placement_group, state
 from mobula.util.scheduling_strategies import PlacementGroupSchedulingStrategy
 
 from .rig import FAR, Site, ended, finish, get, kill, until
-from .work import Counter, Tally, call, hold
+from .work import Counter, RunLog, call, hold
 
 
-def crash(runs: Tally, times: int) -> int:
+def crash(runs: RunLog, times: int) -> int:
     if runs.add() <= times:
         os._exit(1)
     return runs.count()
 
 
-def test_t06_a_crash_uses_a_retry(one: Site, runs: Tally) -> None:
+def test_t06_a_crash_uses_a_retry(one: Site, runs: RunLog) -> None:
     """A task that crashes once succeeds with one retry, and fails with none."""
     assert get(call.options(max_retries=1).remote(crash, runs, 1)) == 2
     with pytest.raises(exceptions.WorkerCrashedError):
         get(call.options(max_retries=0).remote(crash, runs, 3))
 
 
-def test_t07_errors_are_retried_on_request(one: Site, runs: Tally) -> None:
+def test_t07_errors_are_retried_on_request(one: Site, runs: RunLog) -> None:
     """A task's own error is retried only with `retry_exceptions`, and the option of the call wins."""
 
     @mobula.remote(retry_exceptions=True, max_retries=2)
@@ -43,7 +43,7 @@ def test_t07_errors_are_retried_on_request(one: Site, runs: Tally) -> None:
         assert runs.count() == total
 
 
-def test_t08_retries_are_counted_exactly(one: Site, runs: Tally) -> None:
+def test_t08_retries_are_counted_exactly(one: Site, runs: RunLog) -> None:
     """A task runs once more than it has retries: by default, by option, and when a task calls it."""
     for options, total in (({}, 4), ({"max_retries": 1}, 6)):
         with pytest.raises(exceptions.WorkerCrashedError):
@@ -54,7 +54,7 @@ def test_t08_retries_are_counted_exactly(one: Site, runs: Tally) -> None:
     assert runs.count() == 9
 
 
-def test_t10_chains_outlive_their_nodes(two: Site, runs: Tally, gate: Tally) -> None:
+def test_t10_chains_outlive_their_nodes(two: Site, runs: RunLog, gate: RunLog) -> None:
     """A chain of 1,000 tasks and the sum of all its links are right, though nodes are ended and killed under it."""
 
     def step(n: int) -> int:
@@ -75,7 +75,7 @@ def test_t10_chains_outlive_their_nodes(two: Site, runs: Tally, gate: Tally) -> 
     assert get(total) == 500_500
 
 
-def test_t11_attempts_are_listed(one: Site, runs: Tally, gate: Tally) -> None:
+def test_t11_attempts_are_listed(one: Site, runs: RunLog, gate: RunLog) -> None:
     """A task that was killed three times is listed as finished, with its attempt and its process.
 
     A task has one row; the failed attempts show as their workers.
@@ -118,13 +118,13 @@ def test_t15_large_closures_are_warned_of(one: Site) -> None:
         assert get(mobula.remote(lambda: len(huge)).remote()) == len(huge)
 
 
-def test_t17_each_attempt_reaches_the_actor(one: Site, runs: Tally) -> None:
+def test_t17_each_attempt_reaches_the_actor(one: Site, runs: RunLog) -> None:
     """A task that calls an actor and dies is run again, and the actor has the calls of both attempts."""
     counter = Counter.remote()
     assert get(call.remote(lambda: (get(counter.add.remote()), crash(runs, 1)))) == (2, 2)
 
 
-def test_c01_cancellation_goes_down_a_chain(one: Site, runs: Tally, gate: Tally) -> None:
+def test_c01_cancellation_goes_down_a_chain(one: Site, runs: RunLog, gate: RunLog) -> None:
     """What depends on a cancelled task fails, and what it depends on goes on."""
     first = hold.remote(runs, gate, -1)
     middle = call.remote(abs, first)
@@ -137,7 +137,7 @@ def test_c01_cancellation_goes_down_a_chain(one: Site, runs: Tally, gate: Tally)
     assert get(first) == -1
 
 
-def test_c02_cancellation_with_one_cpu(site: Site, runs: Tally, gate: Tally) -> None:
+def test_c02_cancellation_with_one_cpu(site: Site, runs: RunLog, gate: RunLog) -> None:
     """With one CPU, a running and a queued task are cancelled, and the one behind them runs."""
     site.start("--cpus=1").connect()
     running, queued, other = hold.remote(runs, gate), hold.remote(runs, gate), call.remote(abs, -1)
@@ -150,7 +150,7 @@ def test_c02_cancellation_with_one_cpu(site: Site, runs: Tally, gate: Tally) -> 
     assert get(other) == 1
 
 
-def test_c04_anybody_may_cancel(two: Site, runs: Tally, gate: Tally) -> None:
+def test_c04_anybody_may_cancel(two: Site, runs: RunLog, gate: RunLog) -> None:
     """A task at another node cancels a task that it has not submitted."""
     ref = hold.remote(runs, gate)
     runs.wait()
@@ -159,7 +159,7 @@ def test_c04_anybody_may_cancel(two: Site, runs: Tally, gate: Tally) -> None:
         get(ref)
 
 
-def test_c05_force_ends_the_process(two: Site, runs: Tally, gate: Tally) -> None:
+def test_c05_force_ends_the_process(two: Site, runs: RunLog, gate: RunLog) -> None:
     """A cancellation by force, sent twice to another node, ends the task's process."""
     ref = hold.options(**FAR).remote(runs, gate)
     pid = runs.wait()
@@ -207,7 +207,7 @@ def test_e03_ends_by_the_system_say_why(one: Site) -> None:
     placed = Counter.options(num_cpus=1, scheduling_strategy=PlacementGroupSchedulingStrategy(group)).remote()
     get(placed.pid.remote())
     remove_placement_group(group)
-    finish(Counter.remote(lives="no tally").pid.remote())
+    finish(Counter.remote(starts="no run log").pid.remote())
     until(lambda: all(a.state == "DEAD" for a in state.list_actors()))
     causes = [str(a.death_cause) for a in state.list_actors()]
     assert [sum(word in cause for cause in causes) for word in ("placement group", "has no attribute")] == [1, 1], causes

@@ -12,12 +12,12 @@ import mobula
 
 from .rig import until
 
-LARGE = 200_000  # bytes of a value that lies in the store of the node that has made it
+LARGE = 200_000  # a value of this size is kept in the store of the node that produced it
 
 
 @dataclass(frozen=True)
-class Tally:
-    """A file with a line for each process that has come by. It outlives them all."""
+class RunLog:
+    """A file to which each run appends its process id. The file outlives the processes."""
 
     path: Path
 
@@ -53,14 +53,14 @@ def call(function: Callable[..., Any], *arguments: Any) -> Any:
 
 
 @mobula.remote
-def make(runs: Tally, before: bytes = b"\0") -> bytes:
+def make(runs: RunLog, before: bytes = b"\0") -> bytes:
     """Returns a large value whose bytes are one more than those of another."""
     runs.add()
     return large(before[0] + 1)
 
 
 @mobula.remote
-def hold(runs: Tally, gate: Tally, value: Any = None) -> Any:
+def hold(runs: RunLog, gate: RunLog, value: Any = None) -> Any:
     """Returns a value when the gate opens."""
     runs.add()
     gate.wait()
@@ -69,10 +69,10 @@ def hold(runs: Tally, gate: Tally, value: Any = None) -> Any:
 
 @mobula.remote(num_cpus=0)
 class Counter:
-    def __init__(self, kept: Any = None, lives: Tally | None = None) -> None:
+    def __init__(self, kept: Any = None, starts: RunLog | None = None) -> None:
         self.count, self.kept = 0, kept
-        if lives is not None:
-            lives.add()
+        if starts is not None:
+            starts.add()
 
     def add(self) -> int:
         self.count += 1

@@ -1,1 +1,1 @@
-"""What programs call: remote functions, actors and refs, their options and types, and the spans of calls."""
+"""The core API: remote functions, actors and refs, their options and types, and the tracing of calls."""

@@ -1,4 +1,4 @@
-"""Actor classes, handles of actors, and their methods."""
+"""Actor classes, which create actors."""
 
 from __future__ import annotations
 
@@ -7,9 +7,10 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Generic, NoReturn, TypeVar, Unpack
 
 from mobula import _values
+from mobula._calls.bind import bind_class
 from mobula._calls.call import ACTOR, INLINE_MAX, ISOLATED, NAME_MAX, PYTHON, Call, call_site, full_name, put_large
 from mobula._calls.code import Code
-from mobula._calls.describe import NOTHING, Class, ForeignClass, describe
+from mobula._calls.describe import NOTHING, Class, CrossLanguageClass, describe
 from mobula._calls.handle import ActorHandle, check_namespace, get_actor, held_handle
 from mobula._calls.options import MAX_CONCURRENCY_ASYNC, UNITS, captured, check_actor, check_fits, clamp, fill_common
 from mobula._calls.refs import INDEX_0
@@ -20,9 +21,9 @@ from mobula.exceptions import ActorAlreadyExistsError
 
 if TYPE_CHECKING:
     from mobula._calls import typed
-    from mobula._calls.nodes import ClassNode
+    from mobula._calls.graph.nodes import ClassNode
     from mobula._gen import task_pb2
-    from mobula._session.announced import Template
+    from mobula._session.registry import Template
     from mobula._session.session import Session
 
 T = TypeVar("T")
@@ -33,10 +34,10 @@ class ActorClassInheritanceException(TypeError):
 
 
 class ActorClass(Generic[T]):
-    """A class whose instances are actors: each lives in a process of its own. ``.remote(...)`` makes one and returns a handle at once."""
+    """A class whose instances are actors, each in its own process. ``.remote(...)`` creates an actor and immediately returns a handle."""
 
     def __init__(self, cls: type[T], options: Mapping[str, Any]) -> None:
-        """Makes an actor class. The options must have been checked. Raises TypeError for an abstract class."""
+        """Creates an actor class. The options must have been checked. Raises TypeError for an abstract class."""
         abstract = sorted(getattr(cls, "__abstractmethods__", ()))
         if abstract:
             many = "s" if len(abstract) > 1 else ""
@@ -56,7 +57,7 @@ class ActorClass(Generic[T]):
         self._code = Code()
         self._template: tuple[Session, Template] | None = None
 
-    if not TYPE_CHECKING:  # to a checker it is no function, so that it says so where one is called as one
+    if not TYPE_CHECKING:  # hidden from type checkers, so that they report a direct call
 
         def __call__(self, /, *args, **kwargs):
             name = self._class.__qualname__
@@ -70,7 +71,7 @@ class ActorClass(Generic[T]):
 
     @property
     def __ray_actor_class__(self) -> type[T]:
-        """The class that was decorated: programs test it without actors."""
+        """The decorated class, which programs can test without actors."""
         return self._class
 
     @property
@@ -84,7 +85,7 @@ class ActorClass(Generic[T]):
         state = self.__dict__
         if "_class" not in state:
             raise AttributeError(name)
-        if "_constructor" not in state:  # unpickled, and whole by now
+        if "_constructor" not in state:  # the object was unpickled, and its class is complete by now
             self._set(self._class, self._default_options)
             return getattr(self, name)
         if name.startswith("__"):
@@ -95,9 +96,9 @@ class ActorClass(Generic[T]):
         return sorted({*super().__dir__(), *dir(self._class)})
 
     def remote(self, /, *args: Any, **kwargs: Any) -> ActorHandle[T]:
-        """Makes an actor and returns its handle at once. An error of the constructor shows with the first call of a method.
+        """Creates an actor and immediately returns its handle. If the constructor fails, the first method call raises the error.
 
-        Raises TypeError when the arguments do not fit, ValueError when the name is taken.
+        Raises TypeError if the arguments do not match the constructor, and ValueError if the name is taken.
         """
         options = self._default_options
         name, namespace = options.get("name"), options.get("namespace")
@@ -139,7 +140,7 @@ class ActorClass(Generic[T]):
             if span is not None:
                 span.end(e)
             raise
-        s.failures.handled((actor_id + INDEX_0,))  # whoever calls the actor is told why it could not be made
+        s.failures.handled((actor_id + INDEX_0,))  # method calls report a failed creation
         if span is not None:
             span.end(None, actor_id)
         handle: ActorHandle[T] = ActorHandle(
@@ -148,7 +149,7 @@ class ActorClass(Generic[T]):
         return handle if name is None else _await_name(handle, s, name, namespace, bool(options.get("get_if_exists")))
 
     def _remote(self, args: Any = None, kwargs: Any = None, **options: Any) -> Any:
-        """Makes an actor with options; for programs that know Ray's internal spelling."""
+        """Creates an actor with options, for programs that use Ray's internal method."""
         cls = self.options(**options) if options else self
         return cls.remote(*(args or ()), **(kwargs or {}))
 
@@ -163,7 +164,7 @@ class ActorClass(Generic[T]):
         return self._code.register(s, template, self._class, self._class_name)
 
     def options(self, **options: Unpack[typed.ActorOptions]) -> ActorClass[T]:
-        """Returns this class with other options. Raises ValueError or TypeError for what cannot be."""
+        """Returns a copy of this class with other options. Raises ValueError or TypeError for invalid options."""
         base = {k: v for k, v in self._default_options.items() if k != "concurrency_groups"}
         merged = {**base, **options}
         check_actor(merged, in_options=True)
@@ -176,23 +177,21 @@ class ActorClass(Generic[T]):
         return other
 
     def bind(self, /, *args: Any, **kwargs: Any) -> ClassNode:
-        """Returns the node of an actor in a graph that runs later, of which methods can be bound. See `mobula.dag`."""
-        from mobula._calls.nodes import ClassNode
-
-        return ClassNode(self, args, kwargs)
+        """Returns a graph node that creates the actor when the graph runs. Methods can be bound on the node. See `mobula.dag`."""
+        return bind_class(self, args, kwargs)
 
     def __reduce__(self) -> tuple[Any, ...]:
         return _blank_class, (), (self._class, self._default_options)
 
     def __setstate__(self, state: tuple[type[T], dict[str, Any]]) -> None:
-        self._class, self._default_options = state  # the rest when it is first used: the class may not be whole yet
+        self._class, self._default_options = state  # the rest is set on first use, because the class may be incomplete now
 
     def __repr__(self) -> str:
         return f"ActorClass({self._class.__name__})"
 
 
 def _existing(options: Mapping[str, Any], name: str, namespace: str | None) -> ActorHandle[Any] | None:
-    """Returns the actor of that name when that is wanted; raises ValueError when it is in the way."""
+    """Returns the actor with this name if ``get_if_exists`` is set, or None if the name is free. Raises ValueError if the name is taken."""
     try:
         handle = get_actor(name, namespace)
     except ValueError:
@@ -206,9 +205,9 @@ def _existing(options: Mapping[str, Any], name: str, namespace: str | None) -> A
 
 
 def _await_name(handle: ActorHandle[Any], s: Session, name: str, namespace: str | None, get_if_exists: bool) -> ActorHandle[Any]:
-    """Waits until the name of a new actor can be found; returns the handle of the actor that has it.
+    """Waits until the name of a new actor is registered, and returns the handle of the actor that has the name.
 
-    Raises ActorAlreadyExistsError when somebody else was quicker and that is not wanted.
+    Raises ActorAlreadyExistsError if another actor took the name first and ``get_if_exists`` is false.
     """
     import time
 
@@ -225,7 +224,7 @@ def _await_name(handle: ActorHandle[Any], s: Session, name: str, namespace: str 
                 return found
             raise ActorAlreadyExistsError(f"The name {name} (namespace={namespace}) is already taken.")
         if s.waits.wait([made], 1, 0)[0]:
-            return handle  # it was made and has ended, or could not be made: its first call says why
+            return handle  # the actor has already died or could not be created; its first call gives the reason
         time.sleep(pause)
         pause = min(pause * 2, 0.05)
 
@@ -239,7 +238,7 @@ def _has_init(cls: Any) -> bool:
 
 
 def actor_template(name: str, options: Mapping[str, Any], description: Class) -> task_pb2.Template:
-    """Returns the template of the creation of an actor, without its definition."""
+    """Returns the template for creating an actor, without its definition."""
     from mobula._gen import task_pb2
 
     t = task_pb2.Template(kind=ACTOR, name=name, language=PYTHON, num_returns=1, **{"class": name})  # type: ignore[arg-type]
@@ -249,7 +248,7 @@ def actor_template(name: str, options: Mapping[str, Any], description: Class) ->
     fill_common(out, options)
     specified = any(options.get(k) is not None for k in ("num_gpus", "accelerator_type")) or bool(options.get("resources"))
     if options.get("num_cpus") is None and specified:
-        out.num_cpus = UNITS  # as Ray: one CPU beside other resources; without any, none while it runs
+        out.num_cpus = UNITS  # as in Ray, an actor holds one CPU if it has other resources, and otherwise none
     check_fits(options, name, out, 0)
     out.max_restarts = clamp(options.get("max_restarts") or 0)
     if limit > 0:
@@ -292,7 +291,10 @@ def _fill_concurrency(out: task_pb2.Options, options: Mapping[str, Any], descrip
 
 
 class ForeignActorClass:
-    """A class of another language, by its name: ``.remote(...)`` makes an actor. Its arguments and results are plain data."""
+    """An actor class in another language, given by name. ``.remote(...)`` creates an actor. Its arguments and results are plain data.
+
+    Stored pickles contain the name of this class, so the name must not change.
+    """
 
     def __init__(self, name: str, constructor: str, language: int, options: Mapping[str, Any], executable: str = "", contract: str = "") -> None:
         self._class_name = name
@@ -300,26 +302,26 @@ class ForeignActorClass:
         self._language = language
         self._default_options = dict(options)
         self._executable = executable
-        self._contract = contract  # what callers believe of the constructor
+        self._contract = contract  # the signature that the caller expects the constructor to have
         self._call: Call | None = None
 
     def __call__(self, /, *args: Any, **kwargs: Any) -> NoReturn:
         raise TypeError(f"Actors cannot be instantiated directly. Instead of '{self._class_name}()', use '{self._class_name}.remote()'.")
 
     def remote(self, /, *args: Any, **kwargs: Any) -> ActorHandle[Any]:
-        """Makes an actor and returns its handle at once. An error of the constructor shows with the first call of a method.
+        """Creates an actor and immediately returns its handle. If the constructor fails, the first method call raises the error.
 
-        Raises TypeError for arguments that are not plain data, ValueError when the name is taken.
+        Raises TypeError for arguments that are not plain data, and ValueError if the name is taken.
         """
         if kwargs and self._language != PYTHON:
-            raise TypeError(f"{self._class_name} takes arguments by their place, not by name: {', '.join(kwargs)}")
+            raise TypeError(f"{self._class_name} takes arguments by position, not by name: {', '.join(kwargs)}")
         options = self._default_options
         name, namespace = options.get("name"), options.get("namespace")
         check_namespace(namespace)
         if name is not None and (existing := _existing(options, name, namespace)) is not None:
             return existing
         s = session()
-        cls = ForeignClass(self._class_name, self._language, self._executable)
+        cls = CrossLanguageClass(self._class_name, self._language, self._executable)
         call = self._call
         if call is None or call.session is not s:
             t = actor_template(self._constructor_name, options, cls)
@@ -328,15 +330,15 @@ class ForeignActorClass:
             t.portable, t.executable, t.contract = True, self._executable, self._contract
             if options.get("isolated"):
                 t.options.isolation = ISOLATED  # type: ignore[assignment]
-            registered = s.announced.template(t.SerializeToString(deterministic=True))
+            registered = s.registry.template(t.SerializeToString(deterministic=True))
             self._call = call = Call(s, registered, self._constructor_name, 1, portable=True)
         made = call.submit(args, kwargs)
-        s.failures.handled((made._id,))  # whoever calls the actor is told why it could not be made
+        s.failures.handled((made._id,))  # method calls report a failed creation
         handle = held_handle(made._id, cls, options.get("max_task_retries") or 0, options.get("max_pending_calls") or -1)
         return handle if name is None else _await_name(handle, s, name, namespace, bool(options.get("get_if_exists")))
 
     def options(self, **options: Unpack[typed.ActorOptions]) -> ForeignActorClass:
-        """Returns this class with other options. Raises ValueError or TypeError for what cannot be."""
+        """Returns a copy of this class with other options. Raises ValueError or TypeError for invalid options."""
         merged = {**self._default_options, **options}
         check_actor(merged, in_options=True)
         return ForeignActorClass(self._class_name, self._constructor_name, self._language, merged, self._executable, self._contract)
@@ -349,7 +351,7 @@ class ForeignActorClass:
 
 
 def exit_actor() -> NoReturn:
-    """Ends the actor in which this is called, once the call has been left: its caller and all later ones see its death.
+    """Exits the current actor when the running call has unwound. This call and all later calls fail with the actor's death.
 
     Raises TypeError outside of an actor.
     """

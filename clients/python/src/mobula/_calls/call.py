@@ -1,4 +1,4 @@
-"""The one way by which every call of a function or method is submitted."""
+"""The common path that submits every call of a function or method."""
 
 from __future__ import annotations
 
@@ -18,55 +18,55 @@ from mobula._wire.frames import varint
 
 if TYPE_CHECKING:
     from mobula._gen import task_pb2
-    from mobula._session.announced import Template
+    from mobula._session.registry import Template
     from mobula._session.session import Session
 
 P = ParamSpec("P")
 
 FUNCTION, ACTOR, METHOD = 1, 2, 3
-"""Kinds of templates."""
+"""The kinds of templates."""
 
 GO = 1
 PYTHON = 2
-"""This language's number."""
+"""The protocol's number for Python."""
 
 ISOLATED = 2
-"""The isolation of work that has a process of its own, where the workers' language lets work share one."""
+"""The isolation level that gives work its own process, in languages whose workers can share a process."""
 
 DYNAMIC = b"dynamic"
-"""Description of a template whose calls return all items at once: ``num_returns="dynamic"``."""
+"""The description of a template with ``num_returns="dynamic"``, whose calls return all items at once."""
 
 INLINE_MAX = 100 << 10
-"""Bytes of arguments that go inline; of more, the large ones are put, and read from shared memory by the worker."""
+"""The most bytes of arguments that are sent inline as they are. Above this, large arguments are put, and the worker reads them from shared memory."""
 
 _LARGE = 32 << 10
 _TOGETHER = 512 << 10
-"""Bytes of arguments that go inline together: half of a frame."""
+"""The most bytes of inline arguments in total, which is half of a frame."""
 _ARG_MIN = 32
-"""An argument that is not longer is not worth an object."""
+"""An argument of at most this many bytes always stays inline."""
 NAME_MAX = 256
-"""Bytes that a name can have at the node."""
+"""The node's limit for the length of a name, in bytes."""
 _SITES_MAX = 60_000
 _GENERATOR = 0x20 | 0x200  # flags of code objects: generator, async generator
 _COROUTINE = 0x80
 
 
 _CHILD = b"%b%b" + tags.SUBMIT_PARENT + b"%b"
-"""What a call adds to its fields inside a task: the call site, which is a field already, and the task's handle."""
+"""The fields of a call inside a task: the common fields, the encoded call site, and the parent task's handle."""
 
 _OF_ACTOR = b"%b" + tags.SUBMIT_ACTOR_ID + tags.TASK_ID + b"%b"
 
 CONNECT = "<connect>"
-"""A function that every module has, and that does nothing: drivers call it with the contract of the whole module."""
+"""A function that every module has and that does nothing. A driver calls it to check the contract of the whole module."""
 
 
 def is_generator(function: Any) -> bool:
-    """Reports whether a function yields, in either way."""
+    """Reports whether a function is a generator function, synchronous or async."""
     return bool(_flags(function) & _GENERATOR)
 
 
 def is_coroutine(function: Any) -> bool:
-    """Reports whether a function is an ``async def`` that returns."""
+    """Reports whether a function is an ``async def`` that does not yield."""
     return bool(_flags(function) & _COROUTINE)
 
 
@@ -78,15 +78,15 @@ def _flags(function: Any) -> int:
 
 
 def _no_arguments(template: int) -> bytes:
-    """Returns the fields template and args of a Submit without arguments."""
-    from mobula._session.parts import encode_value
+    """Returns the encoded template and args fields of a Submit without arguments."""
+    from mobula._session.shared_types import encode_value
 
     value = encode_value(_values.pack_args((), {})[0])
     return b"".join((tags.SUBMIT_TEMPLATE, varint(template), tags.SUBMIT_ARGS, varint(len(value)), value))
 
 
 class Call:
-    """All that is the same for many calls of a function or method, within one session."""
+    """The state that many calls of a function or method share within one session."""
 
     __slots__ = ("count", "fields", "name", "portable", "registered", "returns", "session", "streaming", "template")
 
@@ -96,14 +96,14 @@ class Call:
         self.template = template.number
         self.name = name
         self.returns = returns  # a number, "streaming" or "dynamic"
-        self.count = returns if isinstance(returns, int) and returns > 0 else 1  # results that the node keeps
+        self.count = returns if isinstance(returns, int) and returns > 0 else 1  # the number of results that the node keeps
         self.streaming = returns == "streaming"
         self.portable = portable
-        # Of calls without arguments; None where that does not serve.
+        # The encoded fields for a call without arguments, or None if that shortcut does not apply.
         self.fields = _no_arguments(template.number) if returns == 1 and not portable else None
 
     def submit(self, args: tuple[Any, ...], kwargs: dict[str, Any], actor_id: bytes = b"") -> Any:
-        """Submits a call whose arguments fit and returns what `.remote` returns. Its caller's caller is the call site."""
+        """Submits a call whose arguments were checked, and returns the result of `.remote`. The call site is two frames up."""
         s = self.session
         task = current.get()
         fields = self.fields
@@ -154,7 +154,7 @@ class Call:
         try:
             for i in range(self.count):
                 refs.append(ObjectRef(task_id + i.to_bytes(4, "big"), s, method))
-        except BaseException:  # a signal handler's: nobody will have the others
+        except BaseException:  # after an interrupt, the caller will never get the remaining refs
             for i in range(len(refs), self.count):
                 s.release(task_id + i.to_bytes(4, "big"))
             raise
@@ -162,7 +162,7 @@ class Call:
 
 
 def put_large(s: Session, args: Any, kwargs: dict[str, Any], portable: bool) -> tuple[tuple[Any, ...], dict[str, Any]]:
-    """Returns the arguments with refs in the place of those that are large, and of others when they are too many to go inline together."""
+    """Returns the arguments with each large one replaced by a ref. Smaller arguments are replaced too if the inline total is too large."""
     inline = 0
 
     def put(x: Any) -> Any:
@@ -179,13 +179,13 @@ def put_large(s: Session, args: Any, kwargs: dict[str, Any], portable: bool) -> 
 
 
 class _Sites:
-    """Numbers of the places in the source from which this process has submitted, for one session."""
+    """The numbers of the call sites from which this process has submitted, for one session."""
 
     __slots__ = ("numbers", "session")
 
     def __init__(self) -> None:
         self.session: Session | None = None
-        # By the identity of the code and the instruction; the code is kept, so that its identity is not another's.
+        # Keyed by the id of the code object and the instruction. The code object is kept alive, so that its id is not reused.
         self.numbers: dict[tuple[int, int], tuple[int, CodeType, bytes]] = {}
 
 
@@ -193,7 +193,7 @@ _sites = _Sites()
 
 
 def call_site(s: Session, frame: Any) -> int:
-    """Returns the number of the place where a frame stands."""
+    """Returns the number of a frame's current call site."""
     if _sites.session is not s:
         _sites.numbers = {}
         _sites.session = s
@@ -204,30 +204,30 @@ def call_site(s: Session, frame: Any) -> int:
         return known[0]
     if len(_sites.numbers) >= _SITES_MAX:
         return 0
-    number = s.announced.call_site(f"{code.co_filename}:{frame.f_lineno}")
+    number = s.registry.call_site(f"{code.co_filename}:{frame.f_lineno}")
     _sites.numbers[key] = (number, code, _site_field(number))
     return number
 
 
 def _site_field(number: int) -> bytes:
-    """Returns the field call_site of a Submit."""
+    """Returns the encoded call_site field of a Submit."""
     return tags.SUBMIT_CALL_SITE + varint(number) if number else b""
 
 
 def full_name(thing: Any) -> str:
-    """Returns the name of a function or class as people and state listings see it: its module and its qualified name."""
+    """Returns the display name of a function or class, which is its module and its qualified name."""
     return fitting_name(f"{getattr(thing, '__module__', None) or '__main__'}.{getattr(thing, '__qualname__', type(thing).__name__)}")
 
 
 def fitting_name(name: str) -> str:
-    """Returns a name that is there to be read, without its middle where the node would refuse its length."""
+    """Shortens a display name that exceeds the node's limit, by removing its middle."""
     while len(name.encode()) > NAME_MAX:
         name = name[:100] + "…" + name[-100:] if len(name) > 202 else name[: len(name) // 2]
     return name
 
 
 def set_returns(t: task_pb2.Template, returns: int | str, options: Mapping[str, Any]) -> None:
-    """Writes what a call returns into a template."""
+    """Sets the fields of a template that describe its results."""
     t.num_returns = returns if isinstance(returns, int) else 1
     if returns == "streaming":
         t.options.streaming = True

@@ -1,4 +1,4 @@
-"""The code of functions and classes, which lives at the node for as long as somebody here may call it."""
+"""Stores the code of functions and classes on the node for as long as this process may call them."""
 
 from __future__ import annotations
 
@@ -11,16 +11,16 @@ from mobula._calls.refs import ObjectRef
 
 if TYPE_CHECKING:
     from mobula._gen import task_pb2
-    from mobula._session.announced import Template
+    from mobula._session.registry import Template
     from mobula._session.session import Session
 
 _DEFINITION_WARN = 10 << 20
 _RECENT_MAX = 64
-"""So many templates of a function are kept registered though no caller has them: one for each set of options."""
+"""How many templates of a function stay registered although no caller uses them. Each set of options has one template."""
 
 
 class Definitions:
-    """The functions and classes that this process has put, by what they are, for one session."""
+    """The functions and classes that this process has put, by content, for one session."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -28,7 +28,7 @@ class Definitions:
         self._by_content: WeakValueDictionary[bytes, ObjectRef[Any]] = WeakValueDictionary()  # guarded by _lock
 
     def put(self, s: Session, thing: Any, name: str) -> ObjectRef[Any]:
-        """Returns the object whose value is the code of a function or class. It goes with the last of those who have it."""
+        """Returns a ref to the code of a function or class. The object is freed when its last user is gone."""
         packed = _values.pack_definition(thing, name=name)
         if packed.size > _DEFINITION_WARN:
             import warnings
@@ -56,10 +56,10 @@ definitions = Definitions()
 
 
 class Code:
-    """What one session has of a function or class: the object of its code, and the templates that its calls have used lately.
+    """The state of a function or class in one session: the object with its code, and the templates that were used recently.
 
-    It is shared by all that ``options`` makes of the function, so that a loop of calls with options registers nothing anew, and goes with the last of
-    them: then node and workers forget the function too.
+    All copies that ``options`` creates share this state, so a loop of calls with options registers nothing again. When the last copy is gone, the
+    node and the workers forget the function.
     """
 
     __slots__ = ("_definition", "_recent", "_session")
@@ -70,14 +70,14 @@ class Code:
         self._recent: dict[bytes, Template] = {}
 
     def register(self, s: Session, template: task_pb2.Template, thing: Any, name: str) -> Template:
-        """Returns the template, registered with the code of ``thing``."""
+        """Registers the template with the code of ``thing``, and returns it."""
         definition = self._definition
         if definition is None or self._session is not s:
             definition = definitions.put(s, thing, name)
             self._definition, self._session, self._recent = definition, s, {}
         template.definition = definition._id
         content: bytes = template.SerializeToString(deterministic=True)
-        registered = s.announced.template(content)
+        registered = s.registry.template(content)
         recent = self._recent
         recent[content] = registered
         if len(recent) > _RECENT_MAX:

@@ -1,4 +1,4 @@
-"""What a caller must know of an actor's class: it travels with handles, as text."""
+"""The description of an actor class that callers need. It travels with handles as text."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _BUILT_IN = ("__ray_ready__", "__ray_call__", "__ray_terminate__")
 
 
 class Method:
-    """What a caller must know of one method of a class."""
+    """The description of one method of an actor class."""
 
     __slots__ = ("calls", "decorator", "high", "is_generator", "low", "name", "options", "signature")
 
@@ -31,11 +31,11 @@ class Method:
         self.is_generator = generator
         self.options = options
         self.decorator = decorator
-        self.calls: tuple[Session, dict[int, Call]] | None = None  # of the last session, by retries of the actor
+        self.calls: tuple[Session, dict[int, Call]] | None = None  # cached for the last session, by the actor's max_task_retries
 
 
 class Class:
-    """What a caller must know of an actor's class. It travels with handles, as text, and is the same object for equal texts."""
+    """The description of an actor class. It travels with handles as text, and equal texts give the same object."""
 
     __slots__ = ("__weakref__", "is_async", "methods", "name", "text")
 
@@ -62,9 +62,9 @@ class Class:
 
 
 _classes: WeakValueDictionary[str, Class] = WeakValueDictionary()
-"""Classes by their text: those of which there are handles."""
+"""The classes that are still referenced, by their text."""
 _recent: dict[str, Class] = {}
-"""Those that were met last, handles or not: a handle that comes again and again finds its class, with what its calls have registered."""
+"""Keeps the most recent classes alive even without handles. A handle that arrives repeatedly then reuses its class and its registered calls."""
 _RECENT_MAX = 128
 
 
@@ -75,15 +75,15 @@ def _remember(cls: Class) -> None:
 
 
 def class_of_text(text: str) -> Class:
-    """Returns the class that a text describes. Raises ValueError for a text that is none."""
+    """Returns the class that a text describes. Raises ValueError if the text is invalid."""
     known = _classes.get(text)
     if known is not None:
         return known
     import json
 
-    if text.startswith(_FOREIGN):
+    if text.startswith(_CROSS_LANGUAGE):
         try:
-            return ForeignClass(*json.loads(text[len(_FOREIGN) :]))
+            return CrossLanguageClass(*json.loads(text[len(_CROSS_LANGUAGE) :]))
         except TypeError as e:
             raise ValueError(f"the description of an actor's class cannot be read: {e}") from e
     try:
@@ -114,7 +114,7 @@ def describe(cls: type, name: str) -> Class:
             skip = not isinstance(raw, staticmethod)
         elif attribute.startswith("_") or not hasattr(type(raw), "__get__"):
             continue
-        else:  # written in C, compiled, or wrapped by an object such as a cache's
+        else:  # written in C, compiled, or wrapped by an object such as a cache
             skip = not isinstance(raw, staticmethod) and getattr(value, "__self__", None) is None
         options = getattr(function, METHOD_ATTRIBUTE, {})
         methods[attribute] = Method(
@@ -138,7 +138,7 @@ def _lookup(cls: type, attribute: str) -> Any:
 
 
 class _AnyMethods(dict[str, Method]):
-    """The methods of a class that is not known: every name is one."""
+    """The methods of an unknown class. Every public name counts as a method."""
 
     def get(self, name: str, default: Any = None) -> Any:
         if name.startswith("_"):
@@ -152,21 +152,21 @@ class _AnyMethods(dict[str, Method]):
         return iter(())
 
 
-class ForeignClass(Class):
-    """A class of another language, of which only the name is known."""
+class CrossLanguageClass(Class):
+    """An actor class in another language. Only its name is known."""
 
     __slots__ = ("executable", "language")
 
     def __init__(self, name: str, language: int = GO, executable: str = "") -> None:
         self.language = language
-        self.executable = executable  # of a class of Go that is not in the driver's own program
+        self.executable = executable  # set for a Go class that is not in the driver's own program
         super().__init__(name, _AnyMethods(), False)
 
     def _to_text(self) -> str:
         import json
 
-        return _FOREIGN + json.dumps([self.name, self.language, self.executable])
+        return _CROSS_LANGUAGE + json.dumps([self.name, self.language, self.executable])
 
 
-_FOREIGN = "foreign:"
-"""How the text of a class of another language begins."""
+_CROSS_LANGUAGE = "foreign:"
+"""The prefix of the text of a cross-language class. It is part of the format of handles."""

@@ -1,4 +1,4 @@
-"""Remote functions, and the one way by which every call of a function or method is submitted."""
+"""Remote functions, in Python and in other languages."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, NoReturn, ParamSpec, TypeVar, Unpack
 
+from mobula._calls.bind import bind_function
 from mobula._calls.call import FUNCTION, ISOLATED, PYTHON, Call, fitting_name, full_name, is_coroutine, is_generator, set_returns
 from mobula._calls.code import Code
 from mobula._calls.options import UNITS, captured, check_fits, check_task, clamp, fill_common, fill_retries, max_retries_default, num_returns
@@ -14,7 +15,7 @@ from mobula._session.process import Capture, process, session
 
 if TYPE_CHECKING:
     from mobula._calls import typed
-    from mobula._calls.nodes import FunctionNode
+    from mobula._calls.graph.nodes import FunctionNode
     from mobula._gen import task_pb2
 
 P = ParamSpec("P")
@@ -22,15 +23,15 @@ R_co = TypeVar("R_co", covariant=True)
 
 
 class RemoteFunction(Generic[P, R_co]):
-    """A function whose calls run as tasks. ``.remote(...)`` submits one and returns its ref at once.
+    """A function whose calls run as tasks. ``.remote(...)`` submits a task and immediately returns its ref.
 
-    Its methods take anything here: what they take of a function of these parameters is said in ``typing``.
+    The methods here accept any arguments. The module `typed` has the precise signatures for type checkers.
     """
 
     __wrapped__: Callable[..., Any]
 
     def __init__(self, function: Callable[P, R_co], options: Mapping[str, Any]) -> None:
-        """Makes a remote function. The options must have been checked."""
+        """Creates a remote function. The options must have been checked."""
         if is_coroutine(function):
             raise ValueError(
                 "'async def' should not be used for remote tasks. You can wrap the async function with `asyncio.run(f())`, "
@@ -59,10 +60,10 @@ class RemoteFunction(Generic[P, R_co]):
         )
 
     def remote(self, /, *args: Any, **kwargs: Any) -> Any:
-        """Submits a call and returns its ref: a list of refs with ``num_returns`` above 1, a stream of refs for a generator.
+        """Submits a call and returns its ref. Returns a list of refs if ``num_returns`` is above 1, and a stream of refs for a generator.
 
-        Arguments that are refs are replaced by their values before the call runs. Raises TypeError when the arguments do not fit or
-        cannot be sent.
+        Arguments that are refs are replaced by their values before the call runs. Raises TypeError if the arguments do not match the signature or
+        cannot be serialized.
         """
         call = self._call
         if call is None or call.session is not process.session:
@@ -76,17 +77,17 @@ class RemoteFunction(Generic[P, R_co]):
         return call.submit(args, kwargs)
 
     def _submit_checked(self, call: Call, args: Any, kwargs: Any) -> Any:
-        """Submits what an invocation decorator has made of a call."""
+        """Submits a call with the arguments that an invocation decorator produced."""
         self._signature.check(tuple(args), kwargs)
         return call.submit(tuple(args), kwargs)
 
     def _remote(self, args: Any = None, kwargs: Any = None, **options: Any) -> Any:
-        """Submits a call with options; for programs that know Ray's internal spelling."""
+        """Submits a call with options, for programs that use Ray's internal method."""
         f = self.options(**options) if options else self
         return f.remote(*(args or ()), **(kwargs or {}))
 
     def options(self, **options: Any) -> RemoteFunction[P, R_co]:
-        """Returns this function with other options. Raises ValueError or TypeError for what cannot be."""
+        """Returns a copy of this function with other options. Raises ValueError or TypeError for invalid options."""
         base = {k: v for k, v in self._options.items() if k != "max_calls"}
         merged = {**base, **options}
         check_task(merged, in_options=True, is_generator=self._is_generator)
@@ -98,10 +99,8 @@ class RemoteFunction(Generic[P, R_co]):
         return other
 
     def bind(self, /, *args: Any, **kwargs: Any) -> FunctionNode:
-        """Returns the node of a call in a graph that runs later; among its arguments may be other nodes. See `mobula.dag`."""
-        from mobula._calls.nodes import FunctionNode
-
-        return FunctionNode(self, args, kwargs)
+        """Returns a graph node that calls the function when the graph runs. The arguments may be other nodes. See `mobula.dag`."""
+        return bind_function(self, args, kwargs)
 
     def _connect(self) -> Call:
         self._call = call = self._make_call(self._options)
@@ -115,7 +114,7 @@ class RemoteFunction(Generic[P, R_co]):
         return Call(s, self._code.register(s, template, self._function, self._function_name), self._function_name, returns)
 
     def _captured(self, capture: Capture, plain: Call) -> Call:
-        """Returns the call for a task that runs in a placement group that captures what it submits."""
+        """Returns the call to use inside a task whose placement group captures child tasks."""
         call = self._captures.get(capture.id)
         if call is None:
             options = captured(self._options, capture)
@@ -126,7 +125,7 @@ class RemoteFunction(Generic[P, R_co]):
         return _blank_function, (), (self._function, self._options)
 
     def __setstate__(self, state: tuple[Callable[..., Any], dict[str, Any]]) -> None:
-        # A function that calls itself is not whole yet when this runs: its code is looked at when it is first called.
+        # A recursive function is still incomplete at this point, so it is inspected on its first call.
         self._function, self._options = state
 
     def __getattr__(self, name: str) -> Any:
@@ -158,14 +157,14 @@ def task_template(name: str, options: Mapping[str, Any], returns: int | str) -> 
     fill_retries(out, options.get("retry_exceptions"))
     max_calls = options.get("max_calls")
     if max_calls is None and options.get("num_gpus"):
-        max_calls = 1  # so that the memory of the GPU is given back
+        max_calls = 1  # the worker exits after the task, which frees the GPU's memory
     if max_calls:
         out.max_calls = clamp(max_calls)
     return t
 
 
-def foreign_call(name: str, language: int, options: Mapping[str, Any], executable: str, contract: str = "") -> Call:
-    """Returns the call of a function of another language, for the present session."""
+def cross_language_call(name: str, language: int, options: Mapping[str, Any], executable: str, contract: str = "") -> Call:
+    """Returns the call of a function in another language, for the current session."""
     s = session()
     returns = num_returns(options.get("num_returns"), False)
     template = task_template(name, options, returns)
@@ -173,15 +172,18 @@ def foreign_call(name: str, language: int, options: Mapping[str, Any], executabl
     template.contract = contract
     if options.get("isolated"):
         template.options.isolation = ISOLATED  # type: ignore[assignment]
-    return Call(s, s.announced.template(template.SerializeToString(deterministic=True)), name, returns, portable=True)
+    return Call(s, s.registry.template(template.SerializeToString(deterministic=True)), name, returns, portable=True)
 
 
 class ForeignFunction:
-    """A function of another language, by its name. Its arguments and results are plain data."""
+    """A function in another language, given by name. Its arguments and results are plain data.
+
+    Stored pickles contain the name of this class, so the name must not change.
+    """
 
     def __init__(self, name: str, language: int, options: Mapping[str, Any], executable: str = "") -> None:
         if options.get("num_returns") == "dynamic":
-            raise ValueError(f'num_returns of {name} must be a number or "streaming": only functions of Python are dynamic')
+            raise ValueError(f'num_returns of {name} must be a number or "streaming": only Python functions support "dynamic"')
         self._function_name = name
         self._language = language
         self._executable = executable  # an absolute path; empty for the driver's own program
@@ -196,7 +198,7 @@ class ForeignFunction:
         """Submits a call and returns its ref. Raises TypeError for arguments that are not plain data."""
         call = self._call
         if call is None or call.session is not process.session:
-            self._call = call = foreign_call(self._function_name, self._language, self._options, self._executable)
+            self._call = call = cross_language_call(self._function_name, self._language, self._options, self._executable)
         return call.submit(args, {})
 
     def options(self, **options: Unpack[typed.AnyTaskOptions]) -> ForeignFunction:

@@ -1,4 +1,4 @@
-"""Handles of actors, and the calls of their methods."""
+"""Actor handles, and calls of actor methods."""
 
 from __future__ import annotations
 
@@ -7,8 +7,9 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar, Unpack, overload
 
 from mobula import _values
+from mobula._calls.bind import bind_method
 from mobula._calls.call import METHOD, PYTHON, Call, fitting_name, set_returns
-from mobula._calls.describe import Class, ForeignClass, Method, class_of_text
+from mobula._calls.describe import Class, CrossLanguageClass, Method, class_of_text
 from mobula._calls.ids import ActorID
 from mobula._calls.options import check_method_call, clamp, fill_retries, num_returns
 from mobula._calls.refs import INDEX_0, ObjectRef, install_ref_hooks
@@ -17,7 +18,7 @@ from mobula._session.process import process, session
 
 if TYPE_CHECKING:
     from mobula._calls import typed
-    from mobula._calls.nodes import ClassMethodNode
+    from mobula._calls.graph.nodes import ClassMethodNode
     from mobula._gen import task_pb2
     from mobula._session.session import Session
 
@@ -25,7 +26,7 @@ T = TypeVar("T")
 
 
 def check_namespace(namespace: Any) -> None:
-    """Raises TypeError or ValueError for what cannot be a namespace."""
+    """Raises TypeError or ValueError for an invalid namespace."""
     if namespace is None:
         return
     if not isinstance(namespace, str):
@@ -35,15 +36,15 @@ def check_namespace(namespace: Any) -> None:
 
 
 class ActorHandle(Generic[T]):
-    """A handle of an actor: ``handle.method.remote(...)`` calls it. The actor lives until no handle of it is left.
+    """A handle of an actor. ``handle.method.remote(...)`` calls a method. The actor stays alive while any handle of it exists.
 
-    Handles can be passed to tasks and actors and kept there.
+    Handles can be passed to tasks and actors, which may keep them.
     """
 
     __slots__ = ("__dict__", "__weakref__", "_mobula_class", "_mobula_hold", "_mobula_id", "_mobula_limit", "_mobula_pending", "_mobula_retries")
 
     def __init__(self, actor_id: bytes, cls: Class, s: Session | None, *, retries: int = 0, limit: int = -1) -> None:
-        """Makes a handle, which takes over a hold of the actor that the caller has; with a session of None it holds nothing."""
+        """Creates a handle that takes over the caller's hold on the actor. If the session is None, the handle has no hold."""
         self._mobula_id = actor_id
         self._mobula_class = cls
         self._mobula_hold: ObjectRef[Any] | None = None if s is None else ObjectRef(actor_id + INDEX_0, s)
@@ -89,7 +90,7 @@ class ActorHandle(Generic[T]):
 
 
 def _load_handle(number: int | bytes, text: str, retries: int, limit: int) -> ActorHandle[Any]:
-    """Makes the handle with a number of the value that is being unpacked; pickles of handles name this function."""
+    """Creates the handle with this number in the value that is being unpacked. Pickles of handles name this function."""
     return held_handle(_values.ref_at(number), class_of_text(text), retries, limit)
 
 
@@ -104,11 +105,11 @@ def _handle_to_wire(handle: ActorHandle[Any]) -> tuple[bytes, str]:
 
 
 def _handle_of_wire(object_id: bytes, class_name: str) -> ActorHandle[Any]:
-    return held_handle(bytes(object_id), ForeignClass(class_name))
+    return held_handle(bytes(object_id), CrossLanguageClass(class_name))
 
 
 class ActorMethod:
-    """A method of one actor: ``.remote(...)`` submits a call and returns its ref at once."""
+    """A method of one actor. ``.remote(...)`` submits a call and immediately returns its ref."""
 
     __slots__ = ("_handle", "_method", "_overrides")
 
@@ -124,9 +125,10 @@ class ActorMethod:
             raise TypeError(f"Actor methods cannot be called directly. Instead of running 'object.{name}()', try 'object.{name}.remote()'.")
 
     def remote(self, /, *args: Any, **kwargs: Any) -> Any:
-        """Submits a call and returns its ref: a list of refs with ``num_returns`` above 1, a stream of refs for a generator.
+        """Submits a call and returns its ref. Returns a list of refs if ``num_returns`` is above 1, and a stream of refs for a generator.
 
-        Raises TypeError when the arguments do not fit or cannot be sent, PendingCallsLimitExceeded when the actor's limit is reached.
+        Raises TypeError if the arguments do not match the signature or cannot be serialized, and PendingCallsLimitExceeded if the actor's
+        ``max_pending_calls`` is reached.
         """
         m, handle = self._method, self._handle
         if self._overrides is None:
@@ -145,8 +147,9 @@ class ActorMethod:
         return limited(handle, call, args, kwargs)
 
     def options(self, **options: Unpack[typed.AnyMethodCallOptions]) -> ActorMethod:
-        """Returns this method with other options for its calls. Raises ValueError or TypeError for what cannot be."""
-        yields = self._method.is_generator or isinstance(self._handle._mobula_class, ForeignClass)  # of another language any may be one
+        """Returns a copy of this method with other options for its calls. Raises ValueError or TypeError for invalid options."""
+        # Any method in another language may be a generator.
+        yields = self._method.is_generator or isinstance(self._handle._mobula_class, CrossLanguageClass)
         check_method_call(options, is_generator=yields)
         return ActorMethod(self._handle, self._method, {**(self._overrides or {}), **options})
 
@@ -155,9 +158,7 @@ class ActorMethod:
         return m.remote(*(args or ()), **(kwargs or {}))
 
     def bind(self, /, *args: Any, **kwargs: Any) -> ClassMethodNode | tuple[ClassMethodNode, ...]:
-        """Returns the node of a call in a graph that runs later; with ``num_returns`` above 1 one per result. See `mobula.dag`."""
-        from mobula._calls.nodes import bind_method
-
+        """Returns a graph node that calls the method when the graph runs, or one node per result if ``num_returns`` is above 1. See `mobula.dag`."""
         return bind_method(self, args, kwargs)
 
     def __reduce__(self) -> tuple[Any, ...]:
@@ -168,7 +169,7 @@ class ActorMethod:
 
 
 def _submit_checked(m: Method, handle: ActorHandle[Any], call: Call, args: Any, kwargs: Any) -> Any:
-    """Submits what an invocation decorator has made of a call."""
+    """Submits a call with the arguments that an invocation decorator produced."""
     m.signature.check(tuple(args), kwargs)
     return call.submit(tuple(args), kwargs, handle._mobula_id)
 
@@ -180,7 +181,7 @@ def _load_method(handle: ActorHandle[Any], name: str, overrides: dict[str, Any] 
 
 
 def connect(m: Method, handle: ActorHandle[Any]) -> Call:
-    """Returns the call of a method without overrides, remembered for the session."""
+    """Returns the call of a method without overrides, and caches it for the session."""
     s = session()
     if m.calls is None or m.calls[0] is not s:
         m.calls = (s, {})
@@ -195,14 +196,14 @@ def bind_call(m: Method, handle: ActorHandle[Any], overrides: Mapping[str, Any],
     options = {**m.options, **{k: v for k, v in overrides.items() if v is not None}}
     returns = num_returns(options.get("num_returns"), m.is_generator)
     cls = handle._mobula_class
-    foreign = isinstance(cls, ForeignClass)
-    language, executable = (cls.language, cls.executable) if isinstance(cls, ForeignClass) else (PYTHON, "")
+    cross_language = isinstance(cls, CrossLanguageClass)
+    language, executable = (cls.language, cls.executable) if isinstance(cls, CrossLanguageClass) else (PYTHON, "")
     name = f"{cls.name}.{m.name}"[-256:]
     t = task_pb2.Template(
         kind=METHOD,  # type: ignore[arg-type]
         name=name,
         language=language,  # type: ignore[arg-type]
-        portable=foreign or bool(options.get("portable")),
+        portable=cross_language or bool(options.get("portable")),
         executable=executable,
         contract=contract,
         **{"class": cls.name},  # type: ignore[arg-type]
@@ -223,11 +224,11 @@ def bind_call(m: Method, handle: ActorHandle[Any], overrides: Mapping[str, Any],
         out.name = fitting_name(options["name"])
     for label, value in (options.get("_labels") or {}).items():
         out.labels[str(label)] = str(value)
-    return Call(s, s.announced.template(t.SerializeToString(deterministic=True)), t.name, returns, portable=foreign)
+    return Call(s, s.registry.template(t.SerializeToString(deterministic=True)), t.name, returns, portable=cross_language)
 
 
 def limited(handle: ActorHandle[Any], call: Call, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
-    """Submits a call unless as many as max_pending_calls of this handle have not ended."""
+    """Submits a call, unless this handle already has max_pending_calls unfinished calls."""
     s = call.session
     pending = handle._mobula_pending
     assert pending is not None
@@ -271,9 +272,9 @@ def get_actor(name: str, namespace: str | None = None) -> ActorHandle[Any]:
 
 
 def handle_of_template(actor_id: bytes, template: task_pb2.Template, s: Session | None) -> ActorHandle[Any]:
-    """Makes a handle of an actor that is known by the template of its creation."""
+    """Creates an actor handle from the template that created the actor."""
     if not template.description:
-        return ActorHandle(actor_id, ForeignClass(getattr(template, "class"), template.language, template.executable), s)
+        return ActorHandle(actor_id, CrossLanguageClass(getattr(template, "class"), template.language, template.executable), s)
     retries, limit, text = template.description.decode().split(" ", 2)
     return ActorHandle(actor_id, class_of_text(text), s, retries=int(retries), limit=int(limit))
 
@@ -287,7 +288,7 @@ def list_named_actors(all_namespaces: bool) -> list[Any]: ...
 
 
 def list_named_actors(all_namespaces: bool = False) -> list[Any]:
-    """Returns the names of live actors; with ``all_namespaces`` dicts of name and namespace."""
+    """Returns the names of live actors. With ``all_namespaces``, returns dicts with a name and a namespace."""
     from mobula._gen import session_pb2
 
     reply = ask(list_named_actors=session_pb2.ListNamedActors(all_namespaces=all_namespaces))

@@ -1,7 +1,7 @@
-"""The options of tasks, actors and methods: which there are, what they may be, and how they go into a template.
+"""The options of tasks, actors and methods: their names, their valid values, and their encoding in a template.
 
-The tables follow Ray's, and so do the types of the errors: an unknown keyword or an impossible value is a ValueError, a value of the
-wrong type a TypeError. What this client accepts and the node cannot honour is refused by the node, never ignored.
+The tables and the error types follow Ray. An unknown keyword or an invalid value is a ValueError, and a value of the wrong type is a TypeError. If
+this client accepts an option that the node does not support, the node rejects it and never ignores it.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-from mobula._calls.strategies import NodeAffinitySchedulingStrategy, NodeLabelSchedulingStrategy, PlacementGroupSchedulingStrategy
+from mobula._calls.strategies import NodeAffinitySchedulingStrategy, NodeLabelSchedulingStrategy, PlacementGroupBase, PlacementGroupSchedulingStrategy
 from mobula._session.process import Capture, process
 
 if TYPE_CHECKING:
@@ -20,10 +20,10 @@ if TYPE_CHECKING:
 _NODE_ID_BYTES = 16
 
 UNITS = 10_000
-"""Units of one CPU, one GPU or one of a custom resource, as they go to the node."""
+"""The node's units for one CPU, one GPU or one unit of a custom resource."""
 
 MAX_CONCURRENCY_ASYNC = 1000
-"""Calls that an actor with async methods runs at the same time when ``max_concurrency`` does not say otherwise."""
+"""The default ``max_concurrency`` of an async actor."""
 
 _INT32_MAX = (1 << 31) - 1
 _NONE = type(None)
@@ -33,7 +33,7 @@ Types = type | tuple[type, ...] | None
 
 
 class Option:
-    """One keyword: the types that it takes, what else must hold, and its default."""
+    """One keyword: its accepted types, any further check, and its default."""
 
     __slots__ = ("check", "default", "types")
 
@@ -43,7 +43,7 @@ class Option:
         self.default = default
 
     def validate(self, keyword: str, value: Any) -> None:
-        """Raises TypeError or ValueError when the value cannot be."""
+        """Raises TypeError or ValueError if the value is invalid."""
         if self.types is not None and not isinstance(value, self.types):
             raise TypeError(f"The type of keyword '{keyword}' must be {self.types}, but received type {type(value)}")
         if self.check is not None:
@@ -53,7 +53,7 @@ class Option:
 
 
 def _count(name: str, *, infinite: bool = True, default: int | None = None) -> Option:
-    """An integer that is not negative; -1 is without limit if ``infinite``."""
+    """Returns an option for a non-negative integer. With ``infinite``, -1 means no limit."""
     low, words = (-1, "0, -1 or a positive integer, where -1 represents infinity") if infinite else (0, "0 or a positive integer")
     return Option((int, _NONE), lambda x: None if x is None or x >= low else f"The keyword '{name}' only accepts None, {words}.", default)
 
@@ -157,15 +157,9 @@ def _strategy_types(value: Any) -> str | None:
 
 
 def _placement_group_types(value: Any) -> str | None:
-    if value is not None and not isinstance(value, str) and not _is_group(value):
+    if value is not None and not isinstance(value, str) and not isinstance(value, PlacementGroupBase):
         raise TypeError(f"The type of keyword 'placement_group' must be PlacementGroup or None, but received type {type(value)}")
     return None
-
-
-def _is_group(value: Any) -> bool:
-    from mobula._calls.placement_group import PlacementGroup  # which calls remote functions, and they have options
-
-    return isinstance(value, PlacementGroup)
 
 
 _STRATEGIES = (NodeAffinitySchedulingStrategy, NodeLabelSchedulingStrategy, PlacementGroupSchedulingStrategy)
@@ -253,7 +247,7 @@ METHOD_CALL = {**METHOD, "name": Option((str, _NONE)), "_labels": Option((dict, 
 
 
 def check_num_returns(value: Any, is_generator: bool) -> None:
-    """Raises ValueError for a count that cannot be, or a stream that the function does not make."""
+    """Raises ValueError for a negative count, or for a stream from a function that is not a generator."""
     if isinstance(value, int) and value < 0:
         raise ValueError(f"num_returns must be >= 0, but got {value}.")
     if value in ("streaming", "dynamic") and not is_generator:
@@ -274,7 +268,7 @@ def _check(options: Mapping[str, Any], table: Mapping[str, Option], what: str) -
 
 
 def check_task(options: Mapping[str, Any], *, in_options: bool, is_generator: bool) -> None:
-    """Raises ValueError or TypeError for options that a task cannot have; ``in_options`` for those of ``.options()``."""
+    """Raises ValueError or TypeError for invalid task options. ``in_options`` is true for the arguments of ``.options()``."""
     _check(options, TASK, "remote functions")
     if in_options and "max_calls" in options:
         raise ValueError("Setting 'max_calls' is not supported in '.options()'.")
@@ -282,7 +276,7 @@ def check_task(options: Mapping[str, Any], *, in_options: bool, is_generator: bo
 
 
 def check_actor(options: Mapping[str, Any], *, in_options: bool) -> None:
-    """Raises ValueError or TypeError for options that an actor cannot have; ``in_options`` for those of ``.options()``."""
+    """Raises ValueError or TypeError for invalid actor options. ``in_options`` is true for the arguments of ``.options()``."""
     _check(options, ACTOR, "actors")
     if in_options and "concurrency_groups" in options:
         raise ValueError("Setting 'concurrency_groups' is not supported in '.options()'.")
@@ -295,7 +289,7 @@ def check_actor(options: Mapping[str, Any], *, in_options: bool) -> None:
 
 
 def check_method_call(options: Mapping[str, Any], *, is_generator: bool) -> None:
-    """Raises ValueError or TypeError for options that one call of a method cannot have."""
+    """Raises ValueError or TypeError for invalid options of a method call."""
     if "_num_objects_per_yield" in options:
         raise ValueError("_num_objects_per_yield cannot be overridden per actor method call. Use @ray.method(_num_objects_per_yield=...) instead.")
     for keyword, value in options.items():
@@ -325,7 +319,7 @@ def _gpu_units(quantity: float) -> int:
 
 
 def max_retries_default() -> int:
-    """Returns how often a task is tried again when nothing says otherwise."""
+    """Returns the default number of retries of a task."""
     return int(os.environ.get("MOBULA_TASK_MAX_RETRIES") or os.environ.get("RAY_TASK_MAX_RETRIES") or 3)
 
 
@@ -367,35 +361,44 @@ def fill_common(out: task_pb2.Options, options: Mapping[str, Any]) -> None:
 
 
 def node_names() -> tuple[str, str]:
-    """Returns the resources by which programs ask for this node, as ``resources={"node:10.0.0.1": 0.01}``, if it is the head."""
+    """Returns the resource names that select this node by its address, as in ``resources={"node:10.0.0.1": 0.01}``, and that select the head."""
     from mobula._session.address import get_node_ip_address
 
-    return f"node:{get_node_ip_address()}", _HEAD
+    return f"node:{get_node_ip_address()}", HEAD
 
 
-_HEAD = "node:__internal_head__"
+def machine_names() -> set[str]:
+    """Returns all resources that a program may use for this node: those of `node_names`, and that of the machine's default address."""
+    from mobula._session.address import default_address
+
+    return {*node_names(), f"node:{default_address()}"}
+
+
+HEAD = "node:__internal_head__"
+"""The resource name that selects the head node."""
 
 
 def _node_selector(name: str) -> tuple[str, str]:
-    """Returns the label, and what it must be, of the node that a resource names: the head, this node by its address, or another one."""
+    """Returns the label and the condition that select the node that a resource names: the head, this node, or another node by its address."""
+    from mobula._session.address import advertised_host
     from mobula._session.process import session
 
-    if name == _HEAD:
-        return "mobula.dev/role", "!member"  # a node that is alone has none
-    if name in node_names():
+    if name == HEAD:
+        return "mobula.dev/role", "!member"  # a standalone node has no role label
+    if name in machine_names() and name != f"node:{advertised_host()}":  # A node has only the address that it advertises as a label.
         return "mobula.dev/node-id", session().node_id.hex()
     return "mobula.dev/address", name.removeprefix("node:")
 
 
 def captured(options: Mapping[str, Any], capture: Capture) -> Mapping[str, Any]:
-    """Returns the options of what is submitted in a group that captures: into the group, unless they say where."""
+    """Returns the options of a child task in a capturing placement group. The child runs in that group unless its options choose a placement."""
     if options.get("scheduling_strategy") is not None or options.get("placement_group", "default") != "default":
         return options
     return {**options, "scheduling_strategy": capture}
 
 
 def check_fits(options: Mapping[str, Any], name: str, out: task_pb2.Options, cpus: int) -> None:
-    """Raises ValueError for a task that no bundle, or not the one named, of its placement group has room for; ``cpus`` are what it has by default."""
+    """Raises ValueError if a task fits no bundle of its placement group, or not the chosen bundle. ``cpus`` is the task's default CPU demand."""
     strategy: Any = options.get("scheduling_strategy")
     group, index = options.get("placement_group", "default"), options.get("placement_group_bundle_index", -1)
     if isinstance(strategy, PlacementGroupSchedulingStrategy):
@@ -428,7 +431,7 @@ def _fill_strategy(out: task_pb2.Options, options: Mapping[str, Any]) -> None:
             node_id = bytes.fromhex(strategy.node_id)
         except ValueError:
             raise ValueError(f"{strategy.node_id!r} is not the id of a node") from None
-        # An id of another length is that of no node here, which the node finds out.
+        # An id of another length matches no node, and the node reports that.
         out.scheduling_strategy.node_affinity.node_id = node_id.ljust(_NODE_ID_BYTES, b"\0")[:_NODE_ID_BYTES]
         out.scheduling_strategy.node_affinity.soft = bool(strategy.soft)
     elif isinstance(strategy, PlacementGroupSchedulingStrategy):
@@ -450,8 +453,8 @@ def _fill_group(out: task_pb2.Options, group: Any, index: int, capture: bool | N
         if index != -1:
             raise ValueError("If placement group is not set, the value of bundle index must be -1.")
         return
-    if type(group) is not Capture and not _is_group(group):
-        raise TypeError(f"a placement group is wanted, not a {type(group).__name__}")
+    if type(group) is not Capture and not isinstance(group, PlacementGroupBase):
+        raise TypeError(f"expected a placement group, got a {type(group).__name__}")
     count = getattr(group, "bundle_count", None)
     if count is not None and not -1 <= index < count:
         raise ValueError(f"placement group bundle index {index} is invalid. Valid placement group indexes: 0-{count - 1}")
@@ -488,5 +491,5 @@ def fill_retries(out: task_pb2.Options, retry_exceptions: Any) -> None:
 
 
 def clamp(value: int) -> int:
-    """Returns a count within what the wire carries."""
+    """Limits a count to the range of the protocol's field."""
     return min(value, _INT32_MAX)

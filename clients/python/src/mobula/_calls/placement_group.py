@@ -1,4 +1,4 @@
-"""Handles of placement groups, and what makes, finds and removes them."""
+"""Placement group handles, and the functions that create, find and remove groups."""
 
 from __future__ import annotations
 
@@ -7,10 +7,10 @@ from collections.abc import Mapping
 from typing import Any
 
 from mobula._calls import options
+from mobula._calls.api import get
 from mobula._calls.decorator import remote
 from mobula._calls.ids import PlacementGroupID
-from mobula._calls.strategies import PlacementGroupSchedulingStrategy
-from mobula._calls.verbs import get
+from mobula._calls.strategies import PlacementGroupBase, PlacementGroupSchedulingStrategy
 from mobula._gen import session_pb2, value_pb2
 from mobula._session.ask import ask
 from mobula.exceptions import GetTimeoutError, RaySystemError
@@ -22,12 +22,12 @@ _PREFIX = "PLACEMENT_GROUP_STRATEGY_"
 _STATES = {0: "PENDING", 1: "PENDING", 2: "CREATED", 3: "REMOVED"}
 
 
-class PlacementGroup:
-    """A handle of a placement group. Handles can be passed to tasks and actors; they do not keep the group alive."""
+class PlacementGroup(PlacementGroupBase):
+    """A handle of a placement group. Handles can be passed to tasks and actors. They do not keep the group alive."""
 
     @staticmethod
     def empty() -> PlacementGroup:
-        """Returns the handle of no group."""
+        """Returns a handle that refers to no group."""
         return PlacementGroup(PlacementGroupID(PlacementGroupID.nil().binary()))
 
     def __init__(self, id: PlacementGroupID, bundle_cache: list[dict[str, float]] | None = None) -> None:
@@ -36,12 +36,12 @@ class PlacementGroup:
 
     @property
     def is_empty(self) -> bool:
-        """Whether this is the handle of no group."""
+        """Whether this handle refers to no group."""
         return self.id.is_nil()
 
     @property
     def bundle_specs(self) -> list[dict[str, float]]:
-        """What each bundle reserves, name to quantity."""
+        """The resources of each bundle, as quantities by name."""
         if self.bundle_cache is None:
             self.bundle_cache = _find(self.id.binary()).bundles
         return self.bundle_cache
@@ -52,19 +52,19 @@ class PlacementGroup:
         return len(self.bundle_specs)
 
     def ready(self) -> Any:
-        """Returns a ref that resolves to this group when it has its resources.
+        """Returns a ref that resolves to this group when its resources are reserved.
 
-        It resolves to ``PlacementGroupSchedulingStrategy``'s error when the group is removed first.
+        If the group is removed first, the ref resolves to the error of a task whose placement group was removed.
         """
         strategy = PlacementGroupSchedulingStrategy(placement_group=self)
         return _same.options(num_cpus=0, scheduling_strategy=strategy).remote(self)
 
     def wait(self, timeout_seconds: float = 30) -> bool:
-        """Waits for the resources, and reports whether they are there within ``timeout_seconds``."""
+        """Waits for the resources, and reports whether they were reserved within ``timeout_seconds``."""
         try:
             get(self.ready(), timeout=timeout_seconds)
         except GetTimeoutError:
-            return bool(_find(self.id.binary()).table["state"] == "CREATED")  # ready's own task may be on its way
+            return bool(_find(self.id.binary()).table["state"] == "CREATED")  # the task of `ready` may still be running
         return True
 
     def __eq__(self, other: object) -> bool:
@@ -92,17 +92,17 @@ def placement_group(
     bundle_label_selector: list[dict[str, str]] | None = None,
     topology_strategy: dict[str, str] | None = None,
 ) -> PlacementGroup:
-    """Reserves resources together and returns at once; ``PlacementGroup.ready`` says when they are there.
+    """Reserves bundles of resources atomically. It returns immediately, and ``PlacementGroup.ready`` reports when they are reserved.
 
     Args:
-        bundles: what each bundle reserves, name to quantity: ``[{"CPU": 1}, {"CPU": 1, "GPU": 1}]``.
-        strategy: PACK (the default), SPREAD, STRICT_PACK or STRICT_SPREAD: how the bundles lie on nodes.
+        bundles: the resources of each bundle, as quantities by name: ``[{"CPU": 1}, {"CPU": 1, "GPU": 1}]``.
+        strategy: how the bundles are placed on nodes: PACK (the default), SPREAD, STRICT_PACK or STRICT_SPREAD.
         name: a name within the namespace, for ``get_placement_group``.
         lifetime: ``"detached"`` for a group that outlives its job.
-        bundle_label_selector: where bundles may be; not there yet: None.
-        topology_strategy: not there yet: None.
+        bundle_label_selector: not supported. It must be None.
+        topology_strategy: not supported. It must be None.
 
-    Raises ``ValueError`` for bundles or words that cannot be, ``RaySystemError`` for a name that is taken.
+    Raises ``ValueError`` for an invalid argument, and ``RaySystemError`` if the name is taken.
     """
     if _soft_target_node_id is not None or bundle_label_selector or topology_strategy:
         raise ValueError("_soft_target_node_id, bundle_label_selector and topology_strategy are not supported by this version of Mobula")
@@ -134,7 +134,7 @@ def _units(bundle: Mapping[str, float]) -> dict[str, int]:
     for name, quantity in bundle.items():
         if not isinstance(name, str) or isinstance(quantity, bool) or not isinstance(quantity, int | float) or quantity < 0:
             raise ValueError(f"{_BUNDLES} Got {name!r}: {quantity!r}.")
-        if quantity and not (name.startswith("node:") and name in options.node_names()):
+        if quantity and not (name.startswith("node:") and name in options.machine_names()):
             units[name] = int(quantity) if name == "memory" else options.units(quantity)
     if not units:
         raise ValueError(f"Bundles cannot be an empty dictionary or resources with only 0 values. Got the bundle {dict(bundle)!r}.")
@@ -150,7 +150,7 @@ def _wrong(e: value_pb2.ErrorValue) -> ValueError:
 
 
 class Info:
-    """What the node knows of a group."""
+    """The node's record of a placement group."""
 
     def __init__(self, info: session_pb2.PlacementGroupInfo) -> None:
         self.id = info.placement_group_id
@@ -178,8 +178,8 @@ def _find(id: bytes) -> Info:
 
 
 def remove_placement_group(placement_group: PlacementGroup) -> None:
-    """Gives a group's resources back. Tasks and actors inside it are ended. Removing it again does nothing."""
-    assert isinstance(placement_group, PlacementGroup), f"a placement group is wanted, not a {type(placement_group).__name__}"
+    """Releases a group's resources, and stops the tasks and actors in it. Removing a group again does nothing."""
+    assert isinstance(placement_group, PlacementGroup), f"expected a placement group, got a {type(placement_group).__name__}"
     request = session_pb2.RemovePlacementGroup(placement_group_id=placement_group.id.binary())
     ask(remove_placement_group=request, refused=_wrong)
 
@@ -195,7 +195,7 @@ def get_placement_group(placement_group_name: str) -> PlacementGroup:
 
 
 def placement_group_table(placement_group: PlacementGroup | None = None) -> dict[str, Any]:
-    """Returns what is known of a group, or of all groups by their ids."""
+    """Returns the state of a group, or the states of the groups on all nodes that this job can use, by id."""
     if placement_group is not None:
         return _find(placement_group.id.binary()).table
     return {info.table["placement_group_id"]: info.table for info in _list()}

@@ -1,4 +1,4 @@
-"""Refs: promises of values, and the streams and ids that go with them."""
+"""Object refs, and the futures that wait for them."""
 
 from __future__ import annotations
 
@@ -23,19 +23,19 @@ T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
 
 INDEX_0 = b"\0\0\0\0"
-"""What follows a task's id in the id of its first result."""
+"""The suffix that turns a task's id into the id of its first result."""
 
 
 class ObjectRef(Ref, Generic[T_co]):
-    """A promise of a value: of the result of a task, or of what was put.
+    """A reference to a value that may not exist yet: the result of a task, or a value that was put.
 
-    The value, or the error that stands for it, exists for as long as somebody holds a ref. ``get`` waits for it, ``await`` does so
-    in asyncio. A ref that is an argument of a call is replaced by its value before the call runs; one inside an argument stays a ref.
+    The value, or the task's error, exists while any ref to it exists. ``get`` waits for the value, and ``await`` waits for it in asyncio. A ref that
+    is an argument of a call is replaced by its value before the call runs. A ref inside an argument stays a ref.
     """
 
     __slots__ = ()
     _read: ClassVar[Any] = None
-    """Function that makes of a value what the ref was declared to be of; None where it is that already."""
+    """Converts a value to the type that the ref was declared with. It is None if no conversion is needed."""
 
     def _hold(self, id: bytes) -> Session:
         check_id(id, 20)
@@ -62,24 +62,24 @@ class ObjectRef(Ref, Generic[T_co]):
 
     @classmethod
     def nil(cls) -> ObjectRef[Any]:
-        """Returns a ref that stands for nothing."""
+        """Returns the nil ref, which refers to no object."""
         return ObjectRef(_NIL, _NOBODY)  # type: ignore[arg-type]
 
     @classmethod
     def from_random(cls) -> ObjectRef[Any]:
-        """Returns a ref of something that does not exist."""
+        """Returns a ref with a random id, whose object does not exist."""
         import os
 
         return ObjectRef(os.urandom(20), _NOBODY)  # type: ignore[arg-type]
 
     @classmethod
     def from_hex(cls, hex_id: str) -> ObjectRef[Any]:
-        """Makes a ref of an id in hexadecimal."""
+        """Creates a ref from a hexadecimal id."""
         return ObjectRef(bytes.fromhex(hex_id))
 
     @classmethod
     def from_binary(cls, id: bytes) -> ObjectRef[Any]:
-        """Makes a ref of an id's bytes."""
+        """Creates a ref from the bytes of an id."""
         return ObjectRef(id)
 
     def binary(self) -> bytes:
@@ -91,11 +91,11 @@ class ObjectRef(Ref, Generic[T_co]):
         return self._id.hex()
 
     def is_nil(self) -> bool:
-        """Reports whether this ref stands for nothing."""
+        """Reports whether this is the nil ref."""
         return self._id == _NIL
 
     def task_id(self) -> TaskID:
-        """Returns the id of the task that makes the value; of a put, an id of its own."""
+        """Returns the id of the task that produces the value. A put has its own unique task id."""
         return TaskID(self._id[:16])
 
     def job_id(self) -> JobID:
@@ -103,18 +103,18 @@ class ObjectRef(Ref, Generic[T_co]):
         return JobID(self._session.job_id)
 
     def call_site(self) -> str:
-        """Returns where the ref was made, if that is known."""
+        """Returns an empty string, because a ref does not record where it was created."""
         return ""
 
     def owner_address(self) -> str:
-        """Returns an empty text: objects belong to nodes, not to processes."""
+        """Returns an empty string, because objects belong to nodes and not to processes."""
         return ""
 
     def __await__(self) -> Generator[Any, None, T_co]:
         return self.as_future().__await__()
 
     def as_future(self, _internal: bool = True) -> asyncio.Future[T_co]:
-        """Returns an asyncio future of the running loop that is done when the value is there."""
+        """Returns an asyncio future on the running loop, which completes when the value arrives."""
         import asyncio
 
         loop = asyncio.get_running_loop()
@@ -124,7 +124,7 @@ class ObjectRef(Ref, Generic[T_co]):
         return future
 
     def future(self) -> concurrent.futures.Future[T_co]:
-        """Returns a future that is done when the value is there. Its callbacks run on a thread for that purpose."""
+        """Returns a future that completes when the value arrives. Its callbacks run on a dedicated thread."""
         import concurrent.futures
 
         future: concurrent.futures.Future[T_co] = concurrent.futures.Future()
@@ -133,13 +133,13 @@ class ObjectRef(Ref, Generic[T_co]):
         return future
 
     def _on_completed(self, callback: Callable[[Any], None]) -> None:
-        """Calls ``callback`` with the value, or with the exception that stands for it, when it is there."""
+        """Calls ``callback`` with the value, or with the task's exception, when it arrives."""
 
         def run() -> None:
             value: Any
             try:
                 value = take(self)
-            except BaseException as e:  # what stands for the value
+            except BaseException as e:  # the object is an error
                 value = e
             callback(value)
 
@@ -147,7 +147,7 @@ class ObjectRef(Ref, Generic[T_co]):
 
 
 class _Nobody:
-    """Stands for the session of refs that stand for nothing: it holds nothing, so nothing is released."""
+    """The placeholder session of refs without an object. It has no holds, so nothing is released."""
 
     job_id = b"\xff" * 16
 
@@ -157,7 +157,7 @@ _NOBODY = _Nobody()
 
 
 def take(ref: ObjectRef[T]) -> T:
-    """Returns the value of a ref whose value is there, or raises the error that stands for it."""
+    """Returns the value of a ref that has already arrived. If the value is an error, raises it."""
     stored = ref._session.get_one(ref._id, 0)
     value = _values.unpack(stored.format, stored.meta, stored.buffers, stored.refs)
     if stored.format == _values.ERROR:
@@ -166,7 +166,7 @@ def take(ref: ObjectRef[T]) -> T:
 
 
 class _Arrivals:
-    """Carries values to the thread of an asyncio loop: one wake-up for all that come while it is on its way."""
+    """Passes values to the thread of an asyncio loop. Values that arrive while a wake-up is pending share that wake-up."""
 
     __slots__ = ("_lock", "_loop", "_ready", "_scheduled", "_thread")
 
@@ -178,7 +178,7 @@ class _Arrivals:
         self._scheduled = False  # guarded by _lock
 
     def arrived(self, ref: ObjectRef[Any], future: asyncio.Future[Any]) -> None:
-        """Notes that a value is there; called on any thread."""
+        """Records that a value has arrived. It may be called on any thread."""
         self._ready.append((ref, future))
         with self._lock:
             if self._scheduled:
@@ -189,7 +189,7 @@ class _Arrivals:
                 self._loop.call_soon(self._drain)
             else:
                 self._loop.call_soon_threadsafe(self._drain)
-        except RuntimeError:  # the loop is closed: nobody waits
+        except RuntimeError:  # the loop is closed, so nothing waits
             self._ready.clear()
 
     def _drain(self) -> None:
@@ -203,14 +203,14 @@ class _Arrivals:
 
 
 def _settle(ref: ObjectRef[Any], future: asyncio.Future[Any] | concurrent.futures.Future[Any]) -> None:
-    """Gives a future the value of its ref."""
+    """Completes a future with the value of its ref."""
     try:
         value = take(ref)
-    except StopIteration as e:  # which a future cannot carry
+    except StopIteration as e:  # a future cannot hold StopIteration
         wrapped = RuntimeError("the task raised StopIteration")
         wrapped.__cause__ = e
         future.set_exception(wrapped)
-    except BaseException as e:  # the future's to raise
+    except BaseException as e:  # the future raises it
         future.set_exception(e)
     else:
         future.set_result(value)
@@ -232,8 +232,8 @@ def _arrivals(loop: asyncio.AbstractEventLoop) -> _Arrivals:
 _foreign_loops: dict[int, _Arrivals] = {}
 
 
-class _Deliverer:
-    """The thread on which callbacks of futures run: never the one that reads the session, which they might wait for."""
+class _CallbackThread:
+    """The thread that runs the callbacks of futures. They must not run on the thread that reads the session, because they may wait for it."""
 
     def __init__(self) -> None:
         import queue
@@ -246,34 +246,34 @@ class _Deliverer:
             callback = self.queue.get()
             try:
                 callback()
-            except BaseException as e:  # of the user's callback, SystemExit too: those of others come after it
+            except BaseException as e:  # from the user's callback, including SystemExit; later callbacks must still run
                 sys.excepthook(type(e), e, e.__traceback__)
             del callback
 
 
-_deliverer: _Deliverer | None = None
-_deliverer_lock = threading.Lock()
+_callback_thread: _CallbackThread | None = None
+_callback_thread_lock = threading.Lock()
 
 
 def _deliver(callback: Callable[[], None]) -> None:
-    global _deliverer
-    d = _deliverer
-    if d is None:
-        with _deliverer_lock:
-            if _deliverer is None:
-                _deliverer = _Deliverer()
-            d = _deliverer
-    d.queue.put(callback)
+    global _callback_thread
+    thread = _callback_thread
+    if thread is None:
+        with _callback_thread_lock:
+            if _callback_thread is None:
+                _callback_thread = _CallbackThread()
+            thread = _callback_thread
+    thread.queue.put(callback)
 
 
 def _after_fork() -> None:
-    global _deliverer, _deliverer_lock
-    _deliverer, _deliverer_lock = None, threading.Lock()
+    global _callback_thread, _callback_thread_lock
+    _callback_thread, _callback_thread_lock = None, threading.Lock()
     _foreign_loops.clear()
 
 
 def _many(object_ids: Sequence[bytes]) -> list[ObjectRef[Any]]:
-    """Makes refs of ids that something holds at this moment."""
+    """Creates refs for ids that another hold currently covers."""
     s = session()
     ids = list(object_ids)
     s.hold_all(ids)
@@ -285,7 +285,7 @@ def _keep(object_id: bytes, owner: object) -> None:
 
 
 def install_ref_hooks(handle: type, to_wire: Callable[[Any], tuple[bytes, str | None]], from_wire: Callable[[bytes, str], object]) -> None:
-    """Says how refs and handles of actors enter and leave values; the module of actors does so when it is imported."""
+    """Registers how refs and actor handles are written to values and read from them. The module `handle` calls it on import."""
 
     def to(x: Any) -> tuple[bytes, str | None]:
         return (x._id, None) if isinstance(x, ObjectRef) else to_wire(x)

@@ -91,8 +91,10 @@ def signature_of(function: Callable[..., Any], *, skip_first: bool = False) -> S
         return _from_code(function, skip_first)
     import inspect
 
+    from mobula._annotations import read_signature
+
     try:
-        parameters = list(inspect.signature(function).parameters.values())
+        parameters = list(read_signature(function).parameters.values())
     except (TypeError, ValueError):
         return ANYTHING
     kinds = inspect.Parameter

@@ -1,4 +1,4 @@
-"""What says where tasks and actors may run."""
+"""Scheduling strategies, which say where tasks and actors may run."""
 
 from __future__ import annotations
 
@@ -6,16 +6,26 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Literal
 
 if TYPE_CHECKING:
+    from mobula._calls.ids import PlacementGroupID
     from mobula._calls.placement_group import PlacementGroup
+
+
+class PlacementGroupBase:
+    """The base class of PlacementGroup.
+
+    `options` recognizes a placement group by this class. It cannot import PlacementGroup, which calls a remote function that has options.
+    """
+
+    id: PlacementGroupID
 
 
 class PlacementGroupSchedulingStrategy:
     """Runs in a bundle of a placement group.
 
     Args:
-        placement_group: the group; None is none.
-        placement_group_bundle_index: the bundle; -1 is any with room.
-        placement_group_capture_child_tasks: whether what the task submits runs in the group too.
+        placement_group: the group, or None for no group.
+        placement_group_bundle_index: the index of the bundle, or -1 for any bundle with free resources.
+        placement_group_capture_child_tasks: whether the tasks and actors that the task submits also run in the group.
     """
 
     def __init__(
@@ -30,7 +40,7 @@ class PlacementGroupSchedulingStrategy:
 
 
 class NodeAffinitySchedulingStrategy:
-    """Runs on one node, given by its id in hexadecimal; if ``soft``, on another one when it cannot."""
+    """Runs on the node with the given hexadecimal id. With ``soft``, falls back to another node if that node cannot run the work."""
 
     def __init__(self, node_id: str, soft: bool, _spill_on_unavailable: bool = False, _fail_on_unavailable: bool = False) -> None:
         self.node_id = node_id if isinstance(node_id, str) else node_id.hex()
@@ -52,12 +62,12 @@ class _Condition:
         self.values = values
 
     def expression(self) -> str:
-        """Returns the condition as the node reads it: ``in(a,b)``."""
+        """Returns the condition in the node's syntax, such as ``in(a,b)``."""
         return f"{self.word}({','.join(self.values)})"
 
 
 class _OneOf(_Condition):
-    """A condition on one label that names values."""
+    """A condition that compares one label with a list of values."""
 
     def __init__(self, *values: str) -> None:
         name = type(self).__name__
@@ -79,13 +89,13 @@ class In(_OneOf):
 
 
 class NotIn(_OneOf):
-    """The label has none of these values, or is not there."""
+    """The label is missing or has none of these values."""
 
     word = "!in"
 
 
 class Exists(_Condition):
-    """The label is there."""
+    """The node has the label."""
 
     word = "exists"
 
@@ -94,7 +104,7 @@ class Exists(_Condition):
 
 
 class DoesNotExist(_Condition):
-    """The label is not there."""
+    """The node does not have the label."""
 
     word = "!exists"
 
@@ -103,7 +113,7 @@ class DoesNotExist(_Condition):
 
 
 class NodeLabelSchedulingStrategy:
-    """Runs on nodes whose labels meet the ``hard`` conditions, if possible also the ``soft`` ones."""
+    """Runs on a node whose labels meet the ``hard`` conditions. Prefers nodes that also meet the ``soft`` conditions."""
 
     def __init__(self, hard: Mapping[str, Any], *, soft: Mapping[str, Any] | None = None) -> None:
         if not hard and not soft:

@@ -1,4 +1,4 @@
-"""Streams: the refs of what a task yields."""
+"""Streams, which give the refs of the items that a task yields."""
 
 from __future__ import annotations
 
@@ -18,17 +18,17 @@ if TYPE_CHECKING:
 T_co = TypeVar("T_co", covariant=True)
 
 _ALL = 1 << 32
-"""More items than a stream has."""
+"""A count above the number of items of any stream."""
 
 
 class DynamicObjectRefGenerator:
-    """The refs of the items of a task with ``num_returns="dynamic"``, all of which are there."""
+    """The refs of the items of a task with ``num_returns="dynamic"``. All the items already exist."""
 
     def __init__(self, refs: list[ObjectRef[Any]]) -> None:
         self._refs = refs
 
     def __iter__(self) -> Iterator[ObjectRef[Any]]:
-        """Iterates over the refs; as Ray's, a generator that is used up."""
+        """Iterates over the refs. As in Ray, iterating consumes them."""
         while self._refs:
             yield self._refs.pop(0)
 
@@ -37,10 +37,10 @@ class DynamicObjectRefGenerator:
 
 
 class ObjectRefGenerator(Generic[T_co]):
-    """The stream of a task that yields: iterating, in either way, gives the refs of the items as they are made.
+    """The stream of a generator task. Synchronous or async iteration gives the refs of the items as they are produced.
 
-    A task that fails ends its stream with one ref that holds the error. A stream belongs to the process that made it: it cannot be
-    passed on, only its items can.
+    If the task fails, the last ref of the stream has the error. A stream belongs to the process that submitted the task. Its items can be passed to
+    other processes, but the stream cannot.
     """
 
     __slots__ = ("__weakref__", "_ended", "_made", "_ref", "_stream", "_taken")
@@ -48,14 +48,14 @@ class ObjectRefGenerator(Generic[T_co]):
     def __init__(self, task_id: bytes, s: Session, method: bool = False) -> None:
         self._ref: ObjectRef[int] = ObjectRef(task_id + INDEX_0, s, method)
         self._stream = s.stream(task_id)
-        self._taken = 0  # items that were handed out
-        self._made: list[ObjectRef[Any]] = []  # the ref of the next item, if an exception struck before it was handed out
-        self._ended = False  # whether the end, or the error that stands there, was handed out
+        self._taken = 0  # the number of items returned
+        self._made: list[ObjectRef[Any]] = []  # the ref of the next item, if an interrupt came before it was returned
+        self._ended = False  # the end of the stream, or its error, was returned
 
     def __del__(self) -> None:
         try:
             self._stream.close()
-        except AttributeError:  # __init__ failed, or the interpreter is ending
+        except AttributeError:  # __init__ failed, or the interpreter is shutting down
             pass
 
     def __iter__(self) -> Iterator[ObjectRef[T_co]]:
@@ -73,7 +73,7 @@ class ObjectRefGenerator(Generic[T_co]):
         return self._take(partial(self._stream.next, timeout)) or self._end()
 
     def _take(self, following: Callable[[], bytes | None]) -> ObjectRef[Any] | None:
-        """Hands out the next item, if there is one. A signal handler may raise after any call: then the item is the next again."""
+        """Returns the next item, if there is one. If an interrupt comes, the next call returns the same item."""
         s, stream = self._ref._session, self._stream
         if not self._made:
             taken = stream.taken
@@ -81,7 +81,7 @@ class ObjectRefGenerator(Generic[T_co]):
                 item = following()
                 if item is None:
                     return None
-                self._made.extend(map(ObjectRef, (item,), (s,)))  # made and noted in one call
+                self._made.extend(map(ObjectRef, (item,), (s,)))  # creates and stores the ref in one call, which an interrupt cannot split
             except BaseException:
                 if not self._made:
                     stream.taken = taken
@@ -93,7 +93,7 @@ class ObjectRefGenerator(Generic[T_co]):
         return ref
 
     def _end(self) -> ObjectRef[Any] | None:
-        """Returns the ref that holds the error with which the stream ended, once; None when it ended well."""
+        """Returns the ref with the error that ended the stream, or None if the task succeeded."""
         stored = self._ref._session.get_one(self._ref._id, None)
         self._ended = True
         if stored.format == _values.ERROR:
@@ -116,7 +116,7 @@ class ObjectRefGenerator(Generic[T_co]):
         raise StopAsyncIteration
 
     def _arrival(self) -> Awaitable[None]:
-        """Returns what is done when the next item or the end is known."""
+        """Returns a future that completes when the next item or the end has arrived."""
         import asyncio
 
         loop = asyncio.get_running_loop()
@@ -129,25 +129,25 @@ class ObjectRefGenerator(Generic[T_co]):
         def arrived() -> None:
             try:
                 loop.call_soon_threadsafe(wake)
-            except RuntimeError:  # the loop is closed: nobody waits
+            except RuntimeError:  # the loop is closed, so nothing waits
                 pass
 
         self._stream.on_next(arrived)
         return future
 
     def completed(self) -> ObjectRef[int]:
-        """Returns a ref that is ready when the task has ended: the number of its items, or its error.
+        """Returns a ref that is ready when the task has finished. Its value is the number of items, or the task's error.
 
-        From then on the task is not held back because items are not read: whoever waits for the end may not read before.
+        After this call, backpressure no longer blocks the task, because a caller that waits for the end might not read any items first.
         """
         if not self._stream.ended:
             self._ref._session.consumed(self._ref._id[:16], _ALL)
         return self._ref
 
     def next_ready(self) -> bool:
-        """Reports whether ``next`` would return at once."""
+        """Reports whether ``next`` would return immediately."""
         if not self._ready() and not self._ended:
-            self._ref._session.waits.first([self._ref._id], 1, 0)  # which reads what has come
+            self._ref._session.waits.first([self._ref._id], 1, 0)  # this reads the frames that have arrived
         return self._ready()
 
     def _ready(self) -> bool:
@@ -155,15 +155,15 @@ class ObjectRefGenerator(Generic[T_co]):
         return not self._ended and (bool(self._made) or stream.arrived > stream.taken or stream.ended)
 
     def send(self, value: object) -> NoReturn:
-        """Raises NotImplementedError: the generator runs elsewhere, and cannot be spoken to."""
+        """Raises NotImplementedError, because the generator runs in another process."""
         raise NotImplementedError("`gen.send` is not supported.")
 
     def throw(self, *error: object) -> NoReturn:
-        """Raises NotImplementedError; ``cancel`` ends a stream."""
+        """Raises NotImplementedError. Use ``cancel`` to stop a stream."""
         raise NotImplementedError("`gen.throw` is not supported.")
 
     def close(self) -> NoReturn:
-        """Raises NotImplementedError; ``cancel`` ends a stream, and one that is dropped is read by nobody."""
+        """Raises NotImplementedError. Use ``cancel`` to stop a stream. Dropping a stream discards its unread items."""
         raise NotImplementedError("`gen.close` is not supported.")
 
     def is_finished(self) -> bool:
@@ -179,7 +179,7 @@ class ObjectRefGenerator(Generic[T_co]):
         return self._ref
 
     def _next_sync(self, timeout_s: float | None = None) -> ObjectRef[Any]:
-        """Returns the next ref; one that stands for nothing when there is none in time. Raises StopIteration at the end."""
+        """Returns the next ref, or the nil ref after the timeout. Raises StopIteration at the end."""
         try:
             ref = self._next(timeout_s)
         except TimeoutError:

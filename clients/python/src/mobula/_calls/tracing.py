@@ -1,10 +1,10 @@
-"""OpenTelemetry spans: ``submit f`` in whoever calls, ``run f`` in the worker, joined with the node's by W3C trace context.
+"""OpenTelemetry spans: ``submit f`` in the caller and ``run f`` in the worker. W3C trace context joins them with the node's spans.
 
-Tracing is on when the program has set a TracerProvider before ``init``, or in its ``_tracing_startup_hook``, or when the ``OTEL_*``
-variables name a collector (docs/tracing.md has the rules; every process of a program follows the same ones). It needs
-``mobula[otel]``. While it is off, a call costs one look at ``process.tracer``, and nothing of OpenTelemetry is imported.
+Tracing is on if the program sets a TracerProvider before ``init`` or in its ``_tracing_startup_hook``, or if the ``OTEL_*`` variables name a
+collector. docs/tracing.md has the rules, which every process of a program follows. Tracing needs ``mobula[otel]``. While it is off, a call only
+checks ``process.tracer``, and OpenTelemetry is not imported.
 
-In a worker the tracer is the program's global one too, so that spans which user code starts are exported as children of its run.
+In a worker, the tracer is also the program's global tracer, so spans that user code starts are exported as children of the run span.
 """
 
 from __future__ import annotations
@@ -25,22 +25,23 @@ if TYPE_CHECKING:
     from opentelemetry.trace import TracerProvider
 
     from mobula._gen import session_pb2
+    from mobula._session import protocols
 
 SCOPE = "github.com/mobula-dev/mobula"
 """Name of the instrumentation, the same in every language."""
 
 _CLOSE_S = 2.0
-"""How long the end of a process waits for its last spans to be exported."""
+"""How long an exiting process waits for its last spans to be exported."""
 
 _TEXT_MAX, _STACK_MAX = 1024, 8 << 10
-"""Longest message of an error in a span, and longest stack."""
+"""The maximum length of an error's message in a span, and of its stack."""
 
 _STATE_MAX = 512
-"""Longest tracestate that travels."""
+"""The maximum length of a tracestate that is propagated."""
 
 
 class Span:
-    """A span under way, and the trace context for what is below it."""
+    """A span that has started, and the trace context for its children."""
 
     __slots__ = ("_span", "_token", "traceparent", "tracestate")
 
@@ -50,7 +51,10 @@ class Span:
         self.traceparent, self.tracestate = headers(span)
 
     def end(self, error: BaseException | None = None, task_id: bytes = b"") -> None:
-        """Ends the span, as failed if there is an error; in the context in which it began. Ending it again does nothing."""
+        """Ends the span, and marks it as failed if there is an error.
+
+        Call it in the context in which the span started. A second call does nothing.
+        """
         span, self._span = self._span, None
         if span is None:
             return
@@ -74,7 +78,7 @@ class Span:
 
 
 def _message(error: BaseException) -> str:
-    """Returns what an error says; user code may fail at that."""
+    """Returns the message of an error, even if the user's __str__ fails."""
     try:
         return str(error)
     except Exception as e:
@@ -82,7 +86,7 @@ def _message(error: BaseException) -> str:
 
 
 def _stack(error: BaseException) -> str:
-    """Returns where an error was raised, the place itself last. Lines of the source are not in it: they may hold anything."""
+    """Returns the stack of an error, innermost frame last. It omits source lines, because they may contain anything."""
     import traceback
 
     frames = traceback.walk_tb(error.__traceback__)
@@ -90,23 +94,23 @@ def _stack(error: BaseException) -> str:
 
 
 class Tracer:
-    """Makes the spans of this process."""
+    """Creates the spans of this process."""
 
     def __init__(self, provider: TracerProvider, version: str, flush: Callable[[], object] | None = None) -> None:
-        """Makes a tracer; ``flush`` exports the rest at the end, however long that takes."""
+        """Creates a tracer. ``flush`` exports the remaining spans at exit, and has no time limit."""
         self._tracer = provider.get_tracer(SCOPE, version)
         self._last = None if flush is None else _Last(flush)
         self._own: dict[str, str] = {}
 
     def set_process(self, node_id: bytes, job_id: bytes, worker_id: bytes = b"") -> None:
-        """Says what all spans of this process say: at which node it is, of which job, and which worker."""
+        """Sets the attributes that all spans of this process have: the node, the job and the worker."""
         ids = {"mobula.node.id": node_id, "mobula.job.id": job_id, "mobula.worker.id": worker_id}
         self._own = {key: value.hex() for key, value in ids.items() if value}
 
     def submit(self, function: str, task: Task | None, name: str = "") -> Span:
-        """Begins the span of a call; name is what the caller names the task or actor.
+        """Starts the span of a call. ``name`` is the name that the caller gave to the task or actor.
 
-        Its parent is the span of the calling code, else the run of the task that calls.
+        The parent is the current span of the calling code, or else the run span of the calling task.
         """
         from opentelemetry import trace
 
@@ -119,7 +123,7 @@ class Tracer:
         return Span(self._tracer.start_span(f"submit {function.rpartition('/')[2]}", parent, trace.SpanKind.CLIENT, attributes))
 
     def run(self, execute: session_pb2.Execute, task: Task) -> Span:
-        """Begins the span of a run, and makes it the current one of the calling code."""
+        """Starts the span of a run, and makes it the current span of the calling code."""
         from opentelemetry import context, trace
 
         function = task.template.name
@@ -141,16 +145,16 @@ class Tracer:
         return Span(span, token)
 
     def close(self) -> None:
-        """Exports what is left, if it takes no longer than two seconds."""
+        """Exports the remaining spans, and waits at most two seconds for that."""
         if self._last is not None:
             self._last.run(_CLOSE_S)
             self._last = None
 
 
 class _Last:
-    """Something to do at the end of a process, which may hang: the exporter of OpenTelemetry knows no limit.
+    """Runs a function at process exit with a time limit, because OpenTelemetry's exporter has none.
 
-    Its thread exists from the beginning, since none can be started while the interpreter ends.
+    Its thread is started in advance, because no thread can be started during interpreter shutdown.
     """
 
     def __init__(self, do: Callable[[], object]) -> None:
@@ -166,13 +170,13 @@ class _Last:
             self._done.set()
 
     def run(self, timeout: float) -> None:
-        """Does it now, and waits for it for so many seconds."""
+        """Runs the function now, and waits for it for at most ``timeout`` seconds."""
         self._begin.set()
         self._done.wait(timeout)
 
 
 def headers(span: OTelSpan) -> tuple[str, str]:
-    """Returns the traceparent and the tracestate of a span, empty for one that is none."""
+    """Returns the traceparent and the tracestate of a span. Both are empty for an invalid span."""
     c = span.get_span_context()
     if not c.is_valid:
         return "", ""
@@ -181,7 +185,7 @@ def headers(span: OTelSpan) -> tuple[str, str]:
 
 
 def _call_site() -> str:
-    """Returns the place of the call that is being made: the first one up the stack that is not Mobula's."""
+    """Returns the current call site, which is the innermost frame outside of Mobula."""
     frame: FrameType | None = sys._getframe(1)
     while frame is not None and frame.f_globals.get("__name__", "").partition(".")[0] == "mobula":
         frame = frame.f_back
@@ -189,7 +193,7 @@ def _call_site() -> str:
 
 
 def extract(traceparent: str, tracestate: str) -> Context:
-    """Returns the context of a remote span; an empty one for what is malformed."""
+    """Returns the context of a remote span, or an empty context if the headers are malformed."""
     from opentelemetry.context import Context
     from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
@@ -199,9 +203,9 @@ def extract(traceparent: str, tracestate: str) -> Context:
 
 
 def open_tracer(role: str) -> Tracer | None:
-    """Returns the tracer of this process, ``role`` being "driver" or "worker"; None when tracing is off.
+    """Returns the tracer of this process, or None if tracing is off. ``role`` is "driver" or "worker".
 
-    What cannot be honoured is reported on standard error, and the program runs on without tracing.
+    An unsupported or invalid setting is reported on standard error, and the program continues without tracing.
     """
     if os.environ.get("OTEL_SDK_DISABLED", "").lower() == "true":
         return None
@@ -217,7 +221,7 @@ def open_tracer(role: str) -> Tracer | None:
     except ModuleNotFoundError as e:
         print(f"mobula: no tracing: OpenTelemetry is not installed ({e}): pip install 'mobula[otel]'", file=sys.stderr)
         return None
-    except Exception as e:  # a certificate that cannot be read, an end point that is none
+    except Exception as e:  # such as an unreadable certificate or an invalid endpoint
         print(f"mobula: no tracing: {e}", file=sys.stderr)
         return None
     if role == "worker":
@@ -228,7 +232,7 @@ def open_tracer(role: str) -> Tracer | None:
 
 
 def call_hook(hook: str) -> None:
-    """Calls the function "module:function", which may set the program's TracerProvider. Its errors are those of the program: they are raised."""
+    """Calls the function "module:function", which may set the program's TracerProvider. Its exceptions propagate to the program."""
     import importlib
 
     module, _, name = hook.partition(":")
@@ -260,14 +264,14 @@ def _wanted() -> bool:
 
 
 def _make_provider(role: str, version: str) -> tuple[TracerProvider, Any]:
-    """Returns a provider that exports by OTLP as the variables say, and what exports the rest."""
+    """Returns a provider that exports by OTLP as the variables specify, and a function that exports the remaining spans."""
     from opentelemetry.sdk.resources import Resource
     from opentelemetry.sdk.trace import TracerProvider
     from opentelemetry.sdk.trace.export import BatchSpanProcessor
 
     own = {"service.name": "mobula", "mobula.role": role, "process.pid": os.getpid(), "host.name": os.uname().nodename}
     own["service.version"] = version
-    named = Resource.create().attributes  # what the environment says wins
+    named = Resource.create().attributes  # the environment takes precedence
     if str(named.get("service.name", "")).startswith("unknown_service"):
         named = {k: v for k, v in named.items() if k != "service.name"}
     provider = TracerProvider(resource=Resource({**own, **named}), shutdown_on_exit=False)
@@ -279,15 +283,32 @@ def _exporter() -> Any:
     endpoint, protocol = _env("ENDPOINT"), _env("PROTOCOL")
     if not protocol:
         protocol = "http/protobuf" if _port(endpoint) == 4318 else "grpc"
+    if protocol not in ("grpc", "http/protobuf", "http/json"):
+        raise ValueError(f'OTEL_EXPORTER_OTLP_PROTOCOL is {protocol!r}: use "grpc", "http/protobuf" or "http/json"')
+    endpoint, headers = _move_user(endpoint, _env("HEADERS"))
     if protocol == "grpc":
-        from opentelemetry.exporter.otlp.proto.grpc.trace_exporter import OTLPSpanExporter as GRPCExporter
+        from opentelemetry.exporter.otlp.proto.grpc.trace_exporter import OTLPSpanExporter
 
-        return GRPCExporter(timeout=_timeout_s())
-    if protocol == "http/protobuf":
-        from opentelemetry.exporter.otlp.proto.http.trace_exporter import OTLPSpanExporter as HTTPExporter
+        return OTLPSpanExporter(endpoint or None, headers=headers, timeout=_timeout_s())
+    from mobula._calls.otlp_http import http_exporter
 
-        return HTTPExporter(timeout=_timeout_s())
-    raise ValueError(f'OTEL_EXPORTER_OTLP_PROTOCOL is {protocol!r}: Python workers know "grpc" and "http/protobuf"')
+    is_base = not os.environ.get("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT")
+    return http_exporter(endpoint, headers, _timeout_s(), is_base=is_base, as_json=protocol == "http/json")
+
+
+def _move_user(endpoint: str, headers: str) -> tuple[str, dict[str, str] | None]:
+    """Moves the endpoint's user information into a basic authentication header. If the returned headers are None, the exporter chooses them."""
+    from base64 import b64encode
+    from urllib.parse import unquote_to_bytes, urlsplit
+
+    from opentelemetry.util.re import parse_env_headers
+
+    url = urlsplit(endpoint)
+    if url.username is None:
+        return endpoint, None
+    basic = b64encode(unquote_to_bytes(f"{url.username}:{url.password or ''}")).decode()
+    merged = {"authorization": f"Basic {basic}", **parse_env_headers(headers, liberal=True)}
+    return url._replace(netloc=url.netloc.rpartition("@")[2]).geturl(), merged
 
 
 def _port(endpoint: str) -> int | None:
@@ -301,15 +322,15 @@ def _port(endpoint: str) -> int | None:
 
 
 def _timeout_s() -> float:
-    """Returns how long an export may take: the variable is in milliseconds, which the exporters take for seconds."""
+    """Returns the export timeout in seconds. The variable is in milliseconds, but the exporters would read it as seconds."""
     try:
         return float(_env("TIMEOUT") or 10_000) / 1000
     except ValueError:
         raise ValueError(f"OTEL_EXPORTER_OTLP_TIMEOUT is {_env('TIMEOUT')!r}: it is a number of milliseconds") from None
 
 
-def begin_submit(function: str, task: Task | None, name: str = "") -> tuple[Span | None, str, str]:
-    """Begins the span of a call, if tracing is on; returns it with the trace context that goes with the call."""
+def begin_submit(function: str, task: Task | None, name: str = "") -> tuple[protocols.Span | None, str, str]:
+    """Starts the span of a call if tracing is on. Returns the span and the trace context to send with the call."""
     if process.tracer is not None:
         span = process.tracer.submit(function, task, name)
         return span, span.traceparent, span.tracestate

@@ -1,7 +1,7 @@
-"""What type checkers see of remote functions, actors and their options. Nothing here runs: it is imported for checkers alone.
+"""The types that type checkers see for remote functions, actors and their options. This module is never imported at run time.
 
-`Submits` is the heart: what ``.remote(...)`` takes. Its first overload has the function's own parameters, which editors show. The others
-let each of the first six arguments be a ref of its type. A ref by keyword, or beyond the sixth argument, a checker cannot be told of.
+`Submits` defines the arguments of ``.remote(...)``. Its first overload has the function's own parameters, which editors show. The other overloads let
+each of the first six arguments be a ref of its type. The type system cannot express a ref by keyword or after the sixth argument.
 """
 
 from __future__ import annotations
@@ -10,8 +10,8 @@ from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Sequen
 from typing import Any, Concatenate, Generic, Literal, ParamSpec, Protocol, TypeAlias, TypedDict, TypeVar, Unpack, overload
 
 from mobula._calls.actor import ActorClass
+from mobula._calls.graph.nodes import ClassMethodNode, ClassNode, FunctionNode
 from mobula._calls.method import Actor
-from mobula._calls.nodes import ClassMethodNode, ClassNode, FunctionNode
 from mobula._calls.placement_group import PlacementGroup
 from mobula._calls.refs import ObjectRef
 from mobula._calls.strategies import SchedulingStrategyT
@@ -39,54 +39,54 @@ B5 = TypeVar("B5", contravariant=True)
 B6 = TypeVar("B6", contravariant=True)
 
 Many: TypeAlias = Literal[2, 3, 4, 5, 6, 7, 8, 9, 10]
-"""Values of ``num_returns`` with which a call returns a list of refs, for certain: an int that is not literal may be 0 or 1."""
+"""The values of ``num_returns`` that certainly give a list of refs. An int that is not a literal may be 0 or 1."""
 
 
 class ListOf(Protocol[R_co]):
-    """A list that is only read, so that one of refs of several types is a list of refs too. A tuple is none."""
+    """A read-only list, so that a list of refs of different types is accepted. A tuple does not match."""
 
     def __len__(self) -> int: ...
     def copy(self) -> Sequence[R_co]: ...
 
 
 class Takes1(Protocol[B1, Out_co]):
-    """What takes one argument: how an overload gets at the types of parameters."""
+    """A callable with one argument. Overloads use these protocols to extract the types of parameters."""
 
     def _types(self, a1: B1, /) -> Out_co: ...
 
 
 class Takes2(Protocol[B1, B2, Out_co]):
-    """What takes two."""
+    """A callable with two arguments."""
 
     def _types(self, a1: B1, a2: B2, /) -> Out_co: ...
 
 
 class Takes3(Protocol[B1, B2, B3, Out_co]):
-    """What takes three."""
+    """A callable with three arguments."""
 
     def _types(self, a1: B1, a2: B2, a3: B3, /) -> Out_co: ...
 
 
 class Takes4(Protocol[B1, B2, B3, B4, Out_co]):
-    """What takes four."""
+    """A callable with four arguments."""
 
     def _types(self, a1: B1, a2: B2, a3: B3, a4: B4, /) -> Out_co: ...
 
 
 class Takes5(Protocol[B1, B2, B3, B4, B5, Out_co]):
-    """What takes five."""
+    """A callable with five arguments."""
 
     def _types(self, a1: B1, a2: B2, a3: B3, a4: B4, a5: B5, /) -> Out_co: ...
 
 
 class Takes6(Protocol[B1, B2, B3, B4, B5, B6, Out_co]):
-    """What takes six."""
+    """A callable with six arguments."""
 
     def _types(self, a1: B1, a2: B2, a3: B3, a4: B4, a5: B5, a6: B6, /) -> Out_co: ...
 
 
 class Submits(Generic[P, Out_co]):
-    """What has ``.remote(...)``: it takes what the function takes, or refs of it, and returns at once."""
+    """An object with ``.remote(...)``, which takes the function's arguments or refs of them, and returns immediately."""
 
     def _types(self, *args: P.args, **kwargs: P.kwargs) -> Out_co:
         raise NotImplementedError
@@ -114,12 +114,12 @@ class Submits(Generic[P, Out_co]):
         a4: A4 | ObjectRef[A4], a5: A5 | ObjectRef[A5], a6: A6 | ObjectRef[A6], /,
     ) -> Out: ...  # fmt: skip
     def remote(self, *args: Any, **kwargs: Any) -> Any:
-        """Submits a call. Raises TypeError when the arguments do not fit or cannot be sent."""
+        """Submits a call. Raises TypeError if the arguments do not match the signature or cannot be serialized."""
         raise NotImplementedError
 
 
 class RemoteFunction(Submits[P, ObjectRef[R_co]], Generic[P, R_co]):
-    """A function whose calls run as tasks. ``.remote(...)`` submits one and returns its ref at once."""
+    """A function whose calls run as tasks. ``.remote(...)`` submits a task and immediately returns its ref."""
 
     _function: Callable[P, R_co]
 
@@ -136,12 +136,12 @@ class RemoteFunction(Submits[P, ObjectRef[R_co]], Generic[P, R_co]):
     @overload
     def options(self, *, num_returns: int | str, **options: Unpack[TaskOptions]) -> RemoteTask[P, Any]: ...
     def options(self, **options: Any) -> Any:
-        """Returns this function with other options. Raises ValueError or TypeError for what cannot be."""
+        """Returns a copy of this function with other options. Raises ValueError or TypeError for invalid options."""
         raise NotImplementedError
 
 
 class RemoteTask(Submits[P, Out_co]):
-    """A remote function whose calls return something else than one ref: a stream, a list of refs, nothing."""
+    """A remote function whose calls return a stream, a list of refs or nothing, instead of one ref."""
 
     def bind(self, *args: Any, **kwargs: Any) -> FunctionNode:
         """Returns the node of a call in a graph that runs later. See `mobula.dag`."""
@@ -152,7 +152,7 @@ class RemoteTask(Submits[P, Out_co]):
     @overload
     def options(self, *, num_returns: int | str | None, **options: Unpack[TaskOptions]) -> RemoteTask[P, Any]: ...
     def options(self, **options: Any) -> Any:
-        """Returns this function with other options. Raises ValueError or TypeError for what cannot be."""
+        """Returns a copy of this function with other options. Raises ValueError or TypeError for invalid options."""
         raise NotImplementedError
 
 
@@ -160,11 +160,11 @@ class RemoteClass(Submits[P, type[ActorT]], Generic[P, ActorT]):
     """An actor class whose actors' methods are typed. To a checker a handle is the class itself: ``handle.method.remote(...)``."""
 
     def bind(self, *args: Any, **kwargs: Any) -> ClassNode:
-        """Returns the node of an actor in a graph that runs later, of which methods can be bound. See `mobula.dag`."""
+        """Returns a graph node that creates the actor when the graph runs. Methods can be bound on the node. See `mobula.dag`."""
         raise NotImplementedError
 
     def options(self, **options: Unpack[ActorOptions]) -> RemoteClass[P, ActorT]:
-        """Returns this class with other options. Raises ValueError or TypeError for what cannot be."""
+        """Returns a copy of this class with other options. Raises ValueError or TypeError for invalid options."""
         raise NotImplementedError
 
 
@@ -180,24 +180,24 @@ class RemoteMethod(Submits[P, Out_co]):
     @overload
     def options(self, *, num_returns: int | str | None, **options: Unpack[MethodCallOptions]) -> RemoteMethod[P, Any]: ...
     def options(self, **options: Any) -> Any:
-        """Returns this method with other options for its calls. Raises ValueError or TypeError for what cannot be."""
+        """Returns a copy of this method with other options for its calls. Raises ValueError or TypeError for invalid options."""
         raise NotImplementedError
 
 
 class Method(Generic[P, R_co, Out_co]):
-    """A method decorated by ``@method``: inside of the actor, through an instance, it is called; outside, through a handle, submitted."""
+    """A method decorated with ``@method``. Inside the actor it is called directly, and through a handle it is submitted."""
 
     @overload
     def __get__(self, instance: None, owner: Any) -> RemoteMethod[P, Out_co]: ...
     @overload
     def __get__(self, instance: object, owner: Any) -> Callable[P, R_co]: ...
     def __get__(self, instance: Any, owner: Any) -> Any:
-        """Returns what the method is there."""
+        """Returns the method as it is seen from the class or from an instance."""
         raise NotImplementedError
 
 
 class FunctionDecorator(Protocol):
-    """What ``remote`` with options of functions returns."""
+    """The decorator that ``remote`` returns for task options."""
 
     @overload
     def __call__(self, thing: Callable[P, Iterator[Y] | AsyncIterator[Y]], /) -> RemoteTask[P, ObjectRefGenerator[Y]]: ...
@@ -206,7 +206,7 @@ class FunctionDecorator(Protocol):
 
 
 class ClassDecorator(Protocol):
-    """What ``remote`` with options of actors returns."""
+    """The decorator that ``remote`` returns for actor options."""
 
     @overload
     def __call__(self, thing: Callable[P, ActorT], /) -> RemoteClass[P, ActorT]: ...
@@ -215,7 +215,7 @@ class ClassDecorator(Protocol):
 
 
 class Decorator(Protocol):
-    """What ``remote`` with options of both returns."""
+    """The decorator that ``remote`` returns for options that both tasks and actors have."""
 
     @overload
     def __call__(self, thing: Callable[P, ActorT], /) -> RemoteClass[P, ActorT]: ...
@@ -228,7 +228,7 @@ class Decorator(Protocol):
 
 
 class ReturnsDecorator(Protocol[Out_co]):
-    """What ``remote(num_returns=…)`` returns."""
+    """The decorator that ``remote(num_returns=…)`` returns."""
 
     def __call__(self, thing: Callable[P, Any], /) -> RemoteTask[P, Out_co]:
         """Makes a function remote."""
@@ -236,7 +236,7 @@ class ReturnsDecorator(Protocol[Out_co]):
 
 
 class StreamDecorator(Protocol):
-    """What ``remote(num_returns="streaming")`` returns."""
+    """The decorator that ``remote(num_returns="streaming")`` returns."""
 
     def __call__(self, thing: Callable[P, Iterator[Y] | AsyncIterator[Y]], /) -> RemoteTask[P, ObjectRefGenerator[Y]]:
         """Makes a function remote."""
@@ -244,7 +244,7 @@ class StreamDecorator(Protocol):
 
 
 class MethodDecorator(Protocol):
-    """What ``method`` with options returns."""
+    """The decorator that ``method`` returns for options."""
 
     @overload
     def __call__(self, function: Callable[Concatenate[Any, P], Coroutine[Any, Any, R]], /) -> Method[P, Coroutine[Any, Any, R], ObjectRef[R]]: ...
@@ -257,7 +257,7 @@ class MethodDecorator(Protocol):
 
 
 class ReturnsMethodDecorator(Protocol[Out_co]):
-    """What ``method(num_returns=…)`` returns."""
+    """The decorator that ``method(num_returns=…)`` returns."""
 
     def __call__(self, function: Callable[Concatenate[Any, P], R], /) -> Method[P, R, Out_co]:
         """Gives the method its options."""
@@ -270,7 +270,7 @@ RetryExceptions: TypeAlias = bool | list[type[Exception]] | tuple[type[Exception
 
 
 class Options(TypedDict, total=False):
-    """Options of tasks and of actors. What each means is in docs/python/tasks.md and actors.md."""
+    """Options of tasks and of actors. docs/python/tasks.md and actors.md describe them."""
 
     accelerator_type: str | None
     enable_task_events: bool
@@ -291,7 +291,7 @@ class Options(TypedDict, total=False):
 
 
 class TaskOptions(Options, total=False):
-    """Options of tasks, but for ``num_returns``, on which the type of a call's result depends."""
+    """Options of tasks, except ``num_returns``, which determines the type of a call's result."""
 
     max_calls: int
     max_retries: int | None
@@ -324,7 +324,7 @@ class ActorOptions(Options, total=False):
 
 
 class MethodOptions(TypedDict, total=False):
-    """Options of methods, but for ``num_returns``."""
+    """Options of methods, except ``num_returns``."""
 
     concurrency_group: str | None
     enable_task_events: bool | None
@@ -337,7 +337,7 @@ class MethodOptions(TypedDict, total=False):
 
 
 class MethodCallOptions(MethodOptions, total=False):
-    """Options of one call of a method, but for ``num_returns``."""
+    """Options of one call of a method, except ``num_returns``."""
 
     name: str | None
     _labels: dict[str, str] | None

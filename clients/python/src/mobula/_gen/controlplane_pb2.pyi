@@ -361,16 +361,30 @@ class Will(_message.Message):
     def __init__(self, value: _Optional[bytes] = ..., submit: _Optional[bytes] = ..., template: _Optional[bytes] = ..., needs: _Optional[bytes] = ...) -> None: ...
 
 class DetachedActor(_message.Message):
-    __slots__ = ("hello", "template", "submit", "puts")
+    __slots__ = ("hello", "template", "submit", "puts", "borrowed")
     HELLO_FIELD_NUMBER: _ClassVar[int]
     TEMPLATE_FIELD_NUMBER: _ClassVar[int]
     SUBMIT_FIELD_NUMBER: _ClassVar[int]
     PUTS_FIELD_NUMBER: _ClassVar[int]
+    BORROWED_FIELD_NUMBER: _ClassVar[int]
     hello: bytes
     template: bytes
     submit: bytes
     puts: _containers.RepeatedScalarFieldContainer[bytes]
-    def __init__(self, hello: _Optional[bytes] = ..., template: _Optional[bytes] = ..., submit: _Optional[bytes] = ..., puts: _Optional[_Iterable[bytes]] = ...) -> None: ...
+    borrowed: bytes
+    def __init__(self, hello: _Optional[bytes] = ..., template: _Optional[bytes] = ..., submit: _Optional[bytes] = ..., puts: _Optional[_Iterable[bytes]] = ..., borrowed: _Optional[bytes] = ...) -> None: ...
+
+class DetachedGroup(_message.Message):
+    __slots__ = ("request", "namespace", "owner", "bundle_nodes")
+    REQUEST_FIELD_NUMBER: _ClassVar[int]
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    OWNER_FIELD_NUMBER: _ClassVar[int]
+    BUNDLE_NODES_FIELD_NUMBER: _ClassVar[int]
+    request: _session_pb2.CreatePlacementGroup
+    namespace: str
+    owner: NodeRef
+    bundle_nodes: _containers.RepeatedScalarFieldContainer[bytes]
+    def __init__(self, request: _Optional[_Union[_session_pb2.CreatePlacementGroup, _Mapping]] = ..., namespace: _Optional[str] = ..., owner: _Optional[_Union[NodeRef, _Mapping]] = ..., bundle_nodes: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class LineageRecord(_message.Message):
     __slots__ = ("task_id", "job_id", "spec")
@@ -588,15 +602,17 @@ class DeleteKey(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., key: _Optional[str] = ..., version: _Optional[int] = ...) -> None: ...
 
 class InheritActor(_message.Message):
-    __slots__ = ("actor_id", "node", "job_id")
+    __slots__ = ("actor_id", "node", "job_id", "spare_shutdown")
     ACTOR_ID_FIELD_NUMBER: _ClassVar[int]
     FROM_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
     JOB_ID_FIELD_NUMBER: _ClassVar[int]
+    SPARE_SHUTDOWN_FIELD_NUMBER: _ClassVar[int]
     actor_id: bytes
     node: NodeRef
     job_id: bytes
-    def __init__(self, actor_id: _Optional[bytes] = ..., node: _Optional[_Union[NodeRef, _Mapping]] = ..., job_id: _Optional[bytes] = ..., **kwargs) -> None: ...
+    spare_shutdown: bool
+    def __init__(self, actor_id: _Optional[bytes] = ..., node: _Optional[_Union[NodeRef, _Mapping]] = ..., job_id: _Optional[bytes] = ..., spare_shutdown: _Optional[bool] = ..., **kwargs) -> None: ...
 
 class PutLineage(_message.Message):
     __slots__ = ("records",)
@@ -719,7 +735,7 @@ class Mirror(_message.Message):
     def __init__(self, revision: _Optional[int] = ..., records: _Optional[_Iterable[_Union[Record, _Mapping]]] = ..., partial: _Optional[bool] = ..., limits: _Optional[_Union[StateLimits, _Mapping]] = ...) -> None: ...
 
 class CommandResult(_message.Message):
-    __slots__ = ("code", "message", "revision", "epoch", "actor_id", "existed", "version", "incarnation")
+    __slots__ = ("code", "message", "revision", "epoch", "actor_id", "existed", "version", "incarnation", "spared")
     CODE_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
@@ -728,6 +744,7 @@ class CommandResult(_message.Message):
     EXISTED_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
+    SPARED_FIELD_NUMBER: _ClassVar[int]
     code: ResultCode
     message: str
     revision: int
@@ -736,7 +753,8 @@ class CommandResult(_message.Message):
     existed: bool
     version: int
     incarnation: int
-    def __init__(self, code: _Optional[_Union[ResultCode, str]] = ..., message: _Optional[str] = ..., revision: _Optional[int] = ..., epoch: _Optional[int] = ..., actor_id: _Optional[bytes] = ..., existed: _Optional[bool] = ..., version: _Optional[int] = ..., incarnation: _Optional[int] = ...) -> None: ...
+    spared: int
+    def __init__(self, code: _Optional[_Union[ResultCode, str]] = ..., message: _Optional[str] = ..., revision: _Optional[int] = ..., epoch: _Optional[int] = ..., actor_id: _Optional[bytes] = ..., existed: _Optional[bool] = ..., version: _Optional[int] = ..., incarnation: _Optional[int] = ..., spared: _Optional[int] = ...) -> None: ...
 
 class Batch(_message.Message):
     __slots__ = ("client_id", "acked", "commands")

@@ -33,6 +33,7 @@ class FrameKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     FRAME_KIND_NOTICE: _ClassVar[FrameKind]
     FRAME_KIND_CONSUMED: _ClassVar[FrameKind]
     FRAME_KIND_VACANCY: _ClassVar[FrameKind]
+    FRAME_KIND_LOCATION: _ClassVar[FrameKind]
     FRAME_KIND_SEGMENT: _ClassVar[FrameKind]
     FRAME_KIND_GRANT_REQUEST: _ClassVar[FrameKind]
     FRAME_KIND_GRANT: _ClassVar[FrameKind]
@@ -94,6 +95,7 @@ FRAME_KIND_REPLY: FrameKind
 FRAME_KIND_NOTICE: FrameKind
 FRAME_KIND_CONSUMED: FrameKind
 FRAME_KIND_VACANCY: FrameKind
+FRAME_KIND_LOCATION: FrameKind
 FRAME_KIND_SEGMENT: FrameKind
 FRAME_KIND_GRANT_REQUEST: FrameKind
 FRAME_KIND_GRANT: FrameKind
@@ -137,7 +139,7 @@ class FunctionInfo(_message.Message):
     def __init__(self, name: _Optional[str] = ..., fingerprint: _Optional[int] = ..., signature: _Optional[str] = ...) -> None: ...
 
 class Hello(_message.Message):
-    __slots__ = ("protocol_version", "build", "role", "secret", "pid", "language", "language_version", "program", "namespace", "functions", "result_credit_bytes", "has_executable", "worker_args", "working_dir", "worker_env", "worker_id", "owns_node", "wants_logs", "reads_files", "unpins", "job_id", "address", "sends_executable", "executable_hash")
+    __slots__ = ("protocol_version", "build", "role", "secret", "pid", "language", "language_version", "program", "namespace", "functions", "result_credit_bytes", "has_executable", "worker_args", "working_dir", "worker_env", "worker_id", "owns_node", "wants_logs", "reads_files", "unpins", "job_id", "address", "sends_executable", "executable_hash", "driver_node_id", "driver_node_address", "replaces_home", "locates", "link_id")
     class WorkerEnvEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -169,6 +171,11 @@ class Hello(_message.Message):
     ADDRESS_FIELD_NUMBER: _ClassVar[int]
     SENDS_EXECUTABLE_FIELD_NUMBER: _ClassVar[int]
     EXECUTABLE_HASH_FIELD_NUMBER: _ClassVar[int]
+    DRIVER_NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    DRIVER_NODE_ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    REPLACES_HOME_FIELD_NUMBER: _ClassVar[int]
+    LOCATES_FIELD_NUMBER: _ClassVar[int]
+    LINK_ID_FIELD_NUMBER: _ClassVar[int]
     protocol_version: int
     build: str
     role: Role
@@ -193,7 +200,12 @@ class Hello(_message.Message):
     address: str
     sends_executable: bool
     executable_hash: bytes
-    def __init__(self, protocol_version: _Optional[int] = ..., build: _Optional[str] = ..., role: _Optional[_Union[Role, str]] = ..., secret: _Optional[bytes] = ..., pid: _Optional[int] = ..., language: _Optional[_Union[_task_pb2.Language, str]] = ..., language_version: _Optional[str] = ..., program: _Optional[str] = ..., namespace: _Optional[str] = ..., functions: _Optional[_Iterable[_Union[FunctionInfo, _Mapping]]] = ..., result_credit_bytes: _Optional[int] = ..., has_executable: _Optional[bool] = ..., worker_args: _Optional[_Iterable[str]] = ..., working_dir: _Optional[str] = ..., worker_env: _Optional[_Mapping[str, str]] = ..., worker_id: _Optional[bytes] = ..., owns_node: _Optional[bool] = ..., wants_logs: _Optional[bool] = ..., reads_files: _Optional[bool] = ..., unpins: _Optional[bool] = ..., job_id: _Optional[bytes] = ..., address: _Optional[str] = ..., sends_executable: _Optional[bool] = ..., executable_hash: _Optional[bytes] = ...) -> None: ...
+    driver_node_id: bytes
+    driver_node_address: str
+    replaces_home: bool
+    locates: bool
+    link_id: bytes
+    def __init__(self, protocol_version: _Optional[int] = ..., build: _Optional[str] = ..., role: _Optional[_Union[Role, str]] = ..., secret: _Optional[bytes] = ..., pid: _Optional[int] = ..., language: _Optional[_Union[_task_pb2.Language, str]] = ..., language_version: _Optional[str] = ..., program: _Optional[str] = ..., namespace: _Optional[str] = ..., functions: _Optional[_Iterable[_Union[FunctionInfo, _Mapping]]] = ..., result_credit_bytes: _Optional[int] = ..., has_executable: _Optional[bool] = ..., worker_args: _Optional[_Iterable[str]] = ..., working_dir: _Optional[str] = ..., worker_env: _Optional[_Mapping[str, str]] = ..., worker_id: _Optional[bytes] = ..., owns_node: _Optional[bool] = ..., wants_logs: _Optional[bool] = ..., reads_files: _Optional[bool] = ..., unpins: _Optional[bool] = ..., job_id: _Optional[bytes] = ..., address: _Optional[str] = ..., sends_executable: _Optional[bool] = ..., executable_hash: _Optional[bytes] = ..., driver_node_id: _Optional[bytes] = ..., driver_node_address: _Optional[str] = ..., replaces_home: _Optional[bool] = ..., locates: _Optional[bool] = ..., link_id: _Optional[bytes] = ...) -> None: ...
 
 class Limits(_message.Message):
     __slots__ = ("frame_bytes", "inline_bytes", "name_bytes", "args", "returns", "refs_per_value", "job_bytes", "job_tasks", "store_bytes")
@@ -218,7 +230,7 @@ class Limits(_message.Message):
     def __init__(self, frame_bytes: _Optional[int] = ..., inline_bytes: _Optional[int] = ..., name_bytes: _Optional[int] = ..., args: _Optional[int] = ..., returns: _Optional[int] = ..., refs_per_value: _Optional[int] = ..., job_bytes: _Optional[int] = ..., job_tasks: _Optional[int] = ..., store_bytes: _Optional[int] = ...) -> None: ...
 
 class Welcome(_message.Message):
-    __slots__ = ("node_id", "session_id", "job_id", "id_root", "build", "limits", "credit_bytes", "credit_count", "namespace", "address", "node_pid", "item_credit_bytes")
+    __slots__ = ("node_id", "session_id", "job_id", "id_root", "build", "limits", "credit_bytes", "credit_count", "namespace", "address", "node_pid", "item_credit_bytes", "network_address", "cluster_id", "locates", "fences")
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     JOB_ID_FIELD_NUMBER: _ClassVar[int]
@@ -231,6 +243,10 @@ class Welcome(_message.Message):
     ADDRESS_FIELD_NUMBER: _ClassVar[int]
     NODE_PID_FIELD_NUMBER: _ClassVar[int]
     ITEM_CREDIT_BYTES_FIELD_NUMBER: _ClassVar[int]
+    NETWORK_ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
+    LOCATES_FIELD_NUMBER: _ClassVar[int]
+    FENCES_FIELD_NUMBER: _ClassVar[int]
     node_id: bytes
     session_id: int
     job_id: bytes
@@ -243,7 +259,11 @@ class Welcome(_message.Message):
     address: str
     node_pid: int
     item_credit_bytes: int
-    def __init__(self, node_id: _Optional[bytes] = ..., session_id: _Optional[int] = ..., job_id: _Optional[bytes] = ..., id_root: _Optional[bytes] = ..., build: _Optional[str] = ..., limits: _Optional[_Union[Limits, _Mapping]] = ..., credit_bytes: _Optional[int] = ..., credit_count: _Optional[int] = ..., namespace: _Optional[str] = ..., address: _Optional[str] = ..., node_pid: _Optional[int] = ..., item_credit_bytes: _Optional[int] = ...) -> None: ...
+    network_address: str
+    cluster_id: bytes
+    locates: bool
+    fences: bool
+    def __init__(self, node_id: _Optional[bytes] = ..., session_id: _Optional[int] = ..., job_id: _Optional[bytes] = ..., id_root: _Optional[bytes] = ..., build: _Optional[str] = ..., limits: _Optional[_Union[Limits, _Mapping]] = ..., credit_bytes: _Optional[int] = ..., credit_count: _Optional[int] = ..., namespace: _Optional[str] = ..., address: _Optional[str] = ..., node_pid: _Optional[int] = ..., item_credit_bytes: _Optional[int] = ..., network_address: _Optional[str] = ..., cluster_id: _Optional[bytes] = ..., locates: _Optional[bool] = ..., fences: _Optional[bool] = ...) -> None: ...
 
 class Refused(_message.Message):
     __slots__ = ("error",)
@@ -360,16 +380,58 @@ class Credit(_message.Message):
     def __init__(self, acked: _Optional[int] = ..., bytes: _Optional[int] = ..., count: _Optional[int] = ..., item_bytes: _Optional[int] = ...) -> None: ...
 
 class Vacancy(_message.Message):
-    __slots__ = ("template", "tasks", "asks", "draining")
+    __slots__ = ("template", "tasks", "asks", "draining", "refusal")
     TEMPLATE_FIELD_NUMBER: _ClassVar[int]
     TASKS_FIELD_NUMBER: _ClassVar[int]
     ASKS_FIELD_NUMBER: _ClassVar[int]
     DRAINING_FIELD_NUMBER: _ClassVar[int]
+    REFUSAL_FIELD_NUMBER: _ClassVar[int]
     template: int
     tasks: int
     asks: bool
     draining: Draining
-    def __init__(self, template: _Optional[int] = ..., tasks: _Optional[int] = ..., asks: _Optional[bool] = ..., draining: _Optional[_Union[Draining, str]] = ...) -> None: ...
+    refusal: _value_pb2.ErrorValue
+    def __init__(self, template: _Optional[int] = ..., tasks: _Optional[int] = ..., asks: _Optional[bool] = ..., draining: _Optional[_Union[Draining, str]] = ..., refusal: _Optional[_Union[_value_pb2.ErrorValue, _Mapping]] = ...) -> None: ...
+
+class Location(_message.Message):
+    __slots__ = ("op", "object_id", "stamp", "number", "node_id", "address", "avoid", "receiving", "value")
+    class Op(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+        __slots__ = ()
+        OP_UNSPECIFIED: _ClassVar[Location.Op]
+        OP_ASK: _ClassVar[Location.Op]
+        OP_FOUND: _ClassVar[Location.Op]
+        OP_MISSING: _ClassVar[Location.Op]
+        OP_COPIED: _ClassVar[Location.Op]
+        OP_ABANDONED: _ClassVar[Location.Op]
+        OP_KEEP: _ClassVar[Location.Op]
+        OP_KEPT: _ClassVar[Location.Op]
+    OP_UNSPECIFIED: Location.Op
+    OP_ASK: Location.Op
+    OP_FOUND: Location.Op
+    OP_MISSING: Location.Op
+    OP_COPIED: Location.Op
+    OP_ABANDONED: Location.Op
+    OP_KEEP: Location.Op
+    OP_KEPT: Location.Op
+    OP_FIELD_NUMBER: _ClassVar[int]
+    OBJECT_ID_FIELD_NUMBER: _ClassVar[int]
+    STAMP_FIELD_NUMBER: _ClassVar[int]
+    NUMBER_FIELD_NUMBER: _ClassVar[int]
+    NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    AVOID_FIELD_NUMBER: _ClassVar[int]
+    RECEIVING_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    op: Location.Op
+    object_id: bytes
+    stamp: int
+    number: int
+    node_id: bytes
+    address: str
+    avoid: bytes
+    receiving: bool
+    value: bytes
+    def __init__(self, op: _Optional[_Union[Location.Op, str]] = ..., object_id: _Optional[bytes] = ..., stamp: _Optional[int] = ..., number: _Optional[int] = ..., node_id: _Optional[bytes] = ..., address: _Optional[str] = ..., avoid: _Optional[bytes] = ..., receiving: _Optional[bool] = ..., value: _Optional[bytes] = ...) -> None: ...
 
 class Result(_message.Message):
     __slots__ = ("sequence", "index", "object_id", "value", "size")
@@ -408,7 +470,7 @@ class Notice(_message.Message):
     def __init__(self, kind: _Optional[_Union[Notice.Kind, str]] = ..., pid: _Optional[int] = ..., source: _Optional[str] = ..., lines: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Query(_message.Message):
-    __slots__ = ("id", "get_actor", "key_value", "resources", "explain", "state", "create_placement_group", "remove_placement_group", "list_placement_groups", "list_named_actors", "served_module")
+    __slots__ = ("id", "get_actor", "key_value", "resources", "explain", "state", "create_placement_group", "remove_placement_group", "list_placement_groups", "list_named_actors", "served_module", "offer_code")
     ID_FIELD_NUMBER: _ClassVar[int]
     GET_ACTOR_FIELD_NUMBER: _ClassVar[int]
     KEY_VALUE_FIELD_NUMBER: _ClassVar[int]
@@ -420,6 +482,7 @@ class Query(_message.Message):
     LIST_PLACEMENT_GROUPS_FIELD_NUMBER: _ClassVar[int]
     LIST_NAMED_ACTORS_FIELD_NUMBER: _ClassVar[int]
     SERVED_MODULE_FIELD_NUMBER: _ClassVar[int]
+    OFFER_CODE_FIELD_NUMBER: _ClassVar[int]
     id: int
     get_actor: GetActor
     key_value: KeyValue
@@ -431,7 +494,8 @@ class Query(_message.Message):
     list_placement_groups: ListPlacementGroups
     list_named_actors: ListNamedActors
     served_module: ServedModule
-    def __init__(self, id: _Optional[int] = ..., get_actor: _Optional[_Union[GetActor, _Mapping]] = ..., key_value: _Optional[_Union[KeyValue, _Mapping]] = ..., resources: _Optional[_Union[ResourcesQuery, _Mapping]] = ..., explain: _Optional[_Union[ExplainTask, _Mapping]] = ..., state: _Optional[_Union[StateCall, _Mapping]] = ..., create_placement_group: _Optional[_Union[CreatePlacementGroup, _Mapping]] = ..., remove_placement_group: _Optional[_Union[RemovePlacementGroup, _Mapping]] = ..., list_placement_groups: _Optional[_Union[ListPlacementGroups, _Mapping]] = ..., list_named_actors: _Optional[_Union[ListNamedActors, _Mapping]] = ..., served_module: _Optional[_Union[ServedModule, _Mapping]] = ...) -> None: ...
+    offer_code: OfferCode
+    def __init__(self, id: _Optional[int] = ..., get_actor: _Optional[_Union[GetActor, _Mapping]] = ..., key_value: _Optional[_Union[KeyValue, _Mapping]] = ..., resources: _Optional[_Union[ResourcesQuery, _Mapping]] = ..., explain: _Optional[_Union[ExplainTask, _Mapping]] = ..., state: _Optional[_Union[StateCall, _Mapping]] = ..., create_placement_group: _Optional[_Union[CreatePlacementGroup, _Mapping]] = ..., remove_placement_group: _Optional[_Union[RemovePlacementGroup, _Mapping]] = ..., list_placement_groups: _Optional[_Union[ListPlacementGroups, _Mapping]] = ..., list_named_actors: _Optional[_Union[ListNamedActors, _Mapping]] = ..., served_module: _Optional[_Union[ServedModule, _Mapping]] = ..., offer_code: _Optional[_Union[OfferCode, _Mapping]] = ...) -> None: ...
 
 class ServedModule(_message.Message):
     __slots__ = ("schema", "contract", "file")
@@ -442,6 +506,14 @@ class ServedModule(_message.Message):
     contract: str
     file: str
     def __init__(self, schema: _Optional[str] = ..., contract: _Optional[str] = ..., file: _Optional[str] = ...) -> None: ...
+
+class OfferCode(_message.Message):
+    __slots__ = ("path", "directory")
+    PATH_FIELD_NUMBER: _ClassVar[int]
+    DIRECTORY_FIELD_NUMBER: _ClassVar[int]
+    path: str
+    directory: bool
+    def __init__(self, path: _Optional[str] = ..., directory: _Optional[bool] = ...) -> None: ...
 
 class StateCall(_message.Message):
     __slots__ = ("method", "request")
@@ -535,12 +607,14 @@ class NamedActor(_message.Message):
     def __init__(self, name: _Optional[str] = ..., namespace: _Optional[str] = ...) -> None: ...
 
 class GetActor(_message.Message):
-    __slots__ = ("name", "namespace")
+    __slots__ = ("name", "namespace", "actor_id")
     NAME_FIELD_NUMBER: _ClassVar[int]
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    ACTOR_ID_FIELD_NUMBER: _ClassVar[int]
     name: str
     namespace: str
-    def __init__(self, name: _Optional[str] = ..., namespace: _Optional[str] = ...) -> None: ...
+    actor_id: bytes
+    def __init__(self, name: _Optional[str] = ..., namespace: _Optional[str] = ..., actor_id: _Optional[bytes] = ...) -> None: ...
 
 class KeyValue(_message.Message):
     __slots__ = ("op", "namespace", "key", "value", "version")

@@ -150,7 +150,7 @@ class ResourceUse(_message.Message):
     def __init__(self, name: _Optional[str] = ..., total: _Optional[int] = ..., free: _Optional[int] = ...) -> None: ...
 
 class StoreUse(_message.Message):
-    __slots__ = ("capacity_bytes", "used_bytes", "object_bytes", "pinned_bytes", "segments", "objects", "waiting", "disk_bytes", "spilled_bytes", "spill_dir")
+    __slots__ = ("capacity_bytes", "used_bytes", "object_bytes", "pinned_bytes", "segments", "objects", "waiting", "disk_bytes", "spilled_bytes", "spill_dir", "sent_bytes", "received_bytes")
     CAPACITY_BYTES_FIELD_NUMBER: _ClassVar[int]
     USED_BYTES_FIELD_NUMBER: _ClassVar[int]
     OBJECT_BYTES_FIELD_NUMBER: _ClassVar[int]
@@ -161,6 +161,8 @@ class StoreUse(_message.Message):
     DISK_BYTES_FIELD_NUMBER: _ClassVar[int]
     SPILLED_BYTES_FIELD_NUMBER: _ClassVar[int]
     SPILL_DIR_FIELD_NUMBER: _ClassVar[int]
+    SENT_BYTES_FIELD_NUMBER: _ClassVar[int]
+    RECEIVED_BYTES_FIELD_NUMBER: _ClassVar[int]
     capacity_bytes: int
     used_bytes: int
     object_bytes: int
@@ -171,7 +173,9 @@ class StoreUse(_message.Message):
     disk_bytes: int
     spilled_bytes: int
     spill_dir: str
-    def __init__(self, capacity_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ..., object_bytes: _Optional[int] = ..., pinned_bytes: _Optional[int] = ..., segments: _Optional[int] = ..., objects: _Optional[int] = ..., waiting: _Optional[int] = ..., disk_bytes: _Optional[int] = ..., spilled_bytes: _Optional[int] = ..., spill_dir: _Optional[str] = ...) -> None: ...
+    sent_bytes: int
+    received_bytes: int
+    def __init__(self, capacity_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ..., object_bytes: _Optional[int] = ..., pinned_bytes: _Optional[int] = ..., segments: _Optional[int] = ..., objects: _Optional[int] = ..., waiting: _Optional[int] = ..., disk_bytes: _Optional[int] = ..., spilled_bytes: _Optional[int] = ..., spill_dir: _Optional[str] = ..., sent_bytes: _Optional[int] = ..., received_bytes: _Optional[int] = ...) -> None: ...
 
 class NodeInfo(_message.Message):
     __slots__ = ("record", "resources", "store", "queued", "heard_ns", "clock_ahead_ns")
@@ -214,7 +218,7 @@ class GetStatusRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class GetStatusResponse(_message.Message):
-    __slots__ = ("node", "started_unix_ns", "tasks", "workers", "jobs", "actors", "objects", "resident_bytes", "control_dir")
+    __slots__ = ("node", "started_unix_ns", "tasks", "workers", "jobs", "actors", "objects", "resident_bytes", "control_dir", "cluster_id")
     NODE_FIELD_NUMBER: _ClassVar[int]
     STARTED_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
     TASKS_FIELD_NUMBER: _ClassVar[int]
@@ -224,6 +228,7 @@ class GetStatusResponse(_message.Message):
     OBJECTS_FIELD_NUMBER: _ClassVar[int]
     RESIDENT_BYTES_FIELD_NUMBER: _ClassVar[int]
     CONTROL_DIR_FIELD_NUMBER: _ClassVar[int]
+    CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     node: NodeInfo
     started_unix_ns: int
     tasks: TaskCounts
@@ -233,7 +238,8 @@ class GetStatusResponse(_message.Message):
     objects: int
     resident_bytes: int
     control_dir: str
-    def __init__(self, node: _Optional[_Union[NodeInfo, _Mapping]] = ..., started_unix_ns: _Optional[int] = ..., tasks: _Optional[_Union[TaskCounts, _Mapping]] = ..., workers: _Optional[_Union[WorkerCounts, _Mapping]] = ..., jobs: _Optional[int] = ..., actors: _Optional[int] = ..., objects: _Optional[int] = ..., resident_bytes: _Optional[int] = ..., control_dir: _Optional[str] = ...) -> None: ...
+    cluster_id: bytes
+    def __init__(self, node: _Optional[_Union[NodeInfo, _Mapping]] = ..., started_unix_ns: _Optional[int] = ..., tasks: _Optional[_Union[TaskCounts, _Mapping]] = ..., workers: _Optional[_Union[WorkerCounts, _Mapping]] = ..., jobs: _Optional[int] = ..., actors: _Optional[int] = ..., objects: _Optional[int] = ..., resident_bytes: _Optional[int] = ..., control_dir: _Optional[str] = ..., cluster_id: _Optional[bytes] = ...) -> None: ...
 
 class GetClockRequest(_message.Message):
     __slots__ = ()
@@ -451,7 +457,7 @@ class ObjectHolder(_message.Message):
     def __init__(self, pid: _Optional[int] = ..., worker: _Optional[bool] = ..., holds: _Optional[int] = ..., node_id: _Optional[bytes] = ...) -> None: ...
 
 class ObjectInfo(_message.Message):
-    __slots__ = ("object_id", "job_id", "state", "size_bytes", "stored", "pins", "holders", "internal_holds", "call_site", "function", "on_disk", "node_id")
+    __slots__ = ("object_id", "job_id", "state", "size_bytes", "stored", "pins", "holders", "internal_holds", "call_site", "function", "on_disk", "node_id", "copy_node_ids")
     OBJECT_ID_FIELD_NUMBER: _ClassVar[int]
     JOB_ID_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
@@ -464,6 +470,7 @@ class ObjectInfo(_message.Message):
     FUNCTION_FIELD_NUMBER: _ClassVar[int]
     ON_DISK_FIELD_NUMBER: _ClassVar[int]
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    COPY_NODE_IDS_FIELD_NUMBER: _ClassVar[int]
     object_id: bytes
     job_id: bytes
     state: ObjectState
@@ -476,10 +483,11 @@ class ObjectInfo(_message.Message):
     function: str
     on_disk: bool
     node_id: bytes
-    def __init__(self, object_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., state: _Optional[_Union[ObjectState, str]] = ..., size_bytes: _Optional[int] = ..., stored: _Optional[bool] = ..., pins: _Optional[int] = ..., holders: _Optional[_Iterable[_Union[ObjectHolder, _Mapping]]] = ..., internal_holds: _Optional[int] = ..., call_site: _Optional[str] = ..., function: _Optional[str] = ..., on_disk: _Optional[bool] = ..., node_id: _Optional[bytes] = ...) -> None: ...
+    copy_node_ids: _containers.RepeatedScalarFieldContainer[bytes]
+    def __init__(self, object_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., state: _Optional[_Union[ObjectState, str]] = ..., size_bytes: _Optional[int] = ..., stored: _Optional[bool] = ..., pins: _Optional[int] = ..., holders: _Optional[_Iterable[_Union[ObjectHolder, _Mapping]]] = ..., internal_holds: _Optional[int] = ..., call_site: _Optional[str] = ..., function: _Optional[str] = ..., on_disk: _Optional[bool] = ..., node_id: _Optional[bytes] = ..., copy_node_ids: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class ListObjectsRequest(_message.Message):
-    __slots__ = ("limit", "state", "job_id", "min_size_bytes", "object_id", "page_token", "scope")
+    __slots__ = ("limit", "state", "job_id", "min_size_bytes", "object_id", "page_token", "scope", "copies")
     LIMIT_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     JOB_ID_FIELD_NUMBER: _ClassVar[int]
@@ -487,6 +495,7 @@ class ListObjectsRequest(_message.Message):
     OBJECT_ID_FIELD_NUMBER: _ClassVar[int]
     PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     SCOPE_FIELD_NUMBER: _ClassVar[int]
+    COPIES_FIELD_NUMBER: _ClassVar[int]
     limit: int
     state: ObjectState
     job_id: bytes
@@ -494,7 +503,8 @@ class ListObjectsRequest(_message.Message):
     object_id: bytes
     page_token: bytes
     scope: Scope
-    def __init__(self, limit: _Optional[int] = ..., state: _Optional[_Union[ObjectState, str]] = ..., job_id: _Optional[bytes] = ..., min_size_bytes: _Optional[int] = ..., object_id: _Optional[bytes] = ..., page_token: _Optional[bytes] = ..., scope: _Optional[_Union[Scope, str]] = ...) -> None: ...
+    copies: bool
+    def __init__(self, limit: _Optional[int] = ..., state: _Optional[_Union[ObjectState, str]] = ..., job_id: _Optional[bytes] = ..., min_size_bytes: _Optional[int] = ..., object_id: _Optional[bytes] = ..., page_token: _Optional[bytes] = ..., scope: _Optional[_Union[Scope, str]] = ..., copies: _Optional[bool] = ...) -> None: ...
 
 class ListObjectsResponse(_message.Message):
     __slots__ = ("objects", "total", "next_page_token", "coverage")
@@ -509,14 +519,16 @@ class ListObjectsResponse(_message.Message):
     def __init__(self, objects: _Optional[_Iterable[_Union[ObjectInfo, _Mapping]]] = ..., total: _Optional[int] = ..., next_page_token: _Optional[bytes] = ..., coverage: _Optional[_Union[Coverage, _Mapping]] = ...) -> None: ...
 
 class ListNodesRequest(_message.Message):
-    __slots__ = ("limit", "page_token", "scope")
+    __slots__ = ("limit", "page_token", "scope", "without_clocks")
     LIMIT_FIELD_NUMBER: _ClassVar[int]
     PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     SCOPE_FIELD_NUMBER: _ClassVar[int]
+    WITHOUT_CLOCKS_FIELD_NUMBER: _ClassVar[int]
     limit: int
     page_token: bytes
     scope: Scope
-    def __init__(self, limit: _Optional[int] = ..., page_token: _Optional[bytes] = ..., scope: _Optional[_Union[Scope, str]] = ...) -> None: ...
+    without_clocks: bool
+    def __init__(self, limit: _Optional[int] = ..., page_token: _Optional[bytes] = ..., scope: _Optional[_Union[Scope, str]] = ..., without_clocks: _Optional[bool] = ...) -> None: ...
 
 class ListNodesResponse(_message.Message):
     __slots__ = ("nodes", "total", "next_page_token", "coverage")
@@ -625,28 +637,32 @@ class ListWorkersResponse(_message.Message):
     def __init__(self, workers: _Optional[_Iterable[_Union[WorkerInfo, _Mapping]]] = ..., total: _Optional[int] = ..., next_page_token: _Optional[bytes] = ..., coverage: _Optional[_Union[Coverage, _Mapping]] = ...) -> None: ...
 
 class PlacementGroupRow(_message.Message):
-    __slots__ = ("info", "job_id", "detached")
+    __slots__ = ("info", "job_id", "detached", "namespace")
     INFO_FIELD_NUMBER: _ClassVar[int]
     JOB_ID_FIELD_NUMBER: _ClassVar[int]
     DETACHED_FIELD_NUMBER: _ClassVar[int]
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     info: _session_pb2.PlacementGroupInfo
     job_id: bytes
     detached: bool
-    def __init__(self, info: _Optional[_Union[_session_pb2.PlacementGroupInfo, _Mapping]] = ..., job_id: _Optional[bytes] = ..., detached: _Optional[bool] = ...) -> None: ...
+    namespace: str
+    def __init__(self, info: _Optional[_Union[_session_pb2.PlacementGroupInfo, _Mapping]] = ..., job_id: _Optional[bytes] = ..., detached: _Optional[bool] = ..., namespace: _Optional[str] = ...) -> None: ...
 
 class ListPlacementGroupsRequest(_message.Message):
-    __slots__ = ("limit", "state", "job_id", "page_token", "scope")
+    __slots__ = ("limit", "state", "job_id", "page_token", "scope", "placement_group_id")
     LIMIT_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     JOB_ID_FIELD_NUMBER: _ClassVar[int]
     PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     SCOPE_FIELD_NUMBER: _ClassVar[int]
+    PLACEMENT_GROUP_ID_FIELD_NUMBER: _ClassVar[int]
     limit: int
     state: _session_pb2.PlacementGroupInfo.State
     job_id: bytes
     page_token: bytes
     scope: Scope
-    def __init__(self, limit: _Optional[int] = ..., state: _Optional[_Union[_session_pb2.PlacementGroupInfo.State, str]] = ..., job_id: _Optional[bytes] = ..., page_token: _Optional[bytes] = ..., scope: _Optional[_Union[Scope, str]] = ...) -> None: ...
+    placement_group_id: bytes
+    def __init__(self, limit: _Optional[int] = ..., state: _Optional[_Union[_session_pb2.PlacementGroupInfo.State, str]] = ..., job_id: _Optional[bytes] = ..., page_token: _Optional[bytes] = ..., scope: _Optional[_Union[Scope, str]] = ..., placement_group_id: _Optional[bytes] = ...) -> None: ...
 
 class ListPlacementGroupsResponse(_message.Message):
     __slots__ = ("groups", "total", "next_page_token", "coverage")

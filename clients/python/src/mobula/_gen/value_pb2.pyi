@@ -45,6 +45,20 @@ class ErrorKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     ERROR_KIND_RUNTIME_ENV: _ClassVar[ErrorKind]
     ERROR_KIND_PLACEMENT_GROUP_REMOVED: _ClassVar[ErrorKind]
 
+class ErrorReason(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    ERROR_REASON_UNSPECIFIED: _ClassVar[ErrorReason]
+    ERROR_REASON_ARGUMENT_FAILED: _ClassVar[ErrorReason]
+    ERROR_REASON_RETRIES_EXHAUSTED: _ClassVar[ErrorReason]
+    ERROR_REASON_LINEAGE_EVICTED: _ClassVar[ErrorReason]
+    ERROR_REASON_ACTOR_CREATION_FAILED: _ClassVar[ErrorReason]
+    ERROR_REASON_ACTOR_PROCESS_DIED: _ClassVar[ErrorReason]
+    ERROR_REASON_ACTOR_KILLED: _ClassVar[ErrorReason]
+    ERROR_REASON_ACTOR_EXITED: _ClassVar[ErrorReason]
+    ERROR_REASON_ACTOR_OUT_OF_SCOPE: _ClassVar[ErrorReason]
+    ERROR_REASON_ACTOR_STOPPED: _ClassVar[ErrorReason]
+    ERROR_REASON_ACTOR_OWNER_DIED: _ClassVar[ErrorReason]
+
 class Execution(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
     EXECUTION_UNSPECIFIED: _ClassVar[Execution]
@@ -82,6 +96,17 @@ ERROR_KIND_SESSION_CLOSED: ErrorKind
 ERROR_KIND_OUT_OF_MEMORY: ErrorKind
 ERROR_KIND_RUNTIME_ENV: ErrorKind
 ERROR_KIND_PLACEMENT_GROUP_REMOVED: ErrorKind
+ERROR_REASON_UNSPECIFIED: ErrorReason
+ERROR_REASON_ARGUMENT_FAILED: ErrorReason
+ERROR_REASON_RETRIES_EXHAUSTED: ErrorReason
+ERROR_REASON_LINEAGE_EVICTED: ErrorReason
+ERROR_REASON_ACTOR_CREATION_FAILED: ErrorReason
+ERROR_REASON_ACTOR_PROCESS_DIED: ErrorReason
+ERROR_REASON_ACTOR_KILLED: ErrorReason
+ERROR_REASON_ACTOR_EXITED: ErrorReason
+ERROR_REASON_ACTOR_OUT_OF_SCOPE: ErrorReason
+ERROR_REASON_ACTOR_STOPPED: ErrorReason
+ERROR_REASON_ACTOR_OWNER_DIED: ErrorReason
 EXECUTION_UNSPECIFIED: Execution
 EXECUTION_NOT_EXECUTED: Execution
 EXECUTION_MAY_HAVE_EXECUTED: Execution
@@ -98,20 +123,24 @@ class Block(_message.Message):
     def __init__(self, segment: _Optional[int] = ..., offset: _Optional[int] = ..., size: _Optional[int] = ...) -> None: ...
 
 class Value(_message.Message):
-    __slots__ = ("format", "meta", "buffers", "refs", "block", "away_bytes")
+    __slots__ = ("format", "meta", "buffers", "refs", "block", "away_bytes", "away_stamp", "away_at_sender")
     FORMAT_FIELD_NUMBER: _ClassVar[int]
     META_FIELD_NUMBER: _ClassVar[int]
     BUFFERS_FIELD_NUMBER: _ClassVar[int]
     REFS_FIELD_NUMBER: _ClassVar[int]
     BLOCK_FIELD_NUMBER: _ClassVar[int]
     AWAY_BYTES_FIELD_NUMBER: _ClassVar[int]
+    AWAY_STAMP_FIELD_NUMBER: _ClassVar[int]
+    AWAY_AT_SENDER_FIELD_NUMBER: _ClassVar[int]
     format: ValueFormat
     meta: bytes
     buffers: _containers.RepeatedScalarFieldContainer[bytes]
     refs: bytes
     block: Block
     away_bytes: int
-    def __init__(self, format: _Optional[_Union[ValueFormat, str]] = ..., meta: _Optional[bytes] = ..., buffers: _Optional[_Iterable[bytes]] = ..., refs: _Optional[bytes] = ..., block: _Optional[_Union[Block, _Mapping]] = ..., away_bytes: _Optional[int] = ...) -> None: ...
+    away_stamp: int
+    away_at_sender: bool
+    def __init__(self, format: _Optional[_Union[ValueFormat, str]] = ..., meta: _Optional[bytes] = ..., buffers: _Optional[_Iterable[bytes]] = ..., refs: _Optional[bytes] = ..., block: _Optional[_Union[Block, _Mapping]] = ..., away_bytes: _Optional[int] = ..., away_stamp: _Optional[int] = ..., away_at_sender: _Optional[bool] = ...) -> None: ...
 
 class ErrorLink(_message.Message):
     __slots__ = ("message", "type_name", "registered", "payload", "causes", "type_path", "place")
@@ -132,7 +161,7 @@ class ErrorLink(_message.Message):
     def __init__(self, message: _Optional[str] = ..., type_name: _Optional[str] = ..., registered: _Optional[str] = ..., payload: _Optional[_Union[Value, _Mapping]] = ..., causes: _Optional[int] = ..., type_path: _Optional[str] = ..., place: _Optional[int] = ...) -> None: ...
 
 class ErrorValue(_message.Message):
-    __slots__ = ("kind", "message", "execution", "function", "task_id", "attempt", "pid", "node", "stack", "chain", "hint", "call_site", "cause")
+    __slots__ = ("kind", "message", "execution", "function", "task_id", "attempt", "pid", "node", "stack", "chain", "hint", "call_site", "cause", "reason", "actor_id", "actor_class", "actor_name", "object_id", "detail")
     KIND_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     EXECUTION_FIELD_NUMBER: _ClassVar[int]
@@ -146,6 +175,12 @@ class ErrorValue(_message.Message):
     HINT_FIELD_NUMBER: _ClassVar[int]
     CALL_SITE_FIELD_NUMBER: _ClassVar[int]
     CAUSE_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    ACTOR_ID_FIELD_NUMBER: _ClassVar[int]
+    ACTOR_CLASS_FIELD_NUMBER: _ClassVar[int]
+    ACTOR_NAME_FIELD_NUMBER: _ClassVar[int]
+    OBJECT_ID_FIELD_NUMBER: _ClassVar[int]
+    DETAIL_FIELD_NUMBER: _ClassVar[int]
     kind: ErrorKind
     message: str
     execution: Execution
@@ -159,4 +194,10 @@ class ErrorValue(_message.Message):
     hint: str
     call_site: str
     cause: ErrorValue
-    def __init__(self, kind: _Optional[_Union[ErrorKind, str]] = ..., message: _Optional[str] = ..., execution: _Optional[_Union[Execution, str]] = ..., function: _Optional[str] = ..., task_id: _Optional[bytes] = ..., attempt: _Optional[int] = ..., pid: _Optional[int] = ..., node: _Optional[str] = ..., stack: _Optional[str] = ..., chain: _Optional[_Iterable[_Union[ErrorLink, _Mapping]]] = ..., hint: _Optional[str] = ..., call_site: _Optional[str] = ..., cause: _Optional[_Union[ErrorValue, _Mapping]] = ...) -> None: ...
+    reason: ErrorReason
+    actor_id: bytes
+    actor_class: str
+    actor_name: str
+    object_id: bytes
+    detail: str
+    def __init__(self, kind: _Optional[_Union[ErrorKind, str]] = ..., message: _Optional[str] = ..., execution: _Optional[_Union[Execution, str]] = ..., function: _Optional[str] = ..., task_id: _Optional[bytes] = ..., attempt: _Optional[int] = ..., pid: _Optional[int] = ..., node: _Optional[str] = ..., stack: _Optional[str] = ..., chain: _Optional[_Iterable[_Union[ErrorLink, _Mapping]]] = ..., hint: _Optional[str] = ..., call_site: _Optional[str] = ..., cause: _Optional[_Union[ErrorValue, _Mapping]] = ..., reason: _Optional[_Union[ErrorReason, str]] = ..., actor_id: _Optional[bytes] = ..., actor_class: _Optional[str] = ..., actor_name: _Optional[str] = ..., object_id: _Optional[bytes] = ..., detail: _Optional[str] = ...) -> None: ...

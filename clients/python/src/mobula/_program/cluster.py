@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Literal
 
-from mobula._calls.options import UNITS, node_names
-from mobula._session.ask import ask, ask_state
+from mobula._calls.options import HEAD, UNITS
+from mobula._session.ask import ask_state
 from mobula._session.process import check_running, process, session
 from mobula.exceptions import RaySystemError
 
@@ -29,36 +29,71 @@ def _require_init(name: str, error: type[Exception] = RaySystemError) -> None:
 
 
 def cluster_resources() -> dict[str, float]:
-    """Returns the resources of the cluster, by name; memory in bytes."""
-    from mobula._gen import session_pb2
-
+    """Returns the resources of all nodes together, by name. ``memory`` and ``object_store_memory`` are in bytes."""
     _require_init("cluster_resources")
-    out = _quantities(ask(resources=session_pb2.ResourcesQuery()).total) | _node_names()
-    out["object_store_memory"] = float(session().limits.store_bytes)
-    return _with_others(out, "total")
+    return _sum(_resources_of(n, "total") for n in _list_nodes() if _takes_work(n))
 
 
 def available_resources() -> dict[str, float]:
-    """Returns what of the cluster's resources is free, by name; what is used up is missing."""
-    from mobula._gen import session_pb2
+    """Returns the free resources of all nodes together, by name. A resource that is used up is missing.
 
+    Each node is asked. A node that does not answer within three seconds counts with its last heartbeat, and without free store memory.
+    """
     _require_init("available_resources")
-    out = _quantities(ask(resources=session_pb2.ResourcesQuery()).available) | _node_names()
-    out["object_store_memory"] = float(session().limits.store_bytes)  # what lies there now can be spilled or freed
-    return _with_others(out, "free")
+    return _sum(_resources_of(n, "free") for n in _list_nodes(current=True) if _takes_work(n))
 
 
-def _with_others(own: dict[str, float], which: Literal["total", "free"]) -> dict[str, float]:
-    """Adds to the resources of this node what the other living nodes have in all, or free."""
-    from mobula._gen import controlplane_pb2, state_pb2
+_store_capacities: dict[tuple[bytes, int], int] = {}
+"""The capacities of the object stores of the live nodes, by node id and epoch. They never change, so each node is asked only once."""
 
-    for n in ask_state("ListNodes", state_pb2.ListNodesRequest()).nodes:
-        if n.HasField("store") or n.record.status != controlplane_pb2.NODE_STATUS_ALIVE:
-            continue
-        for name, quantity in _quantities({u.name: getattr(u, which) for u in n.resources}).items():
-            own[name] = own.get(name, 0.0) + quantity
-        own[f"node:{address_of(n)[0]}"] = 1.0
-    return own
+
+def _list_nodes(*, current: bool = False) -> Sequence[state_pb2.NodeInfo]:
+    """Lists the nodes with the capacities of their stores. With ``current``, each node reports what it has free now."""
+    from mobula._gen import state_pb2
+
+    global _store_capacities
+    scope = state_pb2.SCOPE_CLUSTER if current else None
+    found: Sequence[state_pb2.NodeInfo] = ask_state("ListNodes", state_pb2.ListNodesRequest(scope=scope, without_clocks=True)).nodes
+    known, capacities = _store_capacities, {}
+    for n in filter(_is_alive, found):
+        key = (n.record.ref.node_id, n.record.ref.epoch)
+        if n.HasField("store"):
+            capacities[key] = n.store.capacity_bytes
+        elif key in known:
+            capacities[key] = n.store.capacity_bytes = n.store.object_bytes = known[key]
+        elif not current:
+            return _list_nodes(current=True)
+    _store_capacities = capacities
+    return found
+
+
+def _is_alive(node: state_pb2.NodeInfo) -> bool:
+    from mobula._gen import controlplane_pb2
+
+    return node.record.status in (controlplane_pb2.NODE_STATUS_ALIVE, controlplane_pb2.NODE_STATUS_DRAINING)
+
+
+def _takes_work(node: state_pb2.NodeInfo) -> bool:
+    """Reports whether a node can get this program's tasks. A draining node gets them only from the programs that are connected to it."""
+    from mobula._gen import controlplane_pb2
+
+    return node.record.status == controlplane_pb2.NODE_STATUS_ALIVE or node.record.ref.node_id == session().node_id
+
+
+def _resources_of(node: state_pb2.NodeInfo, which: Literal["total", "free"]) -> dict[str, float]:
+    """Returns the total or the free resources of a live node, with the resources by which programs name the node."""
+    units = {u.name: getattr(u, which) for u in node.resources}
+    units["object_store_memory"] = node.store.capacity_bytes - (node.store.object_bytes if which == "free" else 0)
+    return _quantities(units) | {f"node:{address_of(node)[0]}": 1.0} | ({HEAD: 1.0} if is_head(node) else {})
+
+
+def _sum(per_node: Iterable[Mapping[str, float]]) -> dict[str, float]:
+    """Adds up the resources of nodes. A resource that names a node is 1, even if several nodes share an address."""
+    out: dict[str, float] = {}
+    for resources in per_node:
+        for name, amount in resources.items():
+            out[name] = 1.0 if name.startswith("node:") else out.get(name, 0.0) + amount
+    return out
 
 
 def address_of(node: state_pb2.NodeInfo) -> tuple[str, int]:
@@ -91,34 +126,25 @@ def is_head(node: state_pb2.NodeInfo) -> bool:
 
 
 def own_address() -> str:
-    """Returns the IP address of the node, which is this machine's."""
+    """Returns the address of this program's node."""
     from mobula._session.address import get_node_ip_address
 
     return get_node_ip_address()
 
 
-def _node_names() -> dict[str, float]:
-    """Returns the resources by which programs name a node: nothing is taken from them."""
-    return {name: 1.0 for name in node_names()}
-
-
 def nodes() -> list[dict[str, Any]]:
     """Returns what is known of each node, those that are dead too."""
-    from mobula._gen import controlplane_pb2, state_pb2
     from mobula._program.metrics import metrics_port
 
     _require_init("nodes")
     address = session().address
     out = []
-    for n in ask_state("ListNodes", state_pb2.ListNodesRequest()).nodes:
+    for n in _list_nodes():
         r = n.record
-        alive = r.status in (controlplane_pb2.NODE_STATUS_ALIVE, controlplane_pb2.NODE_STATUS_DRAINING)
-        resources = {u.name: float(u.total) if u.name == "memory" else u.total / UNITS for u in n.resources if u.total > 0}
-        if alive and n.store.capacity_bytes:
-            resources["object_store_memory"] = float(n.store.capacity_bytes)
+        alive = _is_alive(n)
         host = r.hostname or os.uname().nodename
         ip, port = address_of(n)
-        here = n.HasField("store")
+        here = r.ref.node_id == session().node_id
         out.append(
             {
                 "NodeID": r.ref.node_id.hex(),
@@ -137,7 +163,7 @@ def nodes() -> list[dict[str, Any]]:
                 "DeathReason": 0,
                 "DeathReasonMessage": "",
                 "NodeName": next((label.value for label in r.labels if label.name == NODE_NAME), host),
-                "Resources": resources | (_node_names() if here else {f"node:{ip}": 1.0}) if alive else {},
+                "Resources": _resources_of(n, "total") if alive else {},
                 "Labels": {label.name: label.value for label in r.labels} or {"ray.io/node-id": r.ref.node_id.hex()},
             }
         )
@@ -146,15 +172,8 @@ def nodes() -> list[dict[str, Any]]:
 
 def available_resources_per_node() -> dict[str, dict[str, float]]:
     """Returns the free resources of each node by its id."""
-    from mobula._gen import state_pb2
-
-    totals = total_resources_per_node()
-    free = {}
-    for node in ask_state("ListNodes", state_pb2.ListNodesRequest()).nodes:
-        if (node_id := node.record.ref.node_id.hex()) in totals:
-            counted = {u.name: u.free for u in node.resources}
-            free[node_id] = {name: amount for name, amount in totals[node_id].items() if name not in counted} | _quantities(counted)
-    return free
+    _require_init("available_resources_per_node")
+    return {n.record.ref.node_id.hex(): _resources_of(n, "free") for n in _list_nodes(current=True) if _is_alive(n)}
 
 
 def total_resources_per_node() -> dict[str, dict[str, float]]:

@@ -36,8 +36,9 @@ class RuntimeContext:
         return (s.job_id if process.worker is None else process.worker.worker_id).hex()
 
     def get_session_name(self) -> str:
-        """Returns a name of this life of the cluster."""
-        return f"session_{self._session('Session name').node_id.hex()}"
+        """Returns a name of the cluster that is the same on all its nodes. Metrics have it as the label ``SessionName``."""
+        s = self._session("Session name")
+        return f"session_{(s.cluster_id or s.node_id).hex()}"
 
     def get_temp_dir(self) -> str:
         """Returns the directory for temporary files."""

@@ -1,4 +1,4 @@
-"""Opening and ending the session of a program: which node it joins, or starts for itself."""
+"""Opens and closes the session of a program, and chooses the node that it joins or starts."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from mobula._program.node import NodeProcess
     from mobula._session.session import Session
 
-# Options of ray.init that change nothing here. Each is accepted so that programs run as they are.
+# Options of ray.init that have no effect in Mobula. They are accepted so that Ray programs run unchanged.
 _HARMLESS = frozenset({
     "allow_multiple", "cgroup_path", "configure_logging", "dashboard_host", "dashboard_port", "enable_resource_isolation", "include_dashboard",
     "job_config", "logging_format", "logging_level", "proxy_server_url", "system_reserved_cpu", "system_reserved_memory",
@@ -28,7 +28,7 @@ _HARMLESS = frozenset({
 
 
 class Context(Mapping[str, Any]):
-    """What ``init`` returns: where the session is. As a context manager it ends the session."""
+    """The result of ``init``, with the addresses of the session. As a context manager, it closes the session on exit."""
 
     def __init__(self, info: Mapping[str, Any]) -> None:
         from mobula._version import __version__
@@ -56,7 +56,7 @@ class Context(Mapping[str, Any]):
         shutdown()
 
     def disconnect(self) -> None:
-        """Ends the session."""
+        """Closes the session."""
         shutdown()
 
     def __repr__(self) -> str:
@@ -82,38 +82,38 @@ def init(
     _system_config: Mapping[str, Any] | None = None,
     **options: Any,
 ) -> Context:
-    """Opens this program's session: joins a node, or starts one that ends with this process.
+    """Opens this program's session. It joins a running node, or starts a node that stops with this process.
 
     Args:
-        address: of a running node, as ``mobula up`` prints it, or its directory. ``"local"`` starts a node of its own, ``"auto"`` only joins.
-            Without it MOBULA_ADDRESS and RAY_ADDRESS are looked at, then a node that ``mobula up`` has started; else a node is started.
-        num_cpus: CPUs of the node that is started; default what the machine, or the container, has.
-        num_gpus: GPUs of it.
-        resources: custom resources of it, name to quantity.
-        labels: labels of it, by which tasks and actors may choose a node.
-        object_store_memory: capacity of its object store in bytes.
-        local_mode: refused, as Ray does.
+        address: the address of a running node, as ``mobula up`` prints it, or its directory. The ``"host:port"`` of a cluster's head joins this
+            machine's node of that cluster. ``"auto"`` joins the node of the only cluster on this machine. ``"local"`` starts a new node. The default
+            is MOBULA_ADDRESS, then RAY_ADDRESS, then a node that ``mobula up`` has started, and otherwise a new node.
+        num_cpus: the CPUs of a new node. The default is the number that the machine or the container has.
+        num_gpus: the GPUs of a new node.
+        resources: the custom resources of a new node, as quantities by name.
+        labels: the labels of a new node, by which tasks and actors can select it.
+        object_store_memory: the capacity of a new node's object store, in bytes.
+        local_mode: rejected, as in Ray.
         ignore_reinit_error: whether a second call returns instead of raising.
-        log_to_driver: whether what workers print is printed here; default yes.
-        namespace: namespace of named actors; default one of its own.
-        runtime_env: environment of the workers of this program.
-        object_spilling_directory: where the node that is started moves values for which its object store has no room; default a place for
-            temporary files.
-        _memory: memory in bytes that tasks may ask for.
-        _temp_dir: the same as object_spilling_directory, which comes first.
-        _system_config: settings of Ray's. ``object_spilling_config`` and ``automatic_object_spilling_enabled`` are honoured, others change
-            nothing.
-        options: ``_tracing_startup_hook``, "module:function" that sets OpenTelemetry up in the driver and in workers; ``_metrics_export_port``,
-            at which the node that is started serves metrics to Prometheus; ``logging_config``, a `mobula.ray.LoggingConfig` for the loggers of the
-            driver and of workers; and other options of Ray's, which change nothing here.
+        log_to_driver: whether this process prints worker output. The default is True.
+        namespace: the namespace of named actors. The default is a new namespace.
+        runtime_env: the runtime environment of this program's workers.
+        object_spilling_directory: where a new node spills objects when its object store is full. The default is a directory for temporary files.
+        _memory: the memory in bytes that tasks may request.
+        _temp_dir: the same as object_spilling_directory, which takes precedence.
+        _system_config: Ray's settings. ``object_spilling_config`` and ``automatic_object_spilling_enabled`` are applied, and the other settings have
+            no effect.
+        options: ``_tracing_startup_hook`` is a "module:function" that sets up OpenTelemetry in the driver and in workers. ``_metrics_export_port`` is
+            the port at which a new node serves Prometheus metrics. ``logging_config`` is a `mobula.ray.LoggingConfig` for the driver and the workers.
+            Ray's other options have no effect.
 
     Raises:
-        RuntimeError: when a session is open, or an option is unknown.
-        ConnectionError: when there is no node to join.
-        ValueError: when resources are given for a node that runs already.
-        StaleStubsError: when a generated package that has been imported does not fit its program or module.
+        RuntimeError: a session is already open, or an option is unknown.
+        ConnectionError: there is no node to join.
+        ValueError: resources are given for a node that is already running.
+        StaleStubsError: an imported generated package does not match its program or module.
     """
-    process.forked = False  # it gets one
+    process.forked = False  # a forked child may open its own session
     check_running()
     unknown = [k for k in options if k not in _HARMLESS and k not in ("_tracing_startup_hook", "_metrics_export_port", "logging_config")]
     if unknown:
@@ -132,7 +132,7 @@ def init(
     check_namespace(namespace)
     with process.lock:
         if process.session is not None and not process.session.closed:
-            if ignore_reinit_error:
+            if ignore_reinit_error or process.allows_reinit:
                 return Context(process.info)
             raise RuntimeError(
                 "Maybe you called ray.init twice by accident? This error can be suppressed by passing in 'ignore_reinit_error=True' or by "
@@ -143,17 +143,18 @@ def init(
         if process.session is not None:
             _end()
         settings = quantities(num_cpus, num_gpus, resources, object_store_memory, _memory)
-        if _find(address) is None:  # else the node has its own
+        directory = _find(address)
+        if directory is None:  # a running node has its own settings
             settings |= spilling(object_spilling_directory or _temp_dir, _system_config or {})
         if labels:
             settings["Labels"] = {str(k): str(v) for k, v in labels.items()}
         if log_to_driver is None:
             log_to_driver = os.environ.get("RAY_LOG_TO_DRIVER", "1") != "0"
-        if options.get("_metrics_export_port") is not None and _find(address) is None:  # else the node has its own
+        if options.get("_metrics_export_port") is not None and directory is None:  # a running node has its own port
             settings["MetricsPort"] = int(options["_metrics_export_port"])
         config = getattr(options.get("job_config"), "runtime_env", None)
         hook, logging_config = options.get("_tracing_startup_hook"), options.get("logging_config")
-        return _open(address, settings, log_to_driver, namespace, runtime_env or config, hook, logging_config)
+        return _open(directory, settings, log_to_driver, namespace, runtime_env or config, hook, logging_config)
 
 
 def auto_init() -> None:
@@ -175,7 +176,9 @@ def default_directory() -> str:
 
 
 def _find(address: str | None) -> str | None:
-    """Returns the directory of the node to join, None when one is to be started. Raises ConnectionError when there is none to join."""
+    """Returns the directory of the node to join, or None if a node must be started. Raises ConnectionError if the requested node is not found."""
+    from mobula._program import lookup
+
     if address in (None, "auto"):
         address = os.environ.get("MOBULA_ADDRESS") or os.environ.get("RAY_ADDRESS") or address
     if address == "local":
@@ -184,17 +187,15 @@ def _find(address: str | None) -> str | None:
         directory = default_directory()
         if _answers(directory):
             return directory
-        if address == "auto":
-            raise ConnectionError(
-                "Could not find any running Mobula node. Start one with `mobula up`, or name it: init(address=…) or MOBULA_ADDRESS."
-            )
-        return None
+        return None if address is None else lookup.look_up(address)
     assert address is not None
     path = address.removeprefix("unix:")
     if os.path.isdir(path):
         return path
     if os.path.exists(path):
         return os.path.dirname(path)
+    if lookup.needs_lookup(address):
+        return lookup.look_up(address)
     raise _no_node(address)
 
 
@@ -220,7 +221,7 @@ def _answers(directory: str) -> bool:
 
 
 def _open(
-    address: str | None,
+    directory: str | None,
     settings: dict[str, object],
     logs: bool,
     namespace: str | None,
@@ -230,12 +231,11 @@ def _open(
 ) -> Context:
     from mobula._program.hello import add_environment, check_environment, make_hello
     from mobula._program.logs import Printer
-    from mobula._session.parts import Refused, SessionLost
     from mobula._session.session import Session
+    from mobula._session.shared_types import Refused, SessionLost
 
     raise_file_limit()
     environment = check_environment(runtime_env)
-    directory = _find(address)
     hello = make_hello(namespace, logs, whole_environment=directory is None)
     if tracing_hook:
         from mobula._calls import tracing
@@ -243,10 +243,10 @@ def _open(
         tracing.call_hook(tracing_hook)
         hello.worker_env["MOBULA_TRACING_HOOK"] = tracing_hook
     if logging_config is not None:
-        from mobula._program import records
+        from mobula._program.logging_config import VARIABLE, configure
 
         c = logging_config
-        hello.worker_env[records.VARIABLE] = records.configure(c.encoding, c.log_level, c.additional_log_standard_attrs)
+        hello.worker_env[VARIABLE] = configure(c.encoding, c.log_level, c.additional_log_standard_attrs)
     if directory is not None and settings:
         raise ValueError("When connecting to an existing cluster, num_cpus, num_gpus, resources and object_store_memory must not be provided.")
     printer = Printer()
@@ -256,7 +256,7 @@ def _open(
         environment = add_environment(hello, environment, node.directory if node is not None else directory or "")
         quiet = "1" in (os.environ.get("MOBULA_IGNORE_UNHANDLED_ERRORS"), os.environ.get("RAY_IGNORE_UNHANDLED_ERRORS"))
         s = Session(connection, hello, notice=printer.notice, unhandled=None if quiet else printer.unhandled)
-    except BaseException as e:  # Ctrl-C too: nothing that has begun may stay behind
+    except BaseException as e:  # also after Ctrl-C, so that no node or connection is left behind
         connection.close()
         if node is not None:
             node.stop()
@@ -273,7 +273,7 @@ def _open(
 
 
 def _join(directory: str, hello: Any) -> socket.socket:
-    """Connects to a node that runs."""
+    """Connects to a running node."""
     from mobula._program.node import read_token
     from mobula._session.opening import connect
 
@@ -287,7 +287,7 @@ def _join(directory: str, hello: Any) -> socket.socket:
 
 
 def _start(settings: dict[str, object]) -> tuple[socket.socket, NodeProcess]:
-    """Starts a node that ends with this process."""
+    """Starts a node that stops with this process."""
     from mobula._program.node import StartError, find_binary, start_node
     from mobula._version import __version__
 
@@ -298,7 +298,7 @@ def _start(settings: dict[str, object]) -> tuple[socket.socket, NodeProcess]:
 
 
 def _after_open(s: Session, directory: str | None, environment: dict[str, Any]) -> None:
-    """Makes known what a new session is, and sees to its end."""
+    """Sets up tracing and process.info for a new session, and runs the hooks that wait for a session."""
     from mobula._program import cluster
 
     if "opentelemetry.trace" in sys.modules or any(name.startswith("OTEL_") for name in os.environ):
@@ -320,20 +320,20 @@ def _after_open(s: Session, directory: str | None, environment: dict[str, Any]) 
     if "mobula.util.metrics" in sys.modules:
         sys.modules["mobula.util.metrics"]._announce()
     if "ipykernel" in sys.modules:
-        from mobula._values import typed_lines
+        from mobula._values import interactive_source
 
-        typed_lines.wake_kernel_on_signals()
+        interactive_source.wake_kernel_on_signals()
     for hook in process.on_open:
         hook()
 
 
 def _exit_shutdown() -> None:
-    """Ends a driver's session before the interpreter ends, and after all that the program registered since it imported this package."""
+    """Closes a driver's session at interpreter exit, after the exit handlers that the program registered since it imported this package."""
     if process.session is None or process.worker is not None:
         return
     try:
         shutdown()
-    except KeyboardInterrupt:  # a second Ctrl-C: the node ends with this process's socket
+    except KeyboardInterrupt:  # a second Ctrl-C; the node stops when this process's socket closes
         pass
 
 
@@ -341,25 +341,25 @@ atexit.register(_exit_shutdown)
 
 
 def shutdown(*, wait_for_processes: bool = True, _exiting_interpreter: bool = False) -> None:
-    """Ends the session, and the node if ``init`` started it: its actors and workers end. Does nothing without a session.
+    """Closes the session. If ``init`` started the node, also stops the node with its actors and workers. Does nothing without a session.
 
-    An exception that interrupts it, as Ctrl-C does, leaves at once; what was begun comes to its end all the same.
+    If an exception such as Ctrl-C interrupts this function, it propagates immediately, and the shutdown still completes in the background.
     """
     if process.worker is not None or process.session is None:
         return
-    ending = threading.Thread(target=_end, name="mobula-shutdown")  # which no signal reaches
+    ending = threading.Thread(target=_end, name="mobula-shutdown")  # signal handlers do not run on this thread
     try:
         ending.start()
     except RuntimeError as e:
-        if "new thread" not in str(e):  # a signal handler's
+        if "new thread" not in str(e):  # a signal handler raised it
             raise
-        _end()  # the interpreter is ending
+        _end()  # the interpreter is shutting down
         return
     ending.join()
 
 
 def _end() -> None:
-    """Ends the session of this process."""
+    """Closes the session of this process."""
     with process.lock:
         s, node, printer = process.session, process.node, process.printer
         tracer, process.tracer = process.tracer, None

@@ -1,8 +1,8 @@
-"""What workers print, at the driver: each line with who printed it, equal lines of many processes once.
+"""Prints worker output in the driver, with a prefix that names its source. Equal lines from many processes are shown once.
 
-Lines of standard output go to the driver's standard output, those of standard error to its standard error. A line that another
-process has printed before, numbers aside, is held back and counted for five seconds, then shown once with the count:
-``MOBULA_DEDUP_LOGS=0`` (or ``RAY_DEDUP_LOGS=0``) switches that off. Progress bars are alike and say something new each time: all are shown.
+A worker's standard output goes to the driver's standard output, and its standard error goes to the driver's standard error. If a line differs only in
+its numbers from an earlier line of another process, it is held back and counted for five seconds. It is then shown once with the count.
+``MOBULA_DEDUP_LOGS=0`` (or ``RAY_DEDUP_LOGS=0``) turns this off. Progress bars are always shown, because each update is new information.
 """
 
 from __future__ import annotations
@@ -24,17 +24,17 @@ if TYPE_CHECKING:
 _WINDOW_S = 5.0
 _PATTERNS_MAX = 4096
 _ERRORS_MAX = 10  # unhandled errors that are shown within _WINDOW_S
-_PENDING_MAX = 10_000  # notices that may wait for an output that takes nothing; more are dropped and counted
+_PENDING_MAX = 10_000  # notices that may wait for a blocked output; further ones are dropped and counted
 _NUMBERS = re.compile(r"[0-9a-fA-F]*\d[0-9a-fA-F]*|\s+")
 _BAR = re.compile(r"\[[^][]*(?:/s|s/\w+)[^][]*\]$")
-"""How the line of a progress bar ends, of tqdm's and of `tqdm_ray`: with the time and the rate, ``[00:03<00:01,  9.95it/s]``."""
+"""Matches the end of a progress bar of tqdm or `tqdm_ray`, which has the time and the rate: ``[00:03<00:01,  9.95it/s]``."""
 _MARK = MARK.decode()
 _CYAN, _GREEN, _YELLOW, _RESET = "\033[36m", "\033[32m", "\033[33m", "\033[0m"
 _STDERR, _WARNING = 2, 3  # kinds of notices
 
 
 class _Pattern:
-    """A line, numbers aside, that was printed lately."""
+    """A recently printed line, ignoring its numbers."""
 
     __slots__ = ("count", "line", "pids", "prefix", "since")
 
@@ -54,7 +54,7 @@ class Deduplicator:
         self._recent: dict[str, _Pattern] = {}  # in the order in which their windows began
 
     def add(self, pid: int, prefix: str, line: str) -> bool:
-        """Notes a line and reports whether to show it."""
+        """Records a line and reports whether to show it."""
         key = _NUMBERS.sub("", line)
         if not key or (line.endswith("]") and _BAR.search(line)):
             return True
@@ -71,7 +71,7 @@ class Deduplicator:
         return False
 
     def due(self, everything: bool = False) -> list[tuple[str, str, int]]:
-        """Returns lines whose time has come, each as (prefix, line, how often it was held back)."""
+        """Returns the lines that are due, each as (prefix, line, how often it was held back)."""
         now = self._clock()
         out = []
         while self._recent:
@@ -81,14 +81,14 @@ class Deduplicator:
             del self._recent[key]
             if pattern.count:
                 out.append((pattern.prefix, pattern.line, pattern.count))
-                if not everything and pattern.count > 1:  # it goes on: count again
+                if not everything and pattern.count > 1:  # the line is still repeating, so start a new window
                     pattern.since, pattern.count = now, 0
                     self._recent[key] = pattern
         return out
 
     @property
     def next_due(self) -> float | None:
-        """How many seconds from now something is due, None if nothing is held back."""
+        """Returns the seconds until the next line is due, or None if no line is held back."""
         for pattern in self._recent.values():
             if pattern.count:
                 return max(0.0, pattern.since + _WINDOW_S - self._clock())
@@ -96,15 +96,15 @@ class Deduplicator:
 
 
 class Printer:
-    """Prints notices on a thread of its own, so that an output that is stuck stops nobody."""
+    """Prints notices on its own thread, so that a blocked output does not block the program."""
 
     def __init__(self, *, deduplicate: bool | None = None) -> None:
-        """Makes a printer; without ``deduplicate`` the variables decide."""
+        """Creates a printer. If ``deduplicate`` is not given, the environment variables decide."""
         if deduplicate is None:
             deduplicate = "0" not in (os.environ.get("MOBULA_DEDUP_LOGS"), os.environ.get("RAY_DEDUP_LOGS"))
         self._dedup = {False: Deduplicator(), True: Deduplicator()} if deduplicate else {}
         self._sources: dict[tuple[int, bool], str] = {}
-        self._lock = threading.Lock()  # taken by itself: a Condition takes it in Python, where an interrupt leaves it held
+        self._lock = threading.Lock()  # acquired directly: a Condition acquires it in Python code, where an interrupt would leave it held
         self._changed = threading.Condition(self._lock)
         self._pending: deque[session_pb2.Notice | bytes] = deque()  # notices, and encoded errors
         self._dropped = 0
@@ -118,7 +118,7 @@ class Printer:
         self._take(notice)
 
     def unhandled(self, value: bytes) -> None:
-        """Takes the encoded error of a call of which nobody was told."""
+        """Takes the encoded error of a call that the program never saw."""
         self._take(value)
 
     def _take(self, what: session_pb2.Notice | bytes) -> None:
@@ -166,7 +166,7 @@ class Printer:
         return min(times) if times else None
 
     def _unhandled_text(self, value: bytes) -> list[str]:
-        """Returns what to print of an error that nobody was told of: the first few of many that come together."""
+        """Returns the text to print for an unhandled error. Of many errors within a short time, only the first few are shown."""
         text = _text_of_unhandled(value)
         if not text:
             return []
@@ -197,7 +197,7 @@ class Printer:
                     continue
                 source = self._sources.get((n.pid, err)) or n.source
                 prefix = f"({source} pid={n.pid})" if source else f"(pid={n.pid})"
-                if "\r" in line:  # as a terminal shows it: the last state of what was written over and over
+                if "\r" in line:  # show only the last state of an overwritten line, as a terminal does
                     line = line.rstrip("\r").rpartition("\r")[2]
                 dedup = self._dedup.get(err)
                 if dedup is None or dedup.add(n.pid, prefix, line):
@@ -209,19 +209,19 @@ class Printer:
 
 
 def _text_of_unhandled(value: bytes) -> str:
-    """Returns what an encoded error says; nothing of one that is no fault of the task: an actor's death, a cancellation."""
+    """Returns the text of an encoded error. Returns nothing if the task is not at fault, as with an actor's death or a cancellation."""
     from mobula._gen import value_pb2 as pb
-    from mobula._values import typed_lines
+    from mobula._values import interactive_source
     from mobula._values.errors.read import text_of
 
     error = pb.ErrorValue.FromString(pb.Value.FromString(value).meta)
     if error.kind not in (pb.ERROR_KIND_TASK_FAILED, pb.ERROR_KIND_WORKER_CRASHED):
         return ""
-    return typed_lines.with_lines(error.stack) if error.kind == pb.ERROR_KIND_TASK_FAILED and error.stack else text_of(error)
+    return interactive_source.with_lines(error.stack) if error.kind == pb.ERROR_KIND_TASK_FAILED and error.stack else text_of(error)
 
 
 def _line_to(err: bool, prefix: str, line: str, repeated: int = 0) -> tuple[TextIO, str]:
-    """Returns a worker's line as it is shown, and where to."""
+    """Returns a worker's line as it is shown, and the stream to write it to."""
     stream = sys.stderr if err else sys.stdout
     return stream, _line(stream, _CYAN, prefix, line, repeated)
 

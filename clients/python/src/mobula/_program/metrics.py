@@ -1,8 +1,8 @@
-"""What this process has counted, written to where the node's port for metrics looks for it.
+"""Writes this process's metrics to the folder from which the node serves them.
 
-A node that serves metrics has a folder for them (metrics has the form of the files). A process that counts something keeps a file there,
-written again soon after a change, and beside it one that it locks for its life, by which the node knows when the process has ended. Without such a
-folder nothing is written, and no thread is started.
+A node that serves metrics has a folder for them (services/metrics defines the file format). A process with metrics keeps a file there, and rewrites
+it soon after each change. It also locks a second file while it runs, from which the node can tell when the process has exited. If there is no such
+folder, nothing is written and no thread is started.
 """
 
 from __future__ import annotations
@@ -38,17 +38,23 @@ class _Report:
         threading.Thread(target=self._run, name="mobula-metrics", daemon=True).start()
         atexit.register(self.write)
 
+    def is_in(self, folder: str) -> bool:
+        """Reports whether this report is in the folder. A node that restarts empties its folder."""
+        return os.path.dirname(self._path) == folder and os.path.exists(self._path)
+
     def _run(self) -> None:
-        ended = threading.Event()  # which never is set: a sleep that the end of the interpreter does not trip over
+        ended = threading.Event()  # never set; unlike a sleep, waiting for it is safe during interpreter shutdown
         while self.news.wait():
             ended.wait(_DELAY_S)
             self.news.clear()
             self.write()
 
     def write(self) -> None:
-        """Writes what is counted now. A folder that has gone, with its node, needs no report."""
-        text = json.dumps({"worker": self._worker, "metrics": self._metrics()})
+        """Writes the current metrics. If the folder is gone with its node, nothing needs to be written."""
         with self._writing:
+            # The node reads only the first 16 MiB. With the shortest metrics first, a metric with very many tags hides no other metric.
+            metrics = sorted((json.dumps(metric, allow_nan=False) for metric in self._metrics()), key=len)
+            text = f'{{"worker": "{self._worker}", "metrics": [{", ".join(metrics)}]}}'
             try:
                 with open(f"{self._path}.new", "w", encoding="utf-8") as file:
                     file.write(text)
@@ -59,10 +65,11 @@ class _Report:
 
 _session: Any = None
 _report: _Report | None = None
+_last_report: _Report | None = None
 
 
 def changed(metrics: Callable[[], list[dict[str, Any]]]) -> None:
-    """Takes note that the metrics of this process have changed, of which ``metrics`` returns what to report."""
+    """Records that this process's metrics have changed. ``metrics`` returns the metrics to report."""
     if process.session is not _session:
         _open(metrics)
     if _report is not None and not _report.news.is_set():
@@ -70,18 +77,21 @@ def changed(metrics: Callable[[], list[dict[str, Any]]]) -> None:
 
 
 def _open(metrics: Callable[[], list[dict[str, Any]]]) -> None:
-    """Begins to report to the node of the present session, if it wants to know."""
-    global _session, _report
+    """Starts reporting to the node of the current session, if that node serves metrics."""
+    global _session, _report, _last_report
     session = process.session
     _session, _report = session, None
     folder = None if session is None else metrics_folder(session.address)
-    if folder is not None:
+    if folder is None:
+        return
+    if _last_report is None or not _last_report.is_in(folder):  # A second report to the same node would count everything twice.
         worker = "" if process.worker is None else process.worker.worker_id.hex()
-        _report = _Report(folder, worker, metrics)
+        _last_report = _Report(folder, worker, metrics)
+    _report = _last_report
 
 
 def metrics_folder(address: str) -> str | None:
-    """Returns the folder of a node, by its address, in which programs report; None when it serves no metrics."""
+    """Returns the metrics folder of the node at an address, or None if the node serves no metrics."""
     folder = os.path.join(os.path.dirname(address.removeprefix("unix:")), "metrics")
     return folder if os.path.isdir(folder) else None
 

@@ -1,4 +1,4 @@
-"""An embedded node: finding its program, starting it, and joining one that runs."""
+"""Finds the mobula program, starts an embedded node, and reads the token of a running node."""
 
 from __future__ import annotations
 
@@ -30,12 +30,12 @@ class StartError(Exception):
 
 
 class NodeProcess:
-    """An embedded node, which ends with the session on its connection, or with the connection itself.
+    """An embedded node. It stops when its connection closes, or when the session on that connection ends.
 
     Attributes:
         process: the node's process.
         pid: its process id.
-        directory: its directory, which is removed with it.
+        directory: its directory, which is removed when it stops.
     """
 
     def __init__(self, process: subprocess.Popen[bytes], directory: str) -> None:
@@ -44,11 +44,11 @@ class NodeProcess:
         self.directory = directory
 
     def poll(self) -> int | None:
-        """Returns its exit status if it has ended."""
+        """Returns the node's exit status, or None if it is running."""
         return self.process.poll()
 
     def stop(self, timeout: float = 5.0) -> None:
-        """Waits for its end, which the end of the session brings about; kills it after timeout seconds."""
+        """Waits for the node to exit, which it does when the session ends. Kills it after timeout seconds."""
         import subprocess
 
         try:
@@ -60,7 +60,7 @@ class NodeProcess:
 
 
 def find_binary() -> str:
-    """Returns the path of the mobula binary: that of MOBULA_BINARY, the one in this package, or the one on PATH. Raises StartError."""
+    """Returns the path of the mobula binary, from MOBULA_BINARY, this package or PATH, in this order. Raises StartError."""
     given = os.environ.get("MOBULA_BINARY")
     if given:
         if not os.access(given, os.X_OK):
@@ -79,7 +79,7 @@ def find_binary() -> str:
 
 
 def _is_script(path: str) -> bool:
-    """Reports whether a program is the console script of this package, which has the same name and would run itself for ever."""
+    """Reports whether a program is this package's console script, which has the same name and would start itself recursively."""
     with open(path, "rb") as file:
         return file.read(2) == b"#!"
 
@@ -90,13 +90,13 @@ def start_node(
     """Starts an embedded node and returns the connection for its session, and the process.
 
     Args:
-        binary: path of the mobula program.
-        settings: those of Go's head.Config by their names there: CPUs, GPUs, Memory, Resources, StoreBytes, Build. Dir is chosen here.
-        kept: whether nothing is said on the connection, and the node runs until that is closed. Sessions are opened at its directory.
-        env: variables of its environment beside those of this process.
+        binary: the path of the mobula program.
+        settings: fields of Go's agent.Config by name: CPUs, GPUs, Memory, Resources, StoreBytes, Build. This function chooses Dir.
+        kept: if true, the connection has no session and only keeps the node running. Sessions are opened through the node's directory.
+        env: variables to add to the environment that the node inherits.
 
     Raises:
-        StartError: it did not start within 10 s, or said why not.
+        StartError: the node did not start within 10 s, or reported an error.
     """
     node = None
     try:
@@ -109,13 +109,13 @@ def start_node(
         if node is None:
             raise
         connection.close()  # pyright: ignore[reportPossiblyUnboundVariable]
-        if not isinstance(e, (OSError, StartError)):  # Ctrl-C: nothing that it began may stay behind
+        if not isinstance(e, (OSError, StartError)):  # after Ctrl-C, the node must not be left running
             node.stop(0.0)
             raise
         node.stop(1.0)
         code = node.poll()
         status = "" if code in (None, -signal.SIGKILL) else f" (exit status {code})"
-        raise StartError(f"start a node: {e}{status}; its last words are on standard error") from e
+        raise StartError(f"start a node: {e}{status}; its final output is on standard error") from e
     return connection, node
 
 
@@ -146,10 +146,13 @@ def _launch(binary: str, settings: Mapping[str, object], kept: bool, more: Mappi
 
 @contextlib.contextmanager
 def _uninterrupted() -> Iterator[list[int]]:
-    """Notes signals that have handlers in a list for the caller to raise: a process that has been started and is not known yet could not be ended."""
+    """Defers signals that have handlers, and lists them for the caller to raise.
+
+    An interrupt could otherwise leak a process that has just started.
+    """
     came: list[int] = []
     handlers = {}
-    if threading.current_thread() is threading.main_thread():  # no other runs handlers
+    if threading.current_thread() is threading.main_thread():  # only the main thread runs signal handlers
         handlers = {number: handler for number in signal.valid_signals() if callable(handler := signal.getsignal(number))}
     try:
         for number in handlers:

@@ -1,4 +1,4 @@
-"""How the state is asked for: pages of lists, filters, and what cannot be asked."""
+"""Queries the state API: paging, filters, and validation of arguments."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from mobula._gen import state_pb2
 from mobula._session.ask import ask_state
-from mobula._session.parts import GetTimeout
+from mobula._session.shared_types import GetTimeout
 
 if TYPE_CHECKING:
     from mobula.util.state.common import _Row
@@ -19,11 +19,11 @@ Filter = tuple[str, str, Any]
 LIMIT = 100
 LIMIT_MAX = 10_000
 SCAN_MAX = 100_000
-"""Most rows to which filters are applied."""
+"""The most rows to which filters are applied."""
 
 
 class StateApiException(Exception):
-    """The state could not be read, or the question makes no sense."""
+    """The state could not be read, or the query is invalid."""
 
 
 def call(method: str, request: Any, timeout: float) -> Any:
@@ -35,7 +35,7 @@ def call(method: str, request: Any, timeout: float) -> Any:
 
 
 class Listing:
-    """One question for a list: what is asked, and how much of it."""
+    """One query for a list, with its filters and its limit."""
 
     def __init__(
         self, address: str | None, filters: Sequence[Filter] | None, limit: int, timeout: float, raise_on_missing_output: bool = True
@@ -49,10 +49,10 @@ class Listing:
         self._strict = raise_on_missing_output
 
     def ask(self, method: str, field: str, ids: Sequence[str] = (), states: tuple[str, dict[int, str]] | None = None, most: int = 0) -> list[Any]:
-        """Returns the rows of a list of all nodes, with as many calls as it takes.
+        """Returns the rows of a list from all nodes, and fetches as many pages as needed.
 
-        A filter that wants one id, of the columns in ids, or one state, of a field of the request and its values, is the node's to apply; all
-        others are applied by keep, to all rows that there are. most is how many rows are wanted, in the place of the limit.
+        The node applies an equality filter on a column in ``ids``, or on the state. ``states`` has the request's state field and its values. `keep`
+        applies all other filters to the fetched rows. If ``most`` is given, it replaces the limit.
         """
         request = getattr(state_pb2, f"{method}Request")()
         if method != "ListNodes":  # the control plane has all nodes
@@ -61,7 +61,7 @@ class Listing:
             if operator == "=" and column in ids:
                 binary = id_bytes(value, 20 if column == "object_id" else 16)
                 if binary is None:
-                    return []  # nothing has such an id
+                    return []  # no row can have this id
                 setattr(request, column, binary)
             elif operator == "=" and column == "state" and states is not None:
                 name, names = states
@@ -83,7 +83,7 @@ class Listing:
         return rows
 
     def covers(self, coverage: state_pb2.Coverage) -> None:
-        """Says so when nodes did not answer."""
+        """Raises or warns if some nodes did not answer."""
         for node in coverage.missing:
             who = f"node {node.node_id.hex()}" if node.node_id else "the other nodes"
             self._missing(f"{who} did not answer: {node.reason}")
@@ -94,7 +94,7 @@ class Listing:
         warnings.warn(what, stacklevel=4)
 
     def keep(self, rows: list[R], kind: type[R]) -> list[R]:
-        """Returns the rows that pass the filters, as many as are wanted."""
+        """Returns the rows that pass the filters, up to the limit."""
         for name, operator, value in self.filters:
             if name not in kind.__dataclass_fields__:
                 raise ValueError(f"{kind.__name__} has no column {name!r}: it has {', '.join(kind.__dataclass_fields__)}")
@@ -117,7 +117,7 @@ def check_address(address: str | None) -> None:
 
 
 def id_bytes(text: Any, size: int) -> bytes | None:
-    """Returns an id that a filter names, None when nothing has such an id."""
+    """Parses an id in a filter. Returns None if it is not a valid id of this size."""
     try:
         binary = bytes.fromhex(text)
     except (TypeError, ValueError):
@@ -126,7 +126,7 @@ def id_bytes(text: Any, size: int) -> bytes | None:
 
 
 def parse_id(what: str, text: str) -> str:
-    """Returns an id in lower case; raises StateApiException for what is none."""
+    """Returns an id in lower case. Raises StateApiException if it is not hexadecimal."""
     try:
         return bytes.fromhex(text).hex()
     except (TypeError, ValueError):

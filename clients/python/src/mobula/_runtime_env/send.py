@@ -48,9 +48,9 @@ def _pickled_hook(hook: Any) -> str:
     from mobula.exceptions import RuntimeEnvSetupError
 
     try:
-        import cloudpickle
+        from mobula import _cloudpickle
 
-        data = cloudpickle.dumps(hook)
+        data = _cloudpickle.dumps(hook)
     except Exception as e:
         raise RuntimeEnvSetupError("Failed to export the setup function.") from e
     if len(data) > _HOOK_MAX:

@@ -35,6 +35,12 @@ class TooLarge(Exception):
 # --- patterns -----------------------------------------------------------------------------------------------------------------
 
 
+def _members(inside: str) -> str:
+    """Escapes the characters and ranges of a set, because re gives "--", "&&", "||" and "~~" a meaning there."""
+    parts = re.findall(r".-.|.", inside, re.DOTALL)
+    return "".join("-".join(re.escape(char) for char in part[::2]) for part in parts)
+
+
 def _glob(segment: str) -> str:
     """Returns the regular expression of a part of a pattern between slashes."""
     out, i = "", 0
@@ -56,7 +62,7 @@ def _glob(segment: str) -> str:
                 continue
             inside, i = segment[i:end], end + 1
             negated = inside[:1] in ("!", "^")
-            out += "[" + ("^" if negated else "") + (inside[1:] if negated else inside).replace("\\", "\\\\").replace("[", "\\[") + "]"
+            out += "[" + ("^" if negated else "") + _members(inside[1:] if negated else inside) + "]"
         else:
             out += re.escape(char)
     return out

@@ -10,6 +10,7 @@ import typing
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
+from mobula._annotations import read_signature
 from mobula._calls.actor import ActorClass
 from mobula._calls.call import is_generator
 from mobula._calls.function import RemoteFunction
@@ -114,7 +115,7 @@ class _Module:
             self.problem(where, "", f"{where} cannot be described", e.why, e.fix)
             hints = _vague_hints(function, options.get("num_returns"))
         parameters = []
-        for p in list(inspect.signature(function).parameters.values())[method_of is not None :]:
+        for p in list(read_signature(function).parameters.values())[method_of is not None :]:
             if p.kind is p.VAR_KEYWORD:
                 self.problem(where, p.name, f"{where} takes any keywords", "callers in other languages know parameters by their names", "list them")
                 continue
@@ -173,12 +174,12 @@ class _Module:
 
 def _vague_hints(function: Callable[..., Any], count: Any) -> dict[str, Any]:
     """Stands for annotations that cannot be evaluated."""
-    hints: dict[str, Any] = dict.fromkeys([*inspect.signature(function).parameters, "return"], Any)
+    hints: dict[str, Any] = dict.fromkeys([*read_signature(function).parameters, "return"], Any)
     if is_generator(function) or count == "streaming":
         hints["return"] = Iterator[Any]
     elif isinstance(count, int) and count > 1:
         hints["return"] = types.GenericAlias(tuple, (Any,) * count)
-    elif function.__annotations__.get("return", Any) in (None, "None"):
+    elif read_signature(function).return_annotation in (None, "None"):
         hints["return"] = type(None)
     return hints
 

@@ -1,29 +1,36 @@
-"""A process's half of the session with its node: it submits, puts, waits and holds, and in a worker takes tasks and gives their outcomes.
+"""The client side of a session with a node.
 
-It knows ids and encoded values; Python's values and exceptions belong to the modules above.
+A session submits tasks, puts objects, waits for results and counts references (a hold is a reference count). In a worker it also receives tasks and
+returns their outcomes. It handles only ids and encoded values. Higher layers convert Python values and exceptions.
 
-`Session` has three layers over the inner loops (`_wire/pure.py`), each of which uses those below it: `objects` knows what there is, `link` moves the
-frames that change it, `session` is what others call. What has state of its own is a part, an object that the session has: `announced`, `queries`,
-`failures`, `waits`, `contents` with `store/`, and in a worker `work` with its `items`.
+`Session` has three layers on top of the inner loops (`_wire/pure.py`), and each layer uses the layers below it:
 
-# Who reads
+* `objects` tracks the state of objects.
+* `connection` sends and receives the frames that change this state.
+* `session` is the interface that other packages call.
 
-No thread is needed for it: whoever waits reads. The first that waits **leads**: it reads the socket, and tells the others, who are parked on a lock
-each, when what they wait for has come. When it has what it waits for itself, it hands the lead on. A thread of the session's own reads only while
-there are callbacks (`on_ready`) or notices to be told of and nobody else leads. In a worker's main thread, which runs tasks, the node's signal SIGURG
-says that something urgent has come.
+The session also has components with their own state: `registry`, `queries`, `failures`, `waits`, `payloads` with `store/`, and in a worker `work`
+with its `items`.
 
-# Who writes
+# Reading
 
-Frames are appended to one buffer. The first few of a burst are written at once by whoever appends them; in a longer burst every 32nd writes, and
-what is left is written by whoever waits next, or by the session's flusher thread within a few milliseconds.
+Waiting threads read the socket themselves, so no extra thread is needed. The first waiting thread becomes the **leader** and reads. The other waiting
+threads are followers: each is parked on its own lock, and the leader wakes it when its result arrives. When the leader's own result arrives, a
+follower becomes the leader. The session's reader thread reads only while callbacks (`on_ready`) or notices are expected and there is no leader. A
+worker's main thread runs tasks, so the node sends it SIGURG when an urgent frame has arrived.
+
+# Writing
+
+Frames are appended to one buffer. The appending thread writes the first few frames of a burst immediately, and later writes on every 32nd frame. The
+next waiting thread writes the remaining frames, or the flusher thread writes them within a few milliseconds.
 
 # Locks
 
-The session's `lock` guards everything but what the leader alone uses, also in the parts; it is held for microseconds, and never while a system call
-or a callback runs. The connection's write lock comes before it. Finalisers take no lock: they append to `_released`, from where the next who holds
-the lock takes the ids.
+The session's `lock` guards all state, including that of the components, except for state that only the leader uses. It is held for microseconds, and
+never during a system call or a callback. A thread that also needs the socket's write lock takes the write lock first. Finalizers take no lock: they
+append ids to `_released`, and the next thread that holds the lock processes them.
 
-An exception may be raised in the main thread wherever Python looks at signals: after calls, and where loops go round (see `_wire/conn.py`). Each
-change of state is therefore a run of plain assignments that ends in one append, and handling a frame twice does no harm.
+A signal handler may raise an exception in the main thread wherever Python checks for signals: after a call and at the end of a loop iteration (see
+`_wire/conn.py`). The comments call such an exception an interrupt. Each state change is therefore a sequence of plain assignments that ends in one
+append, and handling a frame twice is harmless.
 """

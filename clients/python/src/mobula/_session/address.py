@@ -1,23 +1,50 @@
-"""The address of this machine."""
+"""The address of this node."""
 
 from __future__ import annotations
 
+from mobula._session.process import process
 from mobula._wire.frames import interrupts
 
+_ANYWHERE = "192.0.2.1:9"
+"""An address that is reserved for documentation, so only a default route leads to it."""
 
-def get_node_ip_address(address: str = "192.0.2.1:9") -> str:
-    """Returns the IP address from which this machine would reach ``address`` (host:port); 127.0.0.1 when it has no route.
 
-    Nothing is sent. The default address is one that documentation uses and nobody has.
+def get_node_ip_address(address: str = _ANYWHERE) -> str:
+    """Returns the address that this program's node advertises to its cluster.
+
+    Without a cluster, or if ``address`` (host:port) is given, it returns the address from which this machine would reach ``address``. That is
+    127.0.0.1 if there is no route. Nothing is sent.
     """
+    if address != _ANYWHERE:
+        return route_source(host_of(address)) or "127.0.0.1"
+    return advertised_host() or default_address()
+
+
+def default_address() -> str:
+    """Returns the source address of this machine's default route, IPv4 first, or 127.0.0.1 if there is no such route."""
+    return route_source(host_of(_ANYWHERE)) or route_source("2001:db8::1") or "127.0.0.1"
+
+
+def advertised_host() -> str:
+    """Returns the host at which other nodes reach this program's node. It is empty without a session, or if the node is alone."""
+    return "" if process.session is None else host_of(process.session.network_address)
+
+
+def host_of(address: str) -> str:
+    """Returns the host of ``host:port`` or ``[host]:port``."""
+    return address.rpartition(":")[0].strip("[]")
+
+
+def route_source(host: str) -> str | None:
+    """Returns this machine's address on the route to a host, or None if there is no route. Connecting a UDP socket sends no packet."""
     import socket
 
-    host, _, port = address.rpartition(":")
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as s:
+    for family in (socket.AF_INET, socket.AF_INET6):
         try:
-            s.connect((host, int(port)))
-            return str(s.getsockname()[0])
+            with socket.socket(family, socket.SOCK_DGRAM) as s:
+                s.connect((host, 9))
+                return str(s.getsockname()[0])
         except OSError as e:
             if interrupts(e):
                 raise
-            return "127.0.0.1"
+    return None

@@ -1,4 +1,4 @@
-"""Asking the node: whatever looks at the cluster does it here."""
+"""Sends queries about the cluster to the node."""
 
 from __future__ import annotations
 
@@ -14,9 +14,10 @@ Refused = Callable[["value_pb2.ErrorValue"], BaseException]
 
 
 def ask(*, timeout: float | None = 60, refused: Refused | None = None, **question: Any) -> session_pb2.Reply:
-    """Returns the node's reply to a question, which is one field of a Query.
+    """Sends a query and returns the node's reply. The keyword argument is one field of a Query.
 
-    Raises what ``refused`` makes of the node's error, or what that error is in Python; GetTimeoutError when there is no reply in ``timeout`` seconds.
+    If the node replies with an error, raises the exception that ``refused`` returns for it, or by default the matching Python exception. Raises
+    GetTimeoutError if there is no reply within ``timeout`` seconds.
     """
     from mobula._gen import session_pb2
 
@@ -31,7 +32,7 @@ def ask(*, timeout: float | None = 60, refused: Refused | None = None, **questio
 
 
 def ask_state(method: str, request: Any, *, timeout: float = 30, refused: Refused | None = None) -> Any:
-    """Returns the response of a method of the node's state service. Raises as ``ask``."""
+    """Calls a method of the node's state service and returns the response. Raises the same errors as ``ask``."""
     from mobula._gen import session_pb2, state_pb2
 
     call = session_pb2.StateCall(method=method, request=request.SerializeToString())

@@ -1,4 +1,4 @@
-"""Calls that failed while nobody looked: the program is told when the last ref of the result has gone."""
+"""Reports the error of a failed call if the program drops the last ref of its result without seeing the error."""
 
 from __future__ import annotations
 
@@ -12,18 +12,18 @@ _HANDLED_MAX = 10_000
 
 
 class Failures:
-    """The errors of this process's calls of which nobody has been told."""
+    """The errors of this process's calls that the program has not seen."""
 
     def __init__(self, objects: Objects, values: Mapping[bytes, object], unseen: dict[bytes, bytes], report: Callable[[bytes], None] | None) -> None:
         self._objects = objects
-        self._values = values  # of the objects, only read here
+        self._values = values  # belongs to Objects; this class only reads it
         self._report = report
         # Guarded by the lock of the objects.
-        self._unseen = unseen  # by id; the loops in C look whether there are any
-        self._handled: dict[bytes, None] = {}  # ids of results to come whose errors somebody else will be told of, the oldest first
+        self._unseen = unseen  # errors by object id; the C loops check whether it is empty
+        self._handled: dict[bytes, None] = {}  # ids of pending results whose errors will be seen elsewhere, oldest first
 
     def note(self, oid: bytes, value: bytes) -> None:
-        """Notes that a call has failed. Needs the lock."""
+        """Records that a call has failed. Needs the lock."""
         if self._report is None or oid in self._handled:
             self._handled.pop(oid, None)
         elif oid in self._values:
@@ -32,19 +32,19 @@ class Failures:
             self._report(value)
 
     def drop(self, gone: Iterable[bytes]) -> None:
-        """Tells of the errors among the objects whose last ref has gone. Needs the lock."""
+        """Reports the unseen errors of the objects whose last ref is gone. Needs the lock."""
         for oid in gone:
             value = self._unseen.pop(oid, None)
             if value is not None and self._report is not None and not self._objects.closed:
                 self._report(value)
 
     def seen(self, ids: Iterable[bytes]) -> None:
-        """Notes that somebody was told of the outcomes of these objects."""
+        """Records that the program has seen the outcomes of these objects."""
         if self._unseen:
             self.handled(ids)
 
     def handled(self, ids: Iterable[bytes]) -> None:
-        """Notes that the errors of these objects are known to somebody, or will be."""
+        """Records that the errors of these objects were seen or will be seen, so they are not reported."""
         if self._report is None:
             return
         handled, values = self._handled, self._values

@@ -1,4 +1,4 @@
-"""What a process knows of objects: the values that have come, who waits for others, and what is held."""
+"""Tracks the objects of a process: the values that have arrived, the waiters for other values, and the holds."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from threading import Lock
 
 from mobula._gen import session_pb2, value_pb2
 from mobula._session.failures import Failures
-from mobula._session.parts import (
+from mobula._session.shared_types import (
     FORMAT_ERROR,
     IDS_MAX,
     INDEX_0,
@@ -18,7 +18,7 @@ from mobula._session.parts import (
     RESULT_WINDOW,
     U32,
     UNASKED,
-    Several,
+    MultiResult,
     Waiter,
     session_lost,
 )
@@ -29,20 +29,20 @@ from mobula._wire.frames import HEADER, frame, varint
 from mobula._wire.hot import Core
 
 _ERROR = tags.VALUE_FORMAT + bytes((FORMAT_ERROR,))
-"""What an encoded value begins with that is an error: its format."""
+"""The prefix of an encoded error value, which is its format field."""
 _ONE_OBJECT = tags.OBJECT_IDS + tags.OBJECT_ID
 _ASKED_ONE = tags.BLOCKED_ASKED + bytes((len(_ONE_OBJECT) + 20,)) + _ONE_OBJECT
 
 
 class Objects(Core):
-    """The objects of a session, and the frames that change them. Nothing here waits, or touches the socket."""
+    """The objects of a session, and the handlers of the frames that change them. No method waits or uses the socket."""
 
     def __init__(self, conn: Conn, lock: Lock, unhandled: Callable[[bytes], None] | None) -> None:
         super().__init__()
         self.conn = self._conn = conn
         self.lock = self._lock = lock
 
-        # Guarded by lock, but for reading single entries. Core says what the others are for.
+        # Guarded by lock, except for reads of single entries. Core documents the fields that have no comment.
         self._ended = None
         self._values = {}
         self._extra = {}
@@ -50,32 +50,32 @@ class Objects(Core):
         self._pending = {}
         self._parked = {}
         self._callbacks = {}
-        self._fired: deque[tuple[bytes, list[Callable[[bytes], object]]]] = deque()  # callbacks whose time has come
+        self._fired: deque[tuple[bytes, list[Callable[[bytes], object]]]] = deque()  # callbacks that are due
         self._sequence = 0
         self._credit_bytes = self._credit_count = 0
         self._used_bytes = self._used_count = 0
-        self._starved: list[Waiter] = []  # for credit
-        self._unheld: set[bytes] = set()  # in _values for the sake of a get, without a hold
+        self._starved: list[Waiter] = []  # waiters for submit credit
+        self._unheld: set[bytes] = set()  # ids that are in _values only for a get, without a hold
         self._unseen = {}
         self.failures = Failures(self, self._values, self._unseen, unhandled)
         self._consumed = 0
         self._granted = RESULT_WINDOW
-        self.urgent = False  # what was appended has to be written at once
+        self.urgent = False  # the output has a frame that must be written immediately
 
-        # Not guarded: finalisers append to them.
+        # Not guarded, because finalizers append to them.
         self._released = []
         self._unpinned = deque()
         self._closed_streams = deque()
 
     # --- frames -----------------------------------------------------------------------------------------------------------------
     def append(self, data: bytes) -> None:
-        """Appends a whole frame to what goes out. Needs the lock."""
+        """Appends a complete frame to the output. Needs the lock."""
         conn = self._conn
         conn.out_bytes += len(data)
         conn.out.append(data)
 
     def _consume(self, size: int) -> None:
-        """Counts bytes of results, and lets the node push more when half of the window is used. Needs the lock."""
+        """Counts received result bytes, and grants the node more credit when half of the window is used. Needs the lock."""
         self._consumed += size
         if self._granted - self._consumed <= RESULT_WINDOW // 2:
             self._granted = self._consumed + RESULT_WINDOW
@@ -83,14 +83,14 @@ class Objects(Core):
             self.urgent = True
 
     def _grant(self, credit_bytes: int, credit_count: int) -> None:
-        """Notes how much may be submitted in all. Needs the lock."""
+        """Records the total credit for submissions. Needs the lock."""
         self._credit_bytes = max(self._credit_bytes, credit_bytes)
         self._credit_count = max(self._credit_count, credit_count)
         for waiter in self._starved:
             waiter.tell()
 
     def _on_result(self, payload: bytes) -> None:
-        """Handles a Result in all its forms."""
+        """Handles a Result frame: a task's result, a stream item or the answer to a Get."""
         result = session_pb2.Result.FromString(payload)
         value = result.value
         self._consume(len(value))
@@ -99,13 +99,13 @@ class Objects(Core):
             return
         target = self._pending.get(result.sequence)
         if target is None:
-            return  # handled before, see the package's text
+            return  # already handled before an interrupt; see the package docstring
         if value[:2] == _ERROR:
             self.failures.note(target if type(target) is bytes else target.task_id + U32(result.index), value)
         if type(target) is bytes:
             self._settle(target, value)
             del self._pending[result.sequence]
-        elif isinstance(target, Several):
+        elif isinstance(target, MultiResult):
             self._settle(target.task_id + U32(result.index), value)
             target.left.discard(result.index)
             if not target.left:
@@ -131,21 +131,21 @@ class Objects(Core):
     def _on_answer(self, oid: bytes, value: bytes) -> None:
         """Handles the answer to a Get."""
         if self._asked.get(oid) is True and not value:
-            return  # an answer to a question about readiness that was overtaken
+            return  # it answers an earlier request for readiness, and the value was requested since
         self._asked.pop(oid, None)
         if oid not in self._values and value_pb2.Value.FromString(value).HasField("block"):
-            self.unpin(oid)  # its last ref went before the answer came, which pinned it for this process
+            self.unpin(oid)  # the answer pinned the object for this process, but its last ref is already gone
         self._settle(oid, value)
 
     def _settle(self, oid: bytes, value: bytes) -> None:
-        """Gives an object its value, or only its readiness when there is none. Needs the lock."""
+        """Stores the value of an object, or marks the object as ready if the value is empty. Needs the lock."""
         values = self._values
         old = values.get(oid, self)
         if old is self:
-            return  # released meanwhile
+            return  # the object was released in the meantime
         if not old:
             values[oid] = value or READY
-        self._tell(oid)  # also when it is known, since an exception may have struck here; one that wants the value asks for it
+        self._tell(oid)  # also for a known value, because an interrupt may have skipped this call; a waiter requests a missing value itself
         if oid in self._callbacks:
             if value:
                 self._fire(oid)
@@ -155,11 +155,11 @@ class Objects(Core):
 
     # --- who waits --------------------------------------------------------------------------------------------------------------
     def park(self, waiter: Waiter, key: bytes) -> None:
-        """Has a waiter told of an object, or of the items of a stream when the key is the id of its task. Needs the lock."""
+        """Registers a waiter for an object, or for the items of a stream if the key is a task id. Needs the lock."""
         self._parked.setdefault(key, []).append(waiter)
 
     def unpark(self, waiter: Waiter, keys: Iterable[bytes]) -> None:
-        """Takes a waiter off the lists on which it still is."""
+        """Removes a waiter from the keys for which it is still registered."""
         with self._lock:
             parked = self._parked
             for key in keys:
@@ -170,23 +170,23 @@ class Objects(Core):
                         del parked[key]
 
     def call_when(self, key: bytes, callback: Callable[[bytes], object]) -> None:
-        """Has a function called where park would have a waiter told. Needs the lock."""
+        """Registers a callback for the same events as `park`. Needs the lock."""
         self._callbacks.setdefault(key, []).append(callback)
 
     def tell(self, key: bytes) -> None:
-        """Tells all who wait for a key. Needs the lock."""
+        """Notifies the waiters and callbacks of a key. Needs the lock."""
         self._tell(key)
         if key in self._callbacks:
             self._fire(key)
 
     def _fire(self, key: bytes) -> None:
-        """Notes that callbacks are to be called. Needs the lock."""
+        """Marks the callbacks of a key as due. Needs the lock."""
         fired = key, self._callbacks[key]
         del self._callbacks[key]
         self._fired.append(fired)
 
     def ask(self, ids: Iterable[bytes], want_value: bool) -> None:
-        """Sees to it that the outcomes, or that they are ready, will be told."""
+        """Requests the values of objects, or only their readiness, unless they are known or already requested."""
         asked, values, want = self._asked, self._values, []
         with self._lock:
             for oid in ids:
@@ -208,14 +208,14 @@ class Objects(Core):
                 self._append_get(want, want_value)
 
     def _append_get(self, ids: list[bytes], want_value: bool) -> None:
-        """Asks the node. Needs the lock."""
+        """Appends Get frames for the objects. Needs the lock."""
         for at in range(0, len(ids), IDS_MAX):
             some = ids[at : at + IDS_MAX]
             self._asked.update(dict.fromkeys(some, want_value))
             self.append(frame(frames.GET, session_pb2.Get(object_ids=b"".join(some), ready_only=not want_value).SerializeToString()))
 
     def expect(self, waiter: Waiter, oid: bytes) -> bool:
-        """Parks a waiter on the value of an object; False when that is here, or has to be asked for."""
+        """Registers a waiter for the value of an object. Returns False if the value has arrived or must be requested first."""
         with self._lock:
             value = self._values.get(oid, self)
             if value is not PENDING and (value is self or value or not self._asked.get(oid)):
@@ -225,7 +225,7 @@ class Objects(Core):
             return True
 
     def forget_unheld(self, ids: Iterable[bytes]) -> None:
-        """Drops the values of objects that were got without a hold."""
+        """Drops the values of objects that were fetched without a hold."""
         if self._unheld:
             with self._lock:
                 for oid in self._unheld.intersection(ids):
@@ -235,21 +235,21 @@ class Objects(Core):
 
     # --- holds ------------------------------------------------------------------------------------------------------------------
     def holds(self, object_id: bytes) -> bool:
-        """Reports whether this process holds an object of which it knows the value. Needs the lock."""
+        """Reports whether this process holds an object whose value it knows. Needs the lock."""
         return object_id not in self._unheld
 
     def forget_place(self, object_id: bytes) -> None:
-        """Forgets where in shared memory the value of an object lies, so that the node may move it; the next get asks again. Needs the lock."""
+        """Forgets the location of a value in shared memory, so that the node may move it. The next get requests it again. Needs the lock."""
         if self._values.get(object_id) and self._ended is None:
             self._values[object_id] = READY
             self._unpinned.append(object_id)
 
     def has_value(self, object_id: bytes) -> bool:
-        """Reports whether the value of an object is here, or known to lie in shared memory."""
+        """Reports whether this process has the value of an object, or knows its location in shared memory."""
         return bool(self._values.get(object_id))
 
     def hold(self, object_id: bytes) -> None:
-        """Adds a hold of this process, one for each living ref. Another hold must cover the object at this moment."""
+        """Adds a hold for this process. Each live ref has one. Another hold must cover the object during this call."""
         held = False
         try:
             with self._lock:
@@ -263,27 +263,27 @@ class Objects(Core):
                 self._unheld.discard(object_id)
                 self._values.setdefault(object_id, UNASKED if self._ended is None else self._lost())
         except BaseException:
-            if held:  # a signal handler's, when the lock was given back: nobody would ever drop this hold
+            if held:  # an interrupt came when the lock was released, so the caller will never drop this hold
                 self.release(object_id)
             raise
 
     def hold_all(self, object_ids: list[bytes]) -> None:
-        """Adds a hold for each of many objects, as hold does for one."""
+        """Adds one hold for each object, like `hold`."""
         with self._lock:
             if self._released:
-                self._append_releases()  # maybe of the same objects, which then are new
+                self._append_releases()  # they may be for the same objects, which then count as new
             state = UNASKED if self._ended is None else self._lost()
             holds = []
             for at in range(0, len(object_ids) if self._ended is None else 0, IDS_MAX):
                 joined = b"".join(object_ids[at : at + IDS_MAX])
                 holds.append(frame(frames.HOLD, tags.OBJECT_IDS + varint(len(joined)) + joined))
             if self._hold_new(object_ids, state, holds):
-                return  # as nearly always
+                return  # the common case
         for oid in object_ids:
             self.hold(oid)
 
     def adopt(self, object_id: bytes) -> None:
-        """Notes a hold that the node has given this process already: of the handle that a GetActor query found."""
+        """Records a hold that the node has already given to this process, for the handle that a GetActor query returned."""
         with self._lock:
             known = object_id in self._values and object_id not in self._unheld
             self._unheld.discard(object_id)
@@ -294,41 +294,51 @@ class Objects(Core):
                 self._values.setdefault(object_id, UNASKED if self._ended is None else self._lost())
 
     def release(self, object_id: bytes) -> None:
-        """Drops a hold. It takes no lock, for finalisers."""
+        """Drops a hold. It takes no lock, so finalizers may call it."""
         self._released.append(object_id)
         if not self._armed:
             self._arm()
 
     def unpin(self, object_id: bytes) -> None:
-        """Drops the pin of an object in shared memory that this process does not hold. It takes no lock, for finalisers."""
+        """Unpins an object in shared memory that this process does not hold. It takes no lock, so finalizers may call it."""
         self._unpinned.append(object_id)
         self._arm()
 
     def close_stream(self, stream: Stream) -> None:
-        """Gives up the items of a stream that were not taken. It takes no lock, for finalisers."""
+        """Releases the items of a stream that were not taken. It takes no lock, so finalizers may call it."""
         self._closed_streams.append(stream)
         self._arm()
 
     def _append_releases(self) -> None:
-        """Sends what was released. Needs the lock."""
+        """Appends the frames for released objects and closed streams. Needs the lock."""
         released = self._released
         streams = self._closed_streams
         while streams:
             stream = streams[0]
-            if not (stream.given_up or stream.ended or self._ended):
+            if not (stream.abandoned or stream.ended or self._ended):
                 self.append(frame(frames.CONSUMED, session_pb2.Consumed(object_id=stream.task_id + INDEX_0, items=NOBODY_READS).SerializeToString()))
-                stream.given_up = True  # last: twice does no harm
+                stream.abandoned = True  # set last, because sending the frame twice is harmless
             while stream.taken < stream.arrived:
                 stream.taken += 1
                 released.append(stream.task_id + U32(stream.taken))
             streams.popleft()
-        if self._extra or self._unseen:
-            ids = released[:]
-            del released[: len(ids)]
-            gone = [oid for oid in ids if self._drop(oid)]
+        if not (self._extra or self._unseen):
+            self._send_releases(self._drop_released())
+            return
+        gone: list[bytes] = []
+        taken = 0
+        try:
+            for oid in released[:]:
+                taken += 1
+                if self._drop(oid):
+                    gone.append(oid)
+        finally:  # If a signal handler raises in the loop, the remaining ids stay for the next call.
+            del released[:taken]
             self.failures.drop(gone)
-        else:
-            gone = self._drop_released()
+            self._send_releases(gone)
+
+    def _send_releases(self, gone: list[bytes]) -> None:
+        """Appends the frames for objects that this process no longer holds or reads. Needs the lock."""
         unpinned = [self._unpinned.popleft() for _ in range(len(self._unpinned))]
         if self._ended is None:
             for kind, ids in ((frames.UNPIN, unpinned), (frames.RELEASE, gone)):
@@ -348,7 +358,7 @@ class Objects(Core):
     # --- the end ----------------------------------------------------------------------------------------------------------------
     @property
     def closed(self) -> bool:
-        """Whether the session has ended, whoever ended it."""
+        """Whether the session has ended, for any reason."""
         return self._ended is not None
 
     def check(self) -> None:
@@ -361,11 +371,11 @@ class Objects(Core):
         return value_pb2.ErrorValue.FromString(self._ended or b"")
 
     def _lost(self) -> bytes:
-        """Returns the encoded Value that the end of the session is."""
+        """Returns the error that ended the session, as an encoded Value."""
         return value_pb2.Value(format=value_pb2.VALUE_FORMAT_ERROR, meta=self._ended or b"").SerializeToString()
 
     def _lose(self) -> None:
-        """Gives all that is to come the end of the session as its value, and wakes who waits for it. Needs the lock."""
+        """Resolves every pending object to the error that ended the session, and wakes all waiters. Needs the lock."""
         lost = self._lost()
         for oid, value in self._values.items():
             if not value:

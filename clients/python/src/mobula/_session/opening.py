@@ -1,4 +1,4 @@
-"""How a process comes to its node: the connection, and the handshake on it."""
+"""Connects to a node and performs the handshake."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import sys
 import time
 
 from mobula._gen import session_pb2, task_pb2
-from mobula._session.parts import RESULT_WINDOW, Refused
+from mobula._session.shared_types import RESULT_WINDOW, Refused
 from mobula._wire import frames
 from mobula._wire.conn import Conn
 from mobula._wire.frames import Broken, frame
@@ -17,7 +17,7 @@ _HANDSHAKE_SECONDS = 10.0
 
 
 def connect(path: str) -> socket.socket:
-    """Connects to the node whose socket lies at path. Raises OSError."""
+    """Connects to the node's Unix socket at path. Raises OSError."""
     sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
         sock.settimeout(_HANDSHAKE_SECONDS)
@@ -29,7 +29,7 @@ def connect(path: str) -> socket.socket:
 
 
 def shake_hands(conn: Conn, hello: session_pb2.Hello) -> session_pb2.Welcome:
-    """Says who this process is and returns the node's answer. Raises Refused, ConnectionError."""
+    """Sends Hello and returns the node's Welcome. Raises Refused or ConnectionError."""
     hello.protocol_version = frames.PROTOCOL_VERSION
     hello.reads_files = True
     hello.pid = os.getpid()
@@ -49,5 +49,5 @@ def shake_hands(conn: Conn, hello: session_pb2.Hello) -> session_pb2.Welcome:
     if kind == frames.REFUSED:
         raise Refused(session_pb2.Refused.FromString(payload).error.SerializeToString())
     if kind != frames.WELCOME:
-        raise ConnectionError(f"the other side is no node: it answered with a frame of kind {kind}")
+        raise ConnectionError(f"the peer is not a Mobula node: it answered with a frame of kind {kind}")
     return session_pb2.Welcome.FromString(payload)

@@ -1,4 +1,4 @@
-"""What this process is: its session, and the task that runs at the moment."""
+"""The global state of this process: its session and the current task."""
 
 from __future__ import annotations
 
@@ -12,31 +12,31 @@ from typing import TYPE_CHECKING, Any
 from mobula import exceptions
 
 if TYPE_CHECKING:
-    from mobula._calls.tracing import Span, Tracer
     from mobula._gen import session_pb2, task_pb2
     from mobula._program.logs import Printer
+    from mobula._session.protocols import Span, Tracer, Worker
     from mobula._session.session import Session
-    from mobula._worker.worker import Worker
 
 
 class Process:
-    """The one default session of a process, and whether the process is a worker."""
+    """The default session of a process and, in a worker process, the worker."""
 
-    __slots__ = ("capture", "forked", "info", "kept", "lock", "node", "on_open", "open", "printer", "session", "tracer", "worker")
+    __slots__ = ("allows_reinit", "capture", "forked", "info", "kept", "lock", "node", "on_open", "open", "printer", "session", "tracer", "worker")
 
     def __init__(self) -> None:
         self.session: Session | None = None
         self.worker: Worker | None = None  # set in a worker process
-        self.capture: Capture | None = None  # where the running task or actor has what it submits run
-        self.tracer: Tracer | None = None  # of spans; None while tracing is off
+        self.capture: Capture | None = None  # the placement group that the running task's or actor's children inherit
+        self.tracer: Tracer | None = None  # None while tracing is off
         self.open: Callable[[], None]  # opens the session when there is none; `_program.init` sets it
         self.on_open: list[Callable[[], None]] = []  # called whenever a driver has opened a session
-        self.info: dict[str, Any] = {}  # what init returned as address_info
+        self.info: dict[str, Any] = {}  # the address_info that init returned
         self.node: Any = None  # the embedded node, when this driver started one
-        self.printer: Printer | None = None  # of what workers print
-        self.kept: dict[bytes, object] = {}  # refs and handles in pickles that user code made itself, by id, until the session ends
-        self.forked = False  # from a process that had a session, and without one of its own
-        self.lock = threading.RLock()  # orders init and shutdown
+        self.printer: Printer | None = None  # prints worker output
+        self.kept: dict[bytes, object] = {}  # refs and handles that user code pickled itself, by id; kept until the session ends
+        self.forked = False  # the parent had a session at the fork, and this process has not opened its own
+        self.allows_reinit = False  # init returns the open session, because a worker imports a module that was written for a driver
+        self.lock = threading.RLock()  # serializes init and shutdown
 
 
 process = Process()
@@ -46,7 +46,7 @@ FILES_WANTED = 65_536
 
 
 def raise_file_limit() -> None:
-    """Lets this process open as many files as the system allows it, 65,536 at most, as Ray does: 1,024 are few where values and actors are many."""
+    """Raises the limit on open files to the system's hard limit, but at most to 65,536, as Ray does. 1,024 is too few for many values and actors."""
     import resource
 
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
@@ -55,11 +55,11 @@ def raise_file_limit() -> None:
         try:
             resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
         except (OSError, ValueError):
-            pass  # a sandbox that forbids it
+            pass  # a sandbox forbids it
 
 
 def _after_fork() -> None:
-    """A forked child is an ordinary process without a session: its parent's is not its own, and it is no worker."""
+    """Resets a forked child to an ordinary process. It cannot use its parent's session, and it is not a worker."""
     process.lock = threading.RLock()
     process.forked = process.forked or process.session is not None
     process.session = process.worker = process.node = process.printer = process.tracer = process.capture = None
@@ -71,7 +71,7 @@ if hasattr(os, "register_at_fork"):
 
 
 def session() -> Session:
-    """Returns the session of this process; a driver without one gets it by ``init()``."""
+    """Returns the session of this process. In a driver without a session, it calls ``init()`` first."""
     s = process.session
     if s is None:
         check_running()
@@ -82,9 +82,9 @@ def session() -> Session:
 
 
 def check_running() -> None:
-    """Refuses to use a session that cannot be: in a finaliser at the interpreter's end, when nothing can be imported, and in a forked child."""
+    """Raises SessionClosedError in a forked child, and during interpreter shutdown, when nothing can be imported."""
     if sys.is_finalizing():
-        raise exceptions.SessionClosedError("the interpreter is ending, and Mobula's session with it: a finaliser came too late to use it")
+        raise exceptions.SessionClosedError("the interpreter is ending, so a finalizer can no longer use Mobula's session")
     if process.forked:
         raise exceptions.SessionClosedError(
             "this process was forked from one that uses Mobula: it has no session, and cannot share its parent's. "
@@ -93,7 +93,7 @@ def check_running() -> None:
 
 
 class Capture:
-    """The placement group of a task or actor that has what it submits run there too."""
+    """The placement group of a task or an actor whose child tasks run in the same group."""
 
     __slots__ = ("id",)
 
@@ -107,28 +107,28 @@ class Task:
     __slots__ = ("actor_id", "began", "cancelled", "execute", "exits", "handle", "span", "template")
 
     def __init__(self, execute: session_pb2.Execute, template: task_pb2.Template) -> None:
-        self.execute = execute  # the message of the node; what is asked rarely is read out of it then
+        self.execute = execute  # the node's message; rarely used fields are read from it on demand
         self.handle: int = execute.handle
         self.actor_id: bytes = execute.actor_id
         self.template = template
-        self.began = False  # user code was called: whatever goes wrong from then on, it may have had effects
+        self.began = False  # user code was called, so the task may have had side effects
         self.cancelled = False
-        self.exits = False  # whether the actor ends itself in this call
-        self.span: Span | None = None  # of the trace, while tracing is on
+        self.exits = False  # the actor exits in this call
+        self.span: Span | None = None  # None while tracing is off
 
     @property
     def attempt(self) -> int:
-        """The attempt, from 1."""
+        """The number of the attempt, counted from 1."""
         return self.execute.attempt
 
     @property
     def traceparent(self) -> str:
-        """The span of the caller, empty when it is not traced."""
+        """The caller's span, or an empty string if the caller is not traced."""
         return self.execute.traceparent
 
     @property
     def tracestate(self) -> str:
-        """What goes with traceparent."""
+        """The W3C trace state that accompanies traceparent."""
         return self.execute.tracestate
 
     @property
@@ -138,21 +138,21 @@ class Task:
 
     @property
     def incarnation(self) -> int:
-        """The life of the actor, from 1."""
+        """The incarnation of the actor, counted from 1. Each restart adds 1."""
         return self.execute.incarnation
 
     @property
     def resources(self) -> Mapping[str, int]:
-        """What the node says is assigned, name to units; empty when it is one CPU."""
+        """The resources that the node assigned, as units by name. It is empty for exactly one CPU."""
         return self.execute.resources
 
 
 current: ContextVar[Task | None] = ContextVar("mobula_task", default=None)
-"""The task in which the calling code runs; None in a driver, and in threads that user code started."""
+"""The task in which the calling code runs. It is None in a driver and in threads that user code started."""
 
 
 def running() -> Task | None:
-    """Returns the task of the calling code; in a thread that user code started, the one that the process runs, if it is one."""
+    """Returns the task of the calling code. In a thread that user code started, returns the process's task if exactly one is running."""
     task = current.get()
     if task is None and process.worker is not None:
         return process.worker.sole_task()

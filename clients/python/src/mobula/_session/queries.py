@@ -1,4 +1,4 @@
-"""What a process asks its node, and what it makes of a node that does not answer."""
+"""Sends queries to the node, and probes a node that has stopped responding."""
 
 from __future__ import annotations
 
@@ -6,76 +6,77 @@ import time
 from typing import TYPE_CHECKING
 
 from mobula._gen import session_pb2, value_pb2
-from mobula._session.parts import GetTimeout, Waiter, too_long
-from mobula._session.silence import Silence, stopped
+from mobula._session.shared_types import GetTimeout, Waiter, too_long
+from mobula._session.watchdog import NodeWatchdog, stopped
 from mobula._wire import frames
 from mobula._wire.frames import frame
 
 if TYPE_CHECKING:
-    from mobula._session.link import Link
+    from mobula._session.connection import Connection
 
 
 class Queries:
-    """The queries of a session that are under way."""
+    """The pending queries of a session."""
 
-    def __init__(self, link: Link) -> None:
-        self._link = link
-        self._silence = Silence(link.node_pid)
-        # Guarded by the link's lock.
+    def __init__(self, connection: Connection) -> None:
+        self._connection = connection
+        self._watchdog = NodeWatchdog(connection.node_pid)
+        # Guarded by the connection's lock.
         self._open: dict[int, session_pb2.Reply | Waiter] = {}
-        self._last = 0  # number of the last
-        link.handlers[frames.REPLY] = self._on_reply
-        if link.role == session_pb2.ROLE_DRIVER:
-            self._silence.watch(link.conn.sock)
+        self._last = 0  # the id of the last query
+        connection.handlers[frames.REPLY] = self._on_reply
+        if connection.role == session_pb2.ROLE_DRIVER:
+            self._watchdog.watch(connection.conn.sock)
 
     def ask(self, query: session_pb2.Query, timeout: float | None = None) -> session_pb2.Reply:
-        """Asks the node and waits for the reply, which may carry an error; so does the end of the session. Raises GetTimeout."""
+        """Sends a query and waits for the reply. The reply has an error if the query failed or the session has ended. Raises GetTimeout."""
         if query.ByteSize() > frames.FRAME_MAX - 10:
-            raise too_long(f"the question {query.WhichOneof('kind')}", query)
-        link, waiter, number = self._link, Waiter(), 0
+            raise too_long(f"the query {query.WhichOneof('kind')}", query)
+        connection, waiter, number = self._connection, Waiter(), 0
         reply: session_pb2.Reply | Waiter = waiter
         try:
-            with link.lock:
-                if link.closed:
-                    return session_pb2.Reply(error=link.why())
+            with connection.lock:
+                if connection.closed:
+                    return session_pb2.Reply(error=connection.why())
                 self._last = number = self._last + 1
                 query.id = number
                 data = frame(frames.QUERY, query.SerializeToString())
                 self._open[number] = waiter
-                link.append(data)
-            link.wait_for(waiter, None if timeout is None else time.monotonic() + timeout, lend=False)  # the node answers by itself
+                connection.append(data)
+            # The reply does not depend on another task.
+            connection.wait_for(waiter, None if timeout is None else time.monotonic() + timeout, release_cpu=False)
         finally:
-            with link.lock:
+            with connection.lock:
                 reply = self._open.pop(number, reply)
         if isinstance(reply, Waiter):
-            raise GetTimeout(f"the node manager (pid {link.node_pid}) {stopped(link.node_pid) or f'did not answer within {timeout} s'}")
+            raise GetTimeout(f"the node manager (pid {connection.node_pid}) {stopped(connection.node_pid) or f'did not answer within {timeout} s'}")
         return reply
 
     def _on_reply(self, payload: bytes) -> None:
         reply = session_pb2.Reply.FromString(payload)
-        self._silence.answered(reply.id)
+        self._watchdog.answered(reply.id)
         waiter = self._open.get(reply.id)
         if isinstance(waiter, Waiter):
             self._open[reply.id] = reply
-            waiter.need = 0  # not by tell(): in a call what a signal handler raises would lose it
+            waiter.need = 0  # not through tell(): an interrupt during that call would lose the wake-up
             if waiter.parked:
                 waiter.parked = False
                 waiter.lock.release()
 
     def on_silence(self) -> None:
-        """Asks the node for a sign of life when it has said nothing for long, or says that it gives none."""
-        link, silence = self._link, self._silence
-        silence.tell()
-        if not silence.asked:
-            with link.lock:
+        """Probes a node that has sent nothing for a long time, and warns if the previous probe is unanswered."""
+        connection, watchdog = self._connection, self._watchdog
+        watchdog.tell()
+        if not watchdog.asked:
+            with connection.lock:
                 self._last += 1
-                silence.asked = self._last
-                link.append(frame(frames.QUERY, session_pb2.Query(id=self._last, resources=session_pb2.ResourcesQuery()).SerializeToString()))
-            link.flush()
+                watchdog.asked = self._last
+                connection.append(frame(frames.QUERY, session_pb2.Query(id=self._last, resources=session_pb2.ResourcesQuery()).SerializeToString()))
+            connection.flush()
 
     def end(self) -> None:
-        """Answers all queries with the end of the session. Needs the lock."""
-        error: value_pb2.ErrorValue = self._link.why()
+        """Answers all pending queries with the error that ended the session. Needs the lock."""
+        error: value_pb2.ErrorValue = self._connection.why()
         for number, waiter in self._open.items():
             if isinstance(waiter, Waiter):
                 self._open[number] = session_pb2.Reply(id=number, error=error)

@@ -1,4 +1,4 @@
-"""The session as others use it: calls, puts and gets, and its end."""
+"""The interface of a session: submitting calls, putting and getting objects, and closing."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from collections.abc import Callable, Sequence
 from threading import Lock
 
 from mobula._gen import session_pb2, value_pb2
-from mobula._session.link import Link
+from mobula._session.connection import Connection
 from mobula._session.opening import shake_hands
-from mobula._session.parts import (
+from mobula._session.shared_types import (
     FORMAT_ERROR,
     INDEX_0,
     PENDING,
@@ -22,8 +22,8 @@ from mobula._session.parts import (
     U32,
     GetTimeout,
     Moved,
+    MultiResult,
     PackedValue,
-    Several,
     Stored,
     Waiter,
     encode_value,
@@ -38,28 +38,28 @@ from mobula._wire.conn import Conn
 from mobula._wire.frames import frame, varint
 
 _ARGS_MAX = frames.FRAME_MAX - (64 << 10)
-"""Longest arguments of a call: they have to fit a frame together with everything else."""
+"""The size limit for the arguments of a call. They must fit in one frame with the other fields."""
 _TASK_ID = tags.SUBMIT_TASK_ID + tags.TASK_ID
 _ACTOR_ID = tags.SUBMIT_ACTOR_ID + tags.TASK_ID
 _PUT = tags.PUT_OBJECT_ID + tags.OBJECT_ID
 _RELEASES = 64
-"""So many releases are sent before anything else is."""
+"""When this many releases are pending, the next submit or put sends them."""
 
 
-class Session(Link):
+class Session(Connection):
     """An open session. All methods may be called from any thread.
 
     Attributes:
         job_id, node_id: 16 bytes each.
-        namespace: of the job.
-        node_pid: process id of the node manager.
-        address: by which others reach the node.
-        limits: that hold on both sides.
+        namespace: the namespace of the job.
+        node_pid: the process id of the node manager.
+        address: the address at which other processes reach the node.
+        limits: the protocol limits that both sides observe.
         role: session_pb2.ROLE_DRIVER or ROLE_WORKER.
-        announced: what the node knows by a number.
-        failures: of which nobody was told.
-        queries: what it is asked.
-        waits: for some of many objects.
+        registry: the registered templates and call sites.
+        failures: the errors that the program has not seen.
+        queries: the pending queries.
+        waits: the state of `mobula.wait`.
         work: the tasks of a worker.
     """
 
@@ -71,18 +71,18 @@ class Session(Link):
         notice: Callable[[session_pb2.Notice], None] | None = None,
         unhandled: Callable[[bytes], None] | None = None,
     ) -> None:
-        """Opens a session on a connected socket, which it takes over.
+        """Opens a session on a connected socket, and takes ownership of the socket.
 
         Args:
             sock: a Unix stream socket.
-            hello: the first frame; protocol version, pid, language and credit are filled in.
-            notice: is called with each Notice, from the thread that reads, without locks.
-            unhandled: is called with the encoded error of a call of this process that nobody was told of before its last ref went; with the
-                lock held, so that all it may do is take a note.
+            hello: the first frame. This method fills in the protocol version, pid, language and credit.
+            notice: is called with each Notice, on the reading thread and without locks.
+            unhandled: is called with the encoded error of a call whose last ref was dropped before the program saw the error. The lock is held, so
+                the function may only record the error.
 
         Raises:
-            Refused: the node refused.
-            ConnectionError: the node is gone, or is no node.
+            Refused: the node refused the session.
+            ConnectionError: the node is gone, or the peer is not a node.
         """
         lock = Lock()
         conn = Conn(sock, lock)
@@ -94,13 +94,14 @@ class Session(Link):
         super().__init__(conn, lock, hello.role, welcome, notice, unhandled)
         self.job_id, self.node_id = welcome.job_id, welcome.node_id
         self.namespace, self.address, self.limits = welcome.namespace, welcome.address, welcome.limits
+        self.network_address, self.cluster_id = welcome.network_address, welcome.cluster_id
         self.waits = Waits(self, self._values)
-        self._streams: dict[bytes, Stream] = {}  # that nobody has asked for; guarded by lock
+        self._streams: dict[bytes, Stream] = {}  # streams that `stream` has not returned yet; guarded by lock
         _sessions.add(self)
         if self.role == session_pb2.ROLE_WORKER and threading.current_thread() is threading.main_thread():
-            signal.signal(signal.SIGURG, self._on_nudge)
+            signal.signal(signal.SIGURG, self._on_signal)
         with self._lock:
-            self._dispatch()  # what came together with Welcome
+            self._dispatch()  # frames that arrived together with Welcome
         self._after_dispatch()
         if self.role == session_pb2.ROLE_DRIVER and hello.wants_logs:
             self.watch()
@@ -121,13 +122,14 @@ class Session(Link):
         traceparent: str = "",
         tracestate: str = "",
     ) -> bytes:
-        """Submits one call and returns its task id. It does not wait, but for credit.
+        """Submits one call and returns its task id. It waits only if there is no credit.
 
-        Its objects 0 to returns - 1 are held once each from now on. Arguments go inline: the caller puts large ones before and passes their refs.
+        The process gets one hold on each of the objects 0 to returns - 1. Arguments are sent inline, so the caller must put large arguments first and
+        pass their refs.
 
         Raises:
             SessionLost: the session has ended.
-            ValueError: the arguments are too long together.
+            ValueError: the arguments together are too large.
         """
         args = encode_value(packed)
         if len(args) > _ARGS_MAX:
@@ -144,16 +146,16 @@ class Session(Link):
             parts.append(rare_fields(ref_args, keywords, traceparent, tracestate))
         body = b"".join(parts)
         oid = task_id + INDEX_0
-        target: bytes | Several | Stream = oid
+        target: bytes | MultiResult | Stream = oid
         if streaming:
             target = Stream(self, task_id)
         elif returns != 1:
-            target = Several(task_id, returns)
+            target = MultiResult(task_id, returns)
         if ref_args:
             self.failures.handled([oid for _, oid in ref_args])
         try:
             with self._lock:
-                size = len(body) + 10  # the sequence takes up to so many, and credit is spent by what came
+                size = len(body) + 10  # the sequence field takes up to 10 bytes, and credit counts the whole body
                 if self._used_bytes + size > self._credit_bytes or self._used_count >= self._credit_count or self._ended is not None:
                     self._await_credit(size)
                 sequence = self._sequence + 1
@@ -178,24 +180,24 @@ class Session(Link):
                     self._append_releases()
             self._kick()
         except BaseException:
-            if oid in self._values:  # a signal handler's, after the call went out: nobody will have its refs
-                self._give_up(task_id, target)
+            if oid in self._values:  # an interrupt came after the call was queued, so the caller will never get its refs
+                self._release_results(task_id, target)
             raise
         return task_id
 
     def put(self, packed: PackedValue, *, call_site: int = 0) -> bytes:
-        """Makes an object of a value and returns its id of 20 bytes, which is held once.
+        """Stores a value as an object and returns its 20-byte id. The process gets one hold on it.
 
         Raises:
             SessionLost: the session has ended.
-            StoreFull: the object store has no room for it.
-            ValueError: there are too many refs in it.
+            StoreFull: the object store has no room for the value.
+            ValueError: the value contains too many refs.
         """
         oid = self.new_id() + INDEX_0
         value = b""
         try:
-            inline = packed.size <= self.contents.inline_max
-            value = encode_value(packed) if inline else self.contents.shared().write(packed)
+            inline = packed.size <= self.payloads.inline_max
+            value = encode_value(packed) if inline else self.payloads.shared().write(packed)
             body = _PUT + oid + tags.PUT_VALUE + varint(len(value)) + value
             if call_site:
                 body += tags.PUT_CALL_SITE + varint(call_site)
@@ -206,7 +208,7 @@ class Session(Link):
                 if self._used_bytes + size > self._credit_bytes or self._used_count >= self._credit_count or self._ended is not None:
                     self._await_credit(size)
                 conn = self._conn
-                self._values[oid] = value if inline else READY  # who reads what is stored asks the node, which then leaves it where it is
+                self._values[oid] = value if inline else READY  # a reader of a stored value must ask the node, which then pins it
                 self._used_bytes += size
                 self._used_count += 1
                 conn.out_bytes += length
@@ -215,23 +217,23 @@ class Session(Link):
                     self._append_releases()
             self._kick()
         except BaseException:
-            if oid in self._values:  # a signal handler's, after the value went out
+            if oid in self._values:  # an interrupt came after the value was queued
                 self.release(oid)
             elif value:
-                self.contents.discard(value)
+                self.payloads.discard(value)
             raise
         return oid
 
-    def _give_up(self, task_id: bytes, target: bytes | Several | Stream) -> None:
-        """Drops the holds of a call whose refs nobody will have."""
+    def _release_results(self, task_id: bytes, target: bytes | MultiResult | Stream) -> None:
+        """Drops the holds of a call whose refs the caller will never get."""
         if isinstance(target, Stream):
             self._streams.pop(task_id, None)
             target.close()
-        for i in target.left if isinstance(target, Several) else (0,):
+        for i in target.left if isinstance(target, MultiResult) else (0,):
             self.release(task_id + U32(i))
 
     def _await_credit(self, size: int) -> None:
-        """Waits until a frame of that size may be sent. Needs the lock, which is released meanwhile."""
+        """Waits until there is credit for a frame of this size. Needs the lock, and releases it while waiting."""
         while True:
             self.check()
             if self._used_bytes + size <= self._credit_bytes and self._used_count < self._credit_count:
@@ -257,19 +259,19 @@ class Session(Link):
             if self._unseen:
                 self.failures.handled((object_id,))
             try:
-                return self.contents.open(object_id, value)  # type: ignore[arg-type]
+                return self.payloads.open(object_id, value)  # type: ignore[arg-type]
             except Moved:
                 pass
         return self.get((object_id,), timeout)[0]
 
-    def get(self, ids: Sequence[bytes], timeout: float | None = None, *, lend: bool = True) -> list[Stored]:
-        """Returns the values of objects, in order, and waits for them.
+    def get(self, ids: Sequence[bytes], timeout: float | None = None, *, release_cpu: bool = True) -> list[Stored]:
+        """Waits for objects and returns their values in the order of ids.
 
-        It stops after the first that failed, in the order of ids: the last of the list then has FORMAT_ERROR. So is the end of the session.
-        Without lend a task keeps its CPUs meanwhile: for what the node has already.
+        The list stops after the first error, so its last entry then has FORMAT_ERROR. The end of the session is reported as such an error. If
+        release_cpu is false, a task keeps its CPUs while it waits. Use that for objects that the node already has.
 
         Raises:
-            GetTimeout: they were not all here after timeout seconds.
+            GetTimeout: some values had not arrived after timeout seconds.
         """
         deadline = None if timeout is None else time.monotonic() + timeout
         values, asked = self._values, False
@@ -280,11 +282,11 @@ class Session(Link):
                 if not asked:
                     asked = True
                     self.ask(ids[at:], True)
-                value = self._await(oid, deadline, timeout, lend=lend)
+                value = self._await(oid, deadline, timeout, release_cpu=release_cpu)
             try:
-                stored = self.contents.open(oid, value)  # type: ignore[arg-type]
+                stored = self.payloads.open(oid, value)  # type: ignore[arg-type]
             except Moved:
-                stored = self.get((oid,), timeout, lend=lend)[0]
+                stored = self.get((oid,), timeout, release_cpu=release_cpu)[0]
             got.append(stored)
             if stored.format == FORMAT_ERROR:
                 self.failures.handled(ids)
@@ -293,15 +295,15 @@ class Session(Link):
         return got
 
     def peek(self, object_id: bytes) -> Stored | None:
-        """Returns the value of an object if it is here already."""
+        """Returns the value of an object if it has arrived, or None."""
         value = self._values.get(object_id)
         try:
-            return self.contents.open(object_id, value) if value else None  # type: ignore[arg-type]
+            return self.payloads.open(object_id, value) if value else None  # type: ignore[arg-type]
         except Moved:
-            return self.get((object_id,))[0]  # the node has it
+            return self.get((object_id,))[0]  # the node has the value, so this does not wait long
 
-    def _await(self, oid: bytes, deadline: float | None, timeout: float | None, *, lend: bool = True) -> bytes:
-        """Waits for the value of an object that was asked for."""
+    def _await(self, oid: bytes, deadline: float | None, timeout: float | None, *, release_cpu: bool = True) -> bytes:
+        """Waits for the value of a requested object."""
         while True:
             value = self._values.get(oid)
             if value:
@@ -311,7 +313,7 @@ class Session(Link):
                 self.ask((oid,), True)
                 continue
             try:
-                came = self.wait_for(waiter, deadline, lend=lend)
+                came = self.wait_for(waiter, deadline, release_cpu=release_cpu)
             finally:
                 if waiter.need > 0:
                     self.unpark(waiter, (oid,))
@@ -319,9 +321,9 @@ class Session(Link):
                 raise GetTimeout(f"object {oid.hex()} was not ready within {timeout} s")
 
     def on_ready(self, object_id: bytes, callback: Callable[[bytes], None]) -> None:
-        """Calls callback(object_id) once, when the value is here (peek returns it).
+        """Calls callback(object_id) once, when the value has arrived and `peek` returns it.
 
-        It is called from the thread that reads, without locks; or at once, when the value is here already.
+        The callback runs on the reading thread without locks. If the value has already arrived, the callback runs immediately.
         """
         self.ask((object_id,), True)
         with self._lock:
@@ -336,24 +338,24 @@ class Session(Link):
 
     # --- tasks and actors -------------------------------------------------------------------------------------------------------
     def stream(self, task_id: bytes) -> Stream:
-        """Returns the stream of a streaming call of this process, once."""
+        """Returns the stream of a streaming call that this process submitted. It may be called only once for each call."""
         return self._streams.pop(task_id)
 
     def consumed(self, task_id: bytes, items: int) -> None:
-        """Tells the producer how many items were read in all, for generator_backpressure."""
+        """Reports the total number of items read to the producer, for generator_backpressure."""
         self.post(frames.CONSUMED, session_pb2.Consumed(object_id=task_id + INDEX_0, items=items).SerializeToString())
 
     def cancel(self, object_id: bytes, *, force: bool = False, recursive: bool = False) -> None:
-        """Asks the node to end the task that makes the object."""
+        """Asks the node to cancel the task that produces the object."""
         self.post(frames.CANCEL, session_pb2.Cancel(object_id=object_id, force=force, recursive=recursive).SerializeToString())
 
     def kill_actor(self, actor_id: bytes, *, no_restart: bool = True) -> None:
-        """Asks the node to end an actor at once."""
+        """Asks the node to kill an actor."""
         self.post(frames.KILL_ACTOR, session_pb2.KillActor(actor_id=actor_id, no_restart=no_restart).SerializeToString())
 
     # --- the end ----------------------------------------------------------------------------------------------------------------
     def close(self, reason: str = "closed by the program", timeout: float = 2.0) -> None:
-        """Ends the session in order; what still waits resolves to SESSION_CLOSED. A second call does nothing."""
+        """Closes the session gracefully. Pending results resolve to SESSION_CLOSED. A second call does nothing."""
         with self._lock:
             if self._closing or self._ended is not None:
                 done = True
@@ -365,19 +367,19 @@ class Session(Link):
         if not done:
             waiter = Waiter()
             with self._lock:
-                self.park(waiter, b"")  # no object has that id: only the end of the session wakes it
-            self.wait_for(waiter, time.monotonic() + timeout, lend=False)
+                self.park(waiter, b"")  # no object has this id, so only the end of the session wakes the waiter
+            self.wait_for(waiter, time.monotonic() + timeout, release_cpu=False)
         self._fail("the session was closed")
-        self._shut(socket.SHUT_RDWR)  # wakes whoever reads
+        self._shut(socket.SHUT_RDWR)  # wakes the reading thread
         self._flusher.join(timeout)
         self._reader.join(timeout)
         self._conn.close()
 
-    def _orphan(self) -> None:
-        """Ends the session in a process that was forked: the connection is its parent's."""
+    def _close_after_fork(self) -> None:
+        """Ends the session in a forked child process, because the connection belongs to the parent."""
         self.lock = self._lock = Lock()
         self._conn.leave(self._lock)
-        self._armed = True  # nothing is sent any more
+        self._armed = True  # keeps the flusher from starting
         self._flusher, self._reader = Flusher(self), Reader(self)
         self._leader = None
         self._followers.clear()
@@ -393,7 +395,7 @@ class Session(Link):
                 self._values[oid] = lost
         self._callbacks.clear()
         self._parked.clear()
-        self.contents.leave()
+        self.payloads.leave()
         if self.role == session_pb2.ROLE_WORKER:
             signal.signal(signal.SIGURG, signal.SIG_DFL)
 
@@ -403,7 +405,7 @@ _sessions: weakref.WeakSet[Session] = weakref.WeakSet()
 
 def _forked() -> None:
     for session in list(_sessions):
-        session._orphan()
+        session._close_after_fork()
 
 
 os.register_at_fork(after_in_child=_forked)

@@ -1,4 +1,4 @@
-"""The items of streaming calls, as they arrive."""
+"""Receives the items of streaming calls."""
 
 from __future__ import annotations
 
@@ -6,39 +6,39 @@ import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from mobula._session.parts import U32, GetTimeout, Waiter
+from mobula._session.shared_types import U32, GetTimeout, Waiter
 
 if TYPE_CHECKING:
-    from mobula._session.link import Link
+    from mobula._session.connection import Connection
 
 
 class Stream:
     """The items of a streaming call, as they arrive.
 
-    Items are counted from 1; item i is object i of the task. An item that next() or try_next() returned is held for the caller, who releases it as
-    any other id; those that were not taken are released by close().
+    Items are counted from 1, and item i is object i of the task. The caller owns a hold on each item that next() or try_next() returns, and releases
+    it like any other id. close() releases the items that were not taken.
 
     Attributes:
-        task_id: the task; object 0 of it tells how the stream ended: the number of items, or the error. It is held for the caller from the start.
-        arrived: items 1 to arrived are known here.
+        task_id: the task. Its object 0 is the outcome of the stream: the number of items, or the error. The caller holds object 0 from the start.
+        arrived: items 1 to `arrived` have arrived.
         taken: how many items were returned.
         ended: no more items will arrive.
-        given_up: the node was told that nobody reads any more. Guarded by the session's lock.
+        abandoned: the node was told that the stream has no reader. Guarded by the session's lock.
     """
 
-    __slots__ = ("_session", "arrived", "closed", "ended", "given_up", "taken", "task_id")
+    __slots__ = ("_session", "abandoned", "arrived", "closed", "ended", "taken", "task_id")
 
-    def __init__(self, session: Link, task_id: bytes) -> None:
+    def __init__(self, session: Connection, task_id: bytes) -> None:
         self._session = session
         self.task_id = task_id
         self.arrived = 0
         self.taken = 0
         self.ended = False
         self.closed = False
-        self.given_up = False
+        self.abandoned = False
 
     def next(self, timeout: float | None = None) -> bytes | None:
-        """Waits for the next item and returns its id; None when the stream has ended and all items were taken. Raises GetTimeout."""
+        """Waits for the next item and returns its id. Returns None if the stream has ended and all items were taken. Raises GetTimeout."""
         item = self.try_next()
         if item is not None or self.ended:
             return item or self.try_next()
@@ -68,7 +68,7 @@ class Stream:
         return self.task_id + U32(taken)
 
     def on_next(self, callback: Callable[[], None]) -> None:
-        """Calls callback once, as soon as an item can be taken or the stream has ended: at once if that is so."""
+        """Calls callback once when an item can be taken or the stream has ended. If that is already true, calls it immediately."""
         session = self._session
         with session.lock:
             wait = self.arrived <= self.taken and not self.ended
@@ -80,6 +80,6 @@ class Stream:
             callback()
 
     def close(self) -> None:
-        """Gives up the items that were not taken, and lets the producer go on. It takes no lock, for finalisers."""
+        """Releases the items that were not taken, and unblocks the producer. It takes no lock, so finalizers may call it."""
         self.closed = True
         self._session.close_stream(self)

@@ -1,4 +1,4 @@
-"""The threads of a session's own: one does a moment later what others leave to it, one reads when nobody else does."""
+"""The background threads of a session: the flusher does deferred work, and the reader reads when no other thread does."""
 
 from __future__ import annotations
 
@@ -9,21 +9,21 @@ import time
 from queue import Empty, SimpleQueue
 from typing import TYPE_CHECKING
 
-from mobula._session import silence
+from mobula._session import watchdog
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from mobula._session.link import Link
+    from mobula._session.connection import Connection
 
 _READ_AGAIN_SECONDS = 0.02
 
 
 class _Thread:
-    """A thread that is started when it is first needed, and a bell that wakes it."""
+    """A thread that is started on first use, and a queue (`bell`) that wakes it."""
 
     def __init__(self, name: str, run: Callable[[], None]) -> None:
-        self.bell: SimpleQueue[None] = SimpleQueue()  # finalisers ring it too
+        self.bell: SimpleQueue[None] = SimpleQueue()  # finalizers also put into it
         self._name = name
         self._run = run
         self._thread: threading.Thread | None = None
@@ -34,39 +34,39 @@ class _Thread:
         return self._thread is not None
 
     def start(self) -> None:
-        """Starts the thread, unless the interpreter is ending."""
+        """Starts the thread, unless the interpreter is shutting down."""
         self._thread = threading.Thread(target=self._run, name=self._name, daemon=True)
         try:
             self._thread.start()
         except RuntimeError as e:
-            if "new thread" not in str(e):  # a signal handler's
+            if "new thread" not in str(e):  # a signal handler raised it
                 raise
 
     def ring(self) -> None:
-        """Wakes the thread, or has it not go to sleep."""
+        """Wakes the thread. If the thread is awake, its next wait returns immediately."""
         if self.bell.empty():
             self.bell.put(None)
 
     def is_current(self) -> bool:
-        """Reports whether this is the thread that asks."""
+        """Reports whether the caller runs on this thread."""
         return threading.current_thread() is self._thread
 
     def join(self, timeout: float) -> None:
-        """Waits for the end of the thread, if it is another than the caller's."""
+        """Waits for the thread to exit, unless the caller runs on it."""
         if self._thread is not None and not self.is_current():
             self._thread.join(timeout)
 
 
 class Flusher(_Thread):
-    """Does what signal handlers, finalisers and bursts of calls leave to do."""
+    """Does the work that signal handlers, finalizers and bursts of calls defer."""
 
-    def __init__(self, link: Link) -> None:
+    def __init__(self, connection: Connection) -> None:
         super().__init__("mobula-flusher", self._serve)
-        self._link = link
+        self._connection = connection
         self._hurried = False
 
     def hurry(self) -> None:
-        """Has the thread do it at once, as soon as the link is armed."""
+        """Makes the next round start without the usual pause, as soon as the connection is armed."""
         self._hurried = True
         self.ring()
 
@@ -78,25 +78,25 @@ class Flusher(_Thread):
                 if self._hurried:
                     self._hurried = False
                 else:
-                    time.sleep(self._link.pause())
-                if self._link.closed:
+                    time.sleep(self._connection.pause())
+                if self._connection.closed:
                     return
-                more = self._link.tend()
+                more = self._connection.tend()
 
 
 class Reader(_Thread):
-    """Reads while there are callbacks or notices to be told of, and nobody else leads."""
+    """Reads while callbacks or notices are expected and there is no leader."""
 
-    def __init__(self, link: Link) -> None:
+    def __init__(self, connection: Connection) -> None:
         super().__init__("mobula-reader", self._serve)
-        self._link = link
+        self._connection = connection
 
     def _serve(self) -> None:
-        poll = select.poll()  # not the connection's: that one is the leader's, and a poll object serves one thread at a time
-        poll.register(self._link.fileno(), select.POLLIN)
-        while not self._link.closed:
-            if not poll.poll(silence.SECONDS * 1000):
-                self._link.nothing_came()
-            elif not self._link.read_ready():
+        poll = select.poll()  # a poll object serves one thread at a time, and the leader uses the connection's
+        poll.register(self._connection.fileno(), select.POLLIN)
+        while not self._connection.closed:
+            if not poll.poll(watchdog.SECONDS * 1000):
+                self._connection.nothing_came()
+            elif not self._connection.read_ready():
                 with contextlib.suppress(Empty):
-                    self.bell.get(timeout=_READ_AGAIN_SECONDS)  # somebody else reads: no need to wake at each of its frames
+                    self.bell.get(timeout=_READ_AGAIN_SECONDS)  # another thread is reading, so do not wake for each of its frames

@@ -1,4 +1,4 @@
-"""Pickles of values: cloudpickle's rules, with shortcuts, and errors that say what cannot be pickled."""
+"""Pickles values by cloudpickle's rules, with shortcuts, and with errors that name the part that cannot be pickled."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from collections.abc import Callable, Sequence
 from types import CodeType, FunctionType
 from typing import Any, ClassVar, cast
 
+from mobula import _moved
 from mobula._values.kinds import ARRAY, KINDS, REF, is_plain_array, learn, serializers
 from mobula._values.msgpack import Buffer
 from mobula._values.msgpack.reader import make_array
@@ -19,9 +20,9 @@ from mobula._values.refs import Frame, local
 
 
 class _CodeCache:
-    """Functions and classes that were found to be importable by workers, which spares looking at them again.
+    """Caches the functions and classes that workers can import, so that they are checked only once.
 
-    It holds its entries strongly, so it is emptied when it is large, and when the modules that go by value change.
+    The cache has strong references. It is cleared when it is large, and when the set of modules that are pickled by value changes.
     """
 
     __slots__ = ("by_value", "known")
@@ -30,7 +31,7 @@ class _CodeCache:
 
     def __init__(self) -> None:
         self.known: dict[int, object] = {}
-        """By id, since a metaclass may make its classes equal to others."""
+        """Keyed by id, because a metaclass may make different classes compare equal."""
         self.by_value: frozenset[str] = frozenset()
 
 
@@ -38,12 +39,14 @@ _code = _CodeCache()
 
 
 def _make_pickler() -> Callable[[io.BytesIO, Callable[[Any], object]], Any]:
-    """Import cloudpickle and return the class of our picklers; done when the first value needs it."""
+    """Import cloudpickle and return a function that creates picklers. It runs when the first value is pickled."""
     from cloudpickle import cloudpickle
+
+    from mobula import _cloudpickle
 
     by_value_modules: set[str] = cloudpickle._PICKLE_BY_VALUE_MODULES
 
-    class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
+    class Pickler(_cloudpickle.Pickler):  # type: ignore[misc]
         """cloudpickle's pickler with shortcuts for arrays and importable code, custom serializers, and a live registry."""
 
         dispatch_table: ClassVar[dict[type, Any]] = {**cloudpickle.Pickler.dispatch_table, CodeType: reduce_bytecode}
@@ -60,15 +63,19 @@ def _make_pickler() -> Callable[[io.BytesIO, Callable[[Any], object]], Any]:
             if serializers and t in serializers:
                 serializer, deserializer = serializers[t]
                 return deserializer, (serializer(obj),)
-            return NotImplemented
+            return super().reducer_override(obj) if t.__module__ == "annotationlib" else NotImplemented
 
         def reduce_code(self, obj: Any) -> Any:
-            """Reduce a function or a class: by value, or by reference where a worker can import it."""
+            """Reduce a function or a class by reference if a worker can import it, and otherwise by value."""
             reduced = super().reducer_override(obj)
             if reduced is not NotImplemented:
                 return reduced
             if not _is_importable(getattr(obj, "__module__", None)):
                 return super().reducer_override(obj)
+            if (name := _moved.pickled_name(obj)) is not None:
+                import pkgutil
+
+                return pkgutil.resolve_name, (name,)
             if len(_code.known) >= _CodeCache.MOST:
                 _code.known.clear()
             _code.known[id(obj)] = obj
@@ -97,9 +104,9 @@ _pickler: Callable[[io.BytesIO, Callable[[Any], object]], Any] | None = None
 
 
 def _is_importable(module_name: object) -> bool:
-    """Report whether a worker can import a module; if not, have cloudpickle send it by value from now on.
+    """Report whether a worker can import a module. If it cannot, make cloudpickle pickle the module by value from now on.
 
-    A module without a file that is not built in was made by the program, as doctest, notebooks and plug-in loaders do.
+    A module that has no file and is not built in was created at run time, for example by doctest, a notebook or a plug-in loader.
     """
     module = sys.modules.get(module_name) if isinstance(module_name, str) else None
     if module is None or module_name in sys.builtin_module_names:
@@ -107,7 +114,7 @@ def _is_importable(module_name: object) -> bool:
     if getattr(module, "__spec__", None) is not None or getattr(module, "__file__", None) is not None:
         return True
     if "." in module.__name__ and module.__name__.rpartition(".")[0] in sys.modules:
-        return True  # a part that its package makes when it is imported, as six.moves
+        return True  # a submodule that its package creates on import, such as six.moves
     import cloudpickle
 
     cloudpickle.register_pickle_by_value(module)
@@ -115,7 +122,7 @@ def _is_importable(module_name: object) -> bool:
 
 
 _FILENAME = 10
-"""Where the name of the file stands among the arguments of CodeType."""
+"""The position of the file name among the arguments of CodeType."""
 _PYTHON = f"{sys.version_info[0]}.{sys.version_info[1]}"
 
 
@@ -124,12 +131,12 @@ def reduce_bytecode(code: CodeType) -> tuple[Any, ...]:
     from cloudpickle import cloudpickle
 
     arguments = list(cloudpickle._code_reduce(code)[1])
-    arguments[_FILENAME] = "".join(code.co_filename)  # 3.1.3 leaves it out, and tracebacks would name no file and show no line
+    arguments[_FILENAME] = "".join(code.co_filename)  # cloudpickle 3.1.3 omits it, so tracebacks would show no file and no line
     return load_code, (_PYTHON, *arguments)
 
 
 def load_code(python: str, *args: Any) -> CodeType:
-    """Make a code object of one that was pickled by a version of Python: another one's bytecode would crash this process."""
+    """Create a code object. Refuse bytecode of another Python version, which would crash this process."""
     if python != _PYTHON:
         from mobula.exceptions import RaySystemError
 
@@ -145,7 +152,7 @@ def load_code(python: str, *args: Any) -> CodeType:
 
 
 def _reduce_array(v: Any) -> tuple[Any, ...]:
-    """Return how to make an array of numbers again from its buffer; in half the time of numpy's own way."""
+    """Reduce a numeric array to its buffer. This takes half the time of numpy's own method."""
     return _load_array, (plain_dtype(v.dtype), v.shape, pickle.PickleBuffer(v))
 
 
@@ -154,7 +161,7 @@ def _load_array(dtype: int, shape: tuple[int, ...], data: Any) -> object:
 
 
 def dumps(obj: object, buffers: list[Any] | None = None) -> bytes:
-    """Pickle as values are pickled: cloudpickle's rules, ours for arrays, large parts appended to `buffers`."""
+    """Pickle a value by cloudpickle's rules, with a shortcut for arrays. Large parts are appended to `buffers`."""
     global _pickler
     if _pickler is None:
         _pickler = _make_pickler()
@@ -172,7 +179,7 @@ def pack_pickle(value: object, what: str, names: Sequence[str] = ()) -> Packed:
         buffers: list[Buffer] = [b.raw() for b in pickled]
     except Exception as e:
         if isinstance(e, pickle.PicklingError) and _code.known and "not the same object" in str(e):
-            _code.known.clear()  # a module was reloaded: its former code goes by value
+            _code.known.clear()  # a module was reloaded, so its old code must be pickled by value
             return pack_pickle(value, what, names)
         _explain(e, value, what, names)
         raise
@@ -185,7 +192,7 @@ def pack_pickle(value: object, what: str, names: Sequence[str] = ()) -> Packed:
 
 
 def _explain(e: Exception, value: object, what: str, names: Sequence[str]) -> None:
-    """Raise a TypeError with the path to what cannot be pickled; an error of the user's own gets the path as a note."""
+    """Raise a TypeError with the path to the part that cannot be pickled. If user code raised the error, add the path to it as a note."""
     from mobula._values import inspect
 
     if isinstance(e, pickle.PicklingError) and isinstance(e.__cause__, RecursionError):
@@ -193,11 +200,13 @@ def _explain(e: Exception, value: object, what: str, names: Sequence[str]) -> No
             f"{_deepest(value, what, names)} nests too deep to be pickled: more levels than Python allows (recursion limit {sys.getrecursionlimit()})"
         ) from e
     if try_dumps(value) is None:
-        return  # it can be pickled: a signal handler raised this in the middle
-    explained = str(e).endswith(".")  # whoever refuses to be pickled says in a sentence what to do: none of its parts is to blame
+        return  # the value can be pickled, so a signal handler raised the error
+    explained = str(e).endswith(".")  # the object refused with its own advice, so none of its parts is the cause
     path, culprit = inspect.find(value, (lambda part: why if str(why := try_dumps(part)) == str(e) else None) if explained else try_dumps)
     where = _place(path, value, what, names)
-    if not isinstance(e, (TypeError, AttributeError, pickle.PicklingError)) or hasattr(e, "__notes__"):
+    if notes := getattr(e, "__notes__", None):  # from Python 3.14 on, pickle adds a note for each level; the path says the same
+        notes[:] = [note for note in notes if not note.startswith("when serializing ")]
+    if not isinstance(e, (TypeError, AttributeError, pickle.PicklingError)) or notes:
         e.add_note(f"while {where} was pickled")
         return
     name = type(culprit).__qualname__
@@ -210,7 +219,7 @@ def _explain(e: Exception, value: object, what: str, names: Sequence[str]) -> No
 
 
 def _deepest(value: object, what: str, names: Sequence[str]) -> str:
-    """Return in words which argument nests too deep; the way into it would say nothing more."""
+    """Name the argument that is nested too deeply. A path inside it would not help."""
     if names or what != "the value":
         for i, x in enumerate(cast("list[object]", value) if isinstance(value, list) else ()):
             if try_dumps(x) is not None:
@@ -219,7 +228,7 @@ def _deepest(value: object, what: str, names: Sequence[str]) -> str:
 
 
 def _place(path: str, value: object, what: str, names: Sequence[str]) -> str:
-    """Return in words where in a value, or in the arguments of a call, a path leads."""
+    """Describe the part of a value, or of a call's arguments, that a path refers to."""
     if not path.startswith("[") or not isinstance(value, list) or what in ("the value",):
         return f"{what}{path}" if path.startswith(".") or not path else f"{what}: {path}"
     number, _, rest = path[1:].partition("]")

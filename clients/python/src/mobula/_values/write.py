@@ -62,7 +62,8 @@ def pack_args(
     """Return the arguments of a call as one value, the refs among them, and the names of those given by name.
 
     The value is a list, the positional arguments first. A top-level ref stands there as None, and in the second result as
-    its position and object id. `function` is for the text of errors.
+    its position and object id. Between Python processes a ref from a generated stub stands there as True, so that the worker
+    converts its value to the parameter's type. `function` is for the text of errors.
     """
     names = list(kwargs) if kwargs else []
     items = [*args, *kwargs.values()] if kwargs else list(args)
@@ -80,7 +81,7 @@ def pack_args(
         if kind == REF:
             refs.append((i, msgpack.HOOKS.to_wire(x)[0]))
             owners.append(x)
-            items[i] = None
+            items[i] = None if portable or getattr(x, "_read", None) is None else True
         elif kind == TEXT:
             continue
         elif kind == BYTES:

@@ -1,7 +1,6 @@
-"""The inner loops of the client in Python. `_c/` is the same in C; `hot` chooses one of the two.
+"""The inner loops of the client, in Python. `_c/` has the same loops in C, and `hot` chooses the implementation.
 
-What is here is called for every call, result and ref. It knows the plain forms only, and leaves everything rare to methods of the
-classes above.
+This code runs for every call, result and ref. It handles only the common cases, and leaves rare cases to methods of the subclasses.
 """
 
 from __future__ import annotations
@@ -26,13 +25,13 @@ if TYPE_CHECKING:
 R = TypeVar("R", bound="Ref")
 
 _BURST_SECONDS = 300e-6
-"""Frames that come quicker than this one after another are a burst; a shorter time would take each pause of a busy machine for its end."""
+"""Frames that are closer together than this form a burst. With a shorter time, each pause of a busy machine would end the burst."""
 _BURST_FREE = 2
-"""So many frames of a burst are written at once each: the peer begins to work."""
+"""The first frames of a burst are written immediately, so that the peer can start to work."""
 _BURST_EVERY = 32
-"""Further on in a burst, so many are written together."""
+"""Later in a burst, this many frames are written together."""
 _RELEASES = 64
-"""So many releases are sent before anything else is."""
+"""When this many releases are pending, the next submit sends them."""
 
 _FILES_MAX = 16
 """How many received descriptors may wait for the frame that they belong to."""
@@ -47,10 +46,10 @@ _unpack_header = HEADER.unpack_from
 
 
 class Pipe:
-    """What a connection writes and reads: the base of ``Conn``, whose fields they are."""
+    """The read and write buffers of a socket. It is the base class of ``Conn``, which owns the fields."""
 
     sock: socket.socket
-    _fd: int  # of sock
+    _fd: int  # the descriptor of sock
     out: list[bytes]
     out_bytes: int
     _lock: Lock
@@ -66,11 +65,11 @@ class Pipe:
     _got: list[tuple[int, list[tuple[int, int, bytes]], int, object]]
 
     def _send_now(self) -> bool:
-        """Writes what waits, if it can go at once and whole; False leaves it to flush."""
+        """Writes the pending output if all of it can be sent without blocking. Returns False to leave the output to flush."""
         return False
 
     def _receive_now(self, flags: int) -> bool | None:
-        """Reads once: True when bytes came, False when not; None when what came is in _got."""
+        """Reads once. Returns True if bytes arrived, False if none did, and None if the result of the read is in _got."""
         try:
             self._got.extend(map(self.sock.recvmsg_into, (self._buffers,), (_ANCILLARY,), (flags,)))
         except OSError as e:
@@ -83,37 +82,36 @@ class Pipe:
 
 
 class Core:
-    """What the inner loops of a session use: the base of its classes.
+    """The base class of a session, with the state that the inner loops use.
 
-    The methods that begin with an underscore and are not defined here are those of the classes above. Needs the lock: is called with
-    `_lock` held.
+    The subclasses define the private methods that are not defined here. "Needs the lock" means that the caller must hold `_lock`.
     """
 
-    _root: bytes  # the first 8 bytes of the ids that this session makes
-    _lock: Lock  # guards what follows down to _callbacks
+    _root: bytes  # the first 8 bytes of the ids that this session creates
+    _lock: Lock  # guards the following fields, down to _callbacks
     _conn: Conn
-    _ended: bytes | None  # the encoded ErrorValue that says why
-    _values: dict[bytes, bytes | bool | None]  # objects that are held here, see PENDING; encoded values
-    _pending: dict[int, Any]  # by sequence: the id of the object that is the result, or a Several or Stream
+    _ended: bytes | None  # the encoded ErrorValue that ended the session
+    _values: dict[bytes, bytes | bool | None]  # the encoded value of each held object, or a state such as PENDING
+    _pending: dict[int, Any]  # by sequence number: the result's object id, a MultiResult or a Stream
     _parked: dict[bytes, list[Any]]  # Waiters by object, or by task for a stream
     _callbacks: dict[bytes, list[Callable[[bytes], object]]]
-    _asked: dict[bytes, bool]  # Gets under way: whether the value was asked for, or readiness only
+    _asked: dict[bytes, bool]  # pending Gets: True if the value was requested, False for readiness only
     _extra: dict[bytes, int]  # holds of this process beyond the first
-    _leader: object  # who reads
+    _leader: object  # identifies the reading thread
     _inbox: deque[Any]  # tasks and control messages, in a worker
     _sequence: int
     _used_bytes: int
     _used_count: int
     _credit_bytes: int
     _credit_count: int
-    _released: list[bytes]  # ids, appended to by finalisers
-    _closed_streams: deque[Any]  # likewise
-    _unpinned: deque[bytes]  # likewise
-    _unseen: dict[bytes, bytes]  # results that are errors nobody has been told of
+    _released: list[bytes]  # ids; finalizers append to it
+    _closed_streams: deque[Any]  # finalizers append to it
+    _unpinned: deque[bytes]  # finalizers append to it
+    _unseen: dict[bytes, bytes]  # errors that the program has not seen
     _burst: int
-    _last: float  # when a frame was appended
-    _armed: bool  # whether the flusher was told
-    _bell: object  # what wakes the flusher, once that runs
+    _last: float  # when the last frame was appended
+    _armed: bool  # whether the flusher was woken
+    _bell: object  # the queue that wakes the flusher, once it runs
 
     def __init__(self) -> None:
         self._ids = count(1)
@@ -123,9 +121,9 @@ class Core:
         return self._root + _U64(next(self._ids))
 
     def submit_plain(self, fields: bytes) -> bytes:
-        """Submits a call that has one result and nothing rare, and returns the id of its object: submit in half the time, for small calls.
+        """Submits a small call with one result and no rare fields, and returns the id of its object. It takes half the time of `submit`.
 
-        fields are the encoded fields of the Submit but for sequence and task_id, 64 KiB at most.
+        fields are the encoded fields of the Submit except sequence and task_id, and may have at most 64 KiB.
         """
         task_id = self._root + _U64(next(self._ids))
         oid = task_id + _INDEX_0
@@ -133,7 +131,7 @@ class Core:
             self._submit_plain(task_id, oid, fields)
             self._kick()
         except BaseException:
-            if oid in self._values:  # a signal handler's, after the call went out: nobody will have its ref
+            if oid in self._values:  # an interrupt came after the call was queued, so the caller will never get its ref
                 self._released.append(oid)
             raise
         return oid
@@ -143,7 +141,7 @@ class Core:
             sequence = varint(self._sequence + 1)
             size = len(fields) + len(sequence) + 19
             if self._used_bytes + size > self._credit_bytes or self._used_count >= self._credit_count or self._ended is not None:
-                self._await_credit(size + 9)  # meanwhile the sequence may get longer
+                self._await_credit(size + 9)  # the encoded sequence number may grow while waiting
                 sequence = varint(self._sequence + 1)
                 size = len(fields) + len(sequence) + 19
             data = _SUBMIT % (_header(size, SUBMIT, 0), sequence, task_id, fields)
@@ -159,26 +157,26 @@ class Core:
                 self._append_releases()
 
     def flush(self) -> None:
-        """Writes what is pending, with what was released."""
+        """Writes the pending output, including releases."""
         if self._released or self._closed_streams or self._unpinned:
             with self._lock:
                 self._append_releases()
         self._flush()
 
     def _kick(self) -> None:
-        """Writes what is pending, or leaves it to others in a burst."""
+        """Writes the pending output, or defers the write during a burst."""
         now = _clock()
         burst = 1 if now - self._last > _BURST_SECONDS else self._burst + 1
         self._burst, self._last = burst, now
         if burst <= _BURST_FREE:
-            self.flush()  # with the releases: one write in place of two for who calls, gets and calls again
+            self.flush()  # includes the releases, so a loop of call and get needs one write instead of two
         elif not burst % _BURST_EVERY or self._conn.out_bytes > 65536:
             self._flush()
         elif not self._armed:
             self._arm()
 
     def _dispatch(self) -> None:
-        """Handles all whole frames that were received. Needs the lock and the lead."""
+        """Handles all complete frames that were received. Only the leader calls it. Needs the lock."""
         conn = self._conn
         data, at = conn.data, conn.at
         end = len(data)
@@ -249,9 +247,9 @@ class Core:
                 self._consume(consumed)
 
     def _tell(self, key: bytes) -> None:
-        """Tells each who is parked on a key that one thing came. Needs the lock.
+        """Counts one event for each waiter of a key, and wakes those that are satisfied. Needs the lock.
 
-        What a signal handler raises meanwhile leaves those parked who were not told, for when the frame is handled again.
+        After an interrupt, the remaining waiters stay registered, and are notified when the frame is handled again.
         """
         waiters = self._parked.get(key)
         while waiters:
@@ -264,9 +262,9 @@ class Core:
         self._parked.pop(key, None)
 
     def _lead_for(self, object_id: bytes) -> None:
-        """Reads until the outcome of a call is here: what get does, in less time, for a program that calls and gets on one thread.
+        """Reads until the outcome of a call has arrived. It is the fast path of get for a program that calls and gets on one thread.
 
-        It returns at once when somebody else reads, or when the outcome does not come unasked.
+        It returns immediately if another thread is reading, or if the outcome must be requested first.
         """
         values, me = self._values, object()
         try:
@@ -283,9 +281,9 @@ class Core:
                 self._pass_on()
 
     def _lead_for_work(self) -> None:
-        """Reads until there is something in the inbox: what next_execute does, in less time, for a worker that has nothing to do.
+        """Reads until the inbox has a message. It is the fast path of next_execute for an idle worker.
 
-        It returns at once when somebody else reads, and when the session has ended.
+        It returns immediately if another thread is reading, or if the session has ended.
         """
         inbox = self._inbox
         try:
@@ -302,25 +300,25 @@ class Core:
                 self._pass_on()
 
     def _hold_new(self, ids: list[bytes], state: bytes | bool | None, frames: list[bytes]) -> bool:
-        """Enters ids in values, and appends the frames that hold them; False, and nothing is done, when some are not new. Needs the lock."""
+        """Adds ids to the values, and appends their Hold frames. Does nothing and returns False unless all ids are new. Needs the lock."""
         fresh = dict.fromkeys(ids, state)
         if len(fresh) != len(ids) or not self._values.keys().isdisjoint(fresh):
             return False
         conn = self._conn
         conn.out += frames
-        self._values.update(fresh)  # last: an interrupt before it leaves a hold too many, never one too few
+        self._values.update(fresh)  # last, so that an interrupt can leave an extra hold but never a missing one
         conn.out_bytes += sum(map(len, frames))
         return True
 
     def _drop_released(self) -> list[bytes]:
-        """Takes what was released out of values, and returns what was there. Needs the lock, and that no id has a second hold."""
+        """Removes the released ids from the values, and returns those that were present. Needs the lock, and no id may have a second hold."""
         released = self._released
         ids = released[:]
         del released[: len(ids)]
         pop = self._values.pop
         return [oid for oid in ids if pop(oid, self) is not self]
 
-    if TYPE_CHECKING:  # of the classes above
+    if TYPE_CHECKING:  # defined by the subclasses
 
         def _await_credit(self, size: int) -> None: ...
         def _append_releases(self) -> None: ...
@@ -334,31 +332,31 @@ class Core:
 
 
 class Ref:
-    """An id, and the hold of a session that goes with it: the base of ``ObjectRef``."""
+    """An object id and its hold in a session. It is the base class of ``ObjectRef``."""
 
     __slots__ = ("__weakref__", "_id", "_method", "_session")
 
     def __init__(self, id: bytes, _session: Session | None = None, _method: bool = False) -> None:
-        """Makes a ref of an id. A caller that passes a session passes on a hold that it has; else a hold is added."""
+        """Creates a ref. If a session is given, the ref takes over the caller's hold. Otherwise it adds a hold."""
         if _session is None:
             _session = self._hold(id)
         self._id = id
         self._session = _session
-        self._method = _method  # whether a call of an actor's method makes it
+        self._method = _method  # whether the object is the result of an actor method
 
     def _hold(self, id: bytes) -> Session:
-        """Returns the session of this process, with one more hold of an id: what ``ObjectRef`` adds."""
+        """Adds a hold on an id, and returns the session of this process. ``ObjectRef`` implements it."""
         raise NotImplementedError
 
     def __del__(self) -> None:
         if _finalizing():
-            return  # the node drops what this process holds
+            return  # the node releases all holds of this process
         try:
             s = self._session
-            s._released.append(self._id)  # as s.release does, without the call
+            s._released.append(self._id)  # s.release, inlined
             if not s._armed:
                 s._arm()
-        except AttributeError:  # __init__ failed, or the ref stands for nothing
+        except AttributeError:  # __init__ failed, or the ref has no session
             pass
 
     def __hash__(self) -> int:
@@ -369,28 +367,28 @@ class Ref:
 
 
 def make_refs(cls: type[R], ids: list[bytes], s: Session) -> list[R]:
-    """Makes refs of ids that a session holds already."""
+    """Creates refs for ids that the session already holds."""
     return [cls(id, s) for id in ids]
 
 
 def ref_ids(refs: list[Any], cls: type[Ref]) -> list[bytes] | None:
-    """Returns the ids of a list of refs of exactly one class; None when something else is among them."""
+    """Returns the ids of a list of refs, or None if any item is not exactly of this class."""
     return [ref._id for ref in refs] if not refs or set(map(type, refs)) == {cls} else None
 
 
 def unique_ids(refs: list[Any], cls: type[Ref]) -> list[bytes] | None:
-    """Returns the ids of a list of refs of exactly one class, none twice; None when it is not that."""
+    """Is like `ref_ids`, but also returns None if there are duplicates."""
     ids = ref_ids(refs, cls)
     return ids if ids is not None and len(set(ids)) == len(ids) else None
 
 
 def has_ids(refs: list[Any], cls: type[Ref], ids: list[bytes]) -> bool:
-    """Reports whether these very objects are the ids of a list of refs of exactly one class."""
+    """Reports whether all refs are exactly of this class, and their ids are the same objects as those in ids."""
     return len(refs) == len(ids) and all(type(ref) is cls and ref._id is oid for ref, oid in zip(refs, ids, strict=True))
 
 
 def first_ready(values: dict[bytes, bytes | bool | None], ids: list[bytes], wanted: int) -> list[int]:
-    """Returns where the first ids that are ready stand in a list: so many at most."""
+    """Returns the positions of the first ready ids in a list, at most ``wanted`` of them."""
     chosen = []
     for at, oid in enumerate(ids):
         value = values.get(oid)
@@ -402,12 +400,12 @@ def first_ready(values: dict[bytes, bytes | bool | None], ids: list[bytes], want
 
 
 def done_frame(handle: int, format: int, meta: bytes, run_ns: int) -> bytes:
-    """Returns the frame of a task that has one result, which is nothing but metadata of 512 KiB at most."""
+    """Returns the Done frame for a single result that has only metadata, of at most 512 KiB."""
     value = tags.VALUE_FORMAT + varint(format) + tags.VALUE_META + varint(len(meta)) + meta
     fields = (tags.DONE_HANDLE, varint(handle), tags.DONE_RESULTS, varint(len(value)), value, tags.DONE_RUN_NS, varint(run_ns))
     return frame(DONE, b"".join(fields))
 
 
 def split_ids(joined: bytes) -> list[bytes]:
-    """Returns the ids that stand one after the other; what is left over is ignored."""
+    """Splits concatenated object ids. Leftover bytes are ignored."""
     return [joined[i : i + 20] for i in range(0, len(joined) - 19, 20)]

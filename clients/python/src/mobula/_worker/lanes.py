@@ -1,4 +1,4 @@
-"""Actors whose methods run side by side: on threads, or in an event loop. Each concurrency group has a limit of its own."""
+"""Runs the methods of an actor concurrently, on threads or in an event loop. Each concurrency group has its own limit."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any, Protocol
 from mobula import _values
 from mobula._calls.call import is_coroutine
 from mobula._gen import session_pb2
-from mobula._session.parts import SessionLost
 from mobula._session.process import Task, current, process
+from mobula._session.shared_types import SessionLost
 from mobula._worker import run, stdio
 
 if TYPE_CHECKING:
@@ -22,20 +22,20 @@ if TYPE_CHECKING:
     from mobula._worker.worker import Worker
 
 _DEFAULT = ""
-"""Name of the group of methods that are in no other."""
+"""The name of the default concurrency group."""
 
 
 class Lanes(Protocol):
-    """Runs the calls of an actor side by side."""
+    """Runs the calls of an actor concurrently."""
 
     def submit(self, execute: session_pb2.Execute) -> None:
-        """Runs a call when its group has room; called on the main thread."""
+        """Runs a call when its group is below its limit. It is called on the main thread."""
 
     def cancel(self, handle: int) -> None:
-        """Tells a call that runs that it was cancelled, and gives back one that waits; called where submit is, and after it."""
+        """Notifies a running call of its cancellation, or fails a queued call. It is called on the main thread, after `submit`."""
 
     def close(self) -> None:
-        """Begins no call any more."""
+        """Stops starting calls."""
 
 
 def _limits(worker: Worker) -> dict[str, int]:
@@ -45,7 +45,7 @@ def _limits(worker: Worker) -> dict[str, int]:
 
 
 class Threads:
-    """Runs calls on threads: as many for each group as its limit, started when they are first needed."""
+    """Runs calls on threads. Each group starts threads on demand, up to its limit."""
 
     def __init__(self, worker: Worker) -> None:
         self._worker = worker
@@ -58,7 +58,7 @@ class Threads:
         self._closed = False
 
     def submit(self, execute: session_pb2.Execute) -> None:
-        """Runs a call when its group has room."""
+        """Runs a call when its group is below its limit."""
         group = _group(self._worker, execute, self._limits)
         with self._lock:
             self._calls[group].append(execute)
@@ -87,7 +87,7 @@ class Threads:
                 worker.session.flush()
 
     def cancel(self, handle: int) -> None:
-        """Gives back a call that waits; one that runs asks ``is_canceled``."""
+        """Fails a queued call. For a running call, sets the flag that ``is_canceled`` reads."""
         with self._lock:
             execute = _take(self._calls, handle)
             task = self._worker.tasks.get(handle)
@@ -99,16 +99,16 @@ class Threads:
             self._worker.work.was_done(handle)
 
     def close(self) -> None:
-        """Begins no call any more."""
+        """Stops starting calls."""
         with self._lock:
             self._closed = True
 
 
 def _group(worker: Worker, execute: session_pb2.Execute, groups: dict[str, Any]) -> str:
-    """Returns the group of a call; a call whose code cannot be loaded fails in the first."""
+    """Returns the group of a call. If the call's code cannot be loaded, it goes to the default group and fails there."""
     try:
         group = worker.entry(execute.template).group
-    except Exception:  # which running it reports
+    except Exception:  # running the call reports the error
         return _DEFAULT
     return group if group in groups else _DEFAULT
 
@@ -124,22 +124,22 @@ def _take(queues: dict[str, deque[session_pb2.Execute]], handle: int) -> session
 
 
 class Loop:
-    """Runs calls in an event loop on the main thread; methods that are not async run there too, one at a time."""
+    """Runs calls in an event loop on the main thread. Synchronous methods also run there, one at a time."""
 
     def __init__(self, worker: Worker, loop: asyncio.AbstractEventLoop) -> None:
         self._worker = worker
         self._loop = loop
-        self._free = _limits(worker)  # calls that each group may still begin
+        self._free = _limits(worker)  # how many more calls each group may start
         self._waiting: dict[str, deque[session_pb2.Execute]] = {group: deque() for group in self._free}
-        self._running: dict[int, asyncio.Task[None] | None] = {}  # by handle; None until it has begun
+        self._running: dict[int, asyncio.Task[None] | None] = {}  # by handle; None until the asyncio task has started
         self._closed = False
         self._flushing = False
-        self._reading = False  # in `readable`, which drains
+        self._reading = False  # True inside `readable`, which drains the inbox itself
         self._main = threading.get_ident()
         self.ended: asyncio.Future[int] = loop.create_future()
 
     def submit(self, execute: session_pb2.Execute) -> None:
-        """Runs a call when its group has room."""
+        """Runs a call when its group is below its limit."""
         group = _group(self._worker, execute, self._free)
         if self._free[group] <= 0 or self._closed:
             self._waiting[group].append(execute)
@@ -149,7 +149,7 @@ class Loop:
 
     def _start(self, execute: session_pb2.Execute, group: str) -> None:
         self._running[execute.handle] = None
-        self._loop.create_task(self._run(execute, self._worker.enter(execute), group))  # the loop holds it until it has begun
+        self._loop.create_task(self._run(execute, self._worker.enter(execute), group))  # the loop references it until it has started
 
     async def _run(self, execute: session_pb2.Execute, task: Task, group: str) -> None:
         self._running[execute.handle] = asyncio.current_task()
@@ -157,8 +157,8 @@ class Loop:
             await self._execute(execute, task)
         finally:
             self._running.pop(execute.handle, None)
-            if self._worker.last_words:
-                self._worker.say_last_words()
+            if self._worker.pending_exits:
+                self._worker.report_pending_exits()
             if self._waiting[group] and not self._closed:
                 self._start(self._waiting[group].popleft(), group)
             else:
@@ -176,9 +176,9 @@ class Loop:
             entry = worker.entry(execute.template)
             packed = await self._perform(execute, task, entry)
             if task.cancelled:
-                raise asyncio.CancelledError  # it was told, and went on to its end: for its caller it was cancelled all the same
+                raise asyncio.CancelledError  # the method ran to its end, but its caller still sees it as cancelled
             worker.finish(execute, task, entry, packed, started)
-        except BaseException as e:  # whatever user code raises is its outcome
+        except BaseException as e:  # any exception of user code is the call's outcome
             if isinstance(e, asyncio.CancelledError) and not task.cancelled and self.ended.done():
                 raise
             worker.fail(execute, task, entry, e, started)
@@ -188,9 +188,7 @@ class Loop:
     async def _perform(self, execute: session_pb2.Execute, task: Task, entry: Entry) -> list[_values.Packed]:
         worker = self._worker
         function = worker.method(entry)
-        args, kwargs = run.arguments(worker.session, execute)
-        if entry.portable:
-            args, kwargs = run.declared(function, args, kwargs)
+        args, kwargs = run.arguments(worker.session, execute, entry, function)
         if task.cancelled:
             raise asyncio.CancelledError
         task.began = True
@@ -203,7 +201,7 @@ class Loop:
         return run.results(worker.session, entry, value, execute)
 
     def cancel(self, handle: int) -> None:
-        """Cancels the asyncio task of a call; one that has not begun finds itself cancelled, and one that waits is given back."""
+        """Cancels the asyncio task of a call. If that task has not started, it sees the flag when it starts. A queued call fails."""
         execute = _take(self._waiting, handle)
         if execute is not None:
             self._worker.give_back(execute)
@@ -216,11 +214,11 @@ class Loop:
             self._worker.work.was_done(handle)
 
     def close(self) -> None:
-        """Begins no call any more."""
+        """Stops starting calls."""
         self._closed = True
 
     def arrived(self) -> None:
-        """Takes what the session has for this worker; called on any thread."""
+        """Schedules `drain` because messages have arrived. It may be called on any thread."""
         try:
             if threading.get_ident() == self._main:
                 if self._reading:
@@ -228,11 +226,11 @@ class Loop:
                 self._loop.call_soon(self.drain)
             else:
                 self._loop.call_soon_threadsafe(self.drain)
-        except RuntimeError:  # the loop is closed: the process is ending
+        except RuntimeError:  # the loop is closed because the process is exiting
             pass
 
     def drain(self) -> None:
-        """Begins the calls that have arrived."""
+        """Starts the calls that have arrived."""
         worker = self._worker
         try:
             while (message := worker.work.next_execute(block=False)) is not None:
@@ -252,7 +250,7 @@ class Loop:
             self.ended.set_result(status)
 
     def readable(self) -> None:
-        """Reads what has arrived at the socket."""
+        """Reads the frames that have arrived on the socket."""
         self._reading = True
         try:
             self._worker.session.read_ready()
@@ -261,7 +259,7 @@ class Loop:
         self.drain()
 
     def _flush_soon(self) -> None:
-        """Writes outcomes once for all that end in one turn of the loop; the last one's at once."""
+        """Flushes once for all calls that finish in one iteration of the loop. Flushes immediately if no call is running."""
         if not self._running:
             self._flush()
         elif not self._flushing:
@@ -275,7 +273,7 @@ class Loop:
 
 
 def construct_async(cls: type, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
-    """Makes an instance of a class whose ``__init__`` is async. What that leaves running goes on when the actor's loop runs again."""
+    """Creates an instance of a class whose ``__init__`` is async. Tasks that it starts continue when the actor's loop runs again."""
     actor = cls.__new__(cls, *args, **kwargs)
     made = asyncio.get_event_loop().run_until_complete(actor.__init__(*args, **kwargs))
     if made is not None:
@@ -284,7 +282,7 @@ def construct_async(cls: type, args: tuple[Any, ...], kwargs: dict[str, Any]) ->
 
 
 def _new_loop() -> asyncio.AbstractEventLoop:
-    """Returns the event loop of an actor: uvloop's where that is installed, as on Ray, unless RAY_USE_UVLOOP is 0."""
+    """Returns the event loop for an actor. As on Ray, it uses uvloop if that is installed and RAY_USE_UVLOOP is not 0."""
     if os.environ.get("RAY_USE_UVLOOP", "1").lower() in ("1", "true"):
         try:
             import uvloop
@@ -296,7 +294,7 @@ def _new_loop() -> asyncio.AbstractEventLoop:
 
 
 def serve_loop(worker: Worker, creation: session_pb2.Execute) -> int:
-    """Makes an actor with async methods and runs its calls until the node says to end; returns the exit status of the process."""
+    """Creates an async actor and runs its calls until the node sends Exit. Returns the exit status of the process."""
 
     async def serve() -> int:
         if not made:
@@ -305,7 +303,7 @@ def serve_loop(worker: Worker, creation: session_pb2.Execute) -> int:
         worker.lanes = lanes
         session = worker.session
         worker.work.on_execute(lanes.arrived)
-        # uvloop makes what it watches non-blocking, and other readers of the socket need it to block: so it watches a watcher.
+        # uvloop makes a watched descriptor non-blocking, but other readers need a blocking socket. So the loop watches an epoll descriptor instead.
         watcher = select.epoll()
         watcher.register(session.fileno(), select.EPOLLIN)
         loop.add_reader(watcher.fileno(), lanes.readable)
@@ -322,9 +320,9 @@ def serve_loop(worker: Worker, creation: session_pb2.Execute) -> int:
     worker.is_async = True
     made = is_coroutine(worker.entry(creation.template).function.__init__)  # type: ignore[misc]
     if made:
-        worker.execute(creation)  # which runs the loop until the constructor is done
+        worker.execute(creation)  # this runs the loop until the constructor returns
     serving = loop.create_task(serve())
     serving.add_done_callback(lambda _: loop.stop())
     while not serving.done():
-        loop.run_forever()  # until it is done, or a method stops the loop
+        loop.run_forever()  # returns when serving is done, or when a method stops the loop
     return serving.result()

@@ -29,6 +29,8 @@ _BYTES_MAX = 1 << 30
 """A process that has become so large imports no more."""
 _SECONDS = 10.0
 """How much CPU time one import may take, and how long it may wait for something else."""
+_EXIT_SECONDS = 60.0
+"""How long a thread that has finished its import may take to exit."""
 _TICK = 0.1
 _QUIET = {"JE_ARROW_MALLOC_CONF": "background_thread:false"}
 """What keeps packages from starting threads when they are loaded, beside OMP_NUM_THREADS, which the node sets: PyArrow's, which pandas loads."""
@@ -132,7 +134,6 @@ def idly(run: Callable[[], None]) -> bool:
             pass  # a sandbox that does not let it: then it competes
         run()
 
-    before = len(os.listdir("/proc/self/task"))
     thread = threading.Thread(target=body, daemon=True)
     began, asleep = time.process_time(), 0.0
     thread.start()
@@ -141,9 +142,9 @@ def idly(run: Callable[[], None]) -> bool:
         asleep = asleep + _TICK if _sleeps(thread.native_id) else 0.0
         if thread.is_alive() and max(asleep, time.process_time() - began) > _SECONDS:
             return False
-    for _ in range(100):  # the system's thread ends a moment after Python's
-        if len(os.listdir("/proc/self/task")) <= before:
-            break
+    # The system's thread exits after Python's. With idle priority, that takes long on a busy machine.
+    deadline = time.monotonic() + _EXIT_SECONDS
+    while os.path.exists(f"/proc/self/task/{thread.native_id}") and time.monotonic() < deadline:
         time.sleep(0.001)
     return True
 

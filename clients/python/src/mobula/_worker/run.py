@@ -1,4 +1,4 @@
-"""One task in a worker: from an Execute message to its results or its error."""
+"""Runs one task in a worker, from the Execute message to the results or the error."""
 
 from __future__ import annotations
 
@@ -29,8 +29,39 @@ class ActorExit(SystemExit):
     """Raised by ``exit_actor`` in the calling method."""
 
 
+class ArgumentError(Exception):
+    """An argument of a task is an error instead of a value, so the task must not run."""
+
+    def __init__(self, encoded: bytes) -> None:
+        super().__init__("an argument of the task has failed")
+        self.encoded = encoded
+
+    def encode(self, entry: Entry, execute: session_pb2.Execute) -> bytes:
+        """Returns the task's error. It is the one that the node creates if it knows of the failure before it sends the task."""
+        from mobula._gen import value_pb2
+
+        cause = value_pb2.ErrorValue.FromString(self.encoded)
+        return value_pb2.ErrorValue(
+            kind=cause.kind,
+            reason=value_pb2.ERROR_REASON_ARGUMENT_FAILED,
+            message=f"{entry.name} did not run because its argument failed: {cause.message}",
+            execution=value_pb2.EXECUTION_NOT_EXECUTED,
+            cause=cause,
+            hint=cause.hint,
+            function=entry.name,
+            task_id=execute.task_id,
+        ).SerializeToString()
+
+
+def argument(stored: Any) -> Any:
+    """Unpacks a value that is passed to user code. Raises ArgumentError if it is an error."""
+    if stored.format == _values.ERROR:
+        raise ArgumentError(bytes(stored.meta))
+    return _values.unpack(stored.format, stored.meta, stored.buffers, stored.refs)
+
+
 class Entry:
-    """What this process knows of a template: the code behind it, and what its results are."""
+    """A loaded template: its code and the form of its results."""
 
     __slots__ = (
         "backpressure", "capture", "dynamic", "function", "group", "max_calls", "name", "plain", "portable", "retries", "returns", "runs",
@@ -38,7 +69,7 @@ class Entry:
     )  # fmt: skip
 
     def __init__(self, template: task_pb2.Template, function: Callable[..., Any] | None) -> None:
-        self.function = function  # of a method: None, for it is looked up in the instance
+        self.function = function  # None for a method, which is looked up on the instance
         self.name: str = template.name
         self.short = template.name.rpartition(".")[2]
         self.returns = max(1, template.num_returns)
@@ -52,15 +83,15 @@ class Entry:
         self.capture = Capture(group.placement_group_id) if group.capture_child_tasks else None
         self.runs = 0
         self.retries: bool = template.options.retry_exceptions
-        self.plain = self.returns == 1 and not (self.streaming or self.dynamic or self.portable)  # one result, packed as it is
+        self.plain = self.returns == 1 and not (self.streaming or self.dynamic or self.portable)  # one result that needs no special handling
         self.with_gpus = template.options.HasField("num_gpus")
         self.threads = threads.of(template)
 
 
 def load(s: Session, template: task_pb2.Template) -> Callable[..., Any]:
-    """Returns the function or class of a template: its code that was put, or what its name says."""
+    """Returns the function or class of a template, from its stored definition or else by importing its name."""
     if template.definition:
-        (stored,) = s.get((template.definition,), lend=False)
+        (stored,) = s.get((template.definition,), release_cpu=False)
         made = _values.unpack(stored.format, stored.meta, stored.buffers, stored.refs)
         if stored.format == _values.ERROR:
             raise made  # type: ignore[misc]
@@ -74,56 +105,60 @@ _empty = b""
 
 
 def _no_arguments() -> bytes:
-    """Returns what a call without arguments carries, which need not be unpickled."""
+    """Returns the encoded arguments of a call without arguments, which need not be unpickled."""
     global _empty
     if not _empty:
-        from mobula._session.parts import encode_value
+        from mobula._session.shared_types import encode_value
 
         _empty = encode_value(_values.pack_args((), {})[0])
     return _empty
 
 
-def arguments(s: Session, execute: session_pb2.Execute) -> tuple[list[Any], dict[str, Any]]:
-    """Returns the arguments of a call. Arrays among them are read-only views of shared memory."""
+def arguments(s: Session, execute: session_pb2.Execute, entry: Entry, function: Callable[..., Any]) -> tuple[list[Any], dict[str, Any]]:
+    """Returns the arguments of a call. Arrays among them are read-only views of shared memory.
+
+    Arguments that come from another language are converted to the types that the function declares.
+    """
     if execute.args == _no_arguments():
         return [], {}
     stored = s.work.open_value(execute.args, execute)
     args = _values.unpack_args(stored.format, stored.meta, stored.buffers, stored.refs)
-    # What did not fit the frame, or was lost and is being made again: the node keeps it until the call is done.
+    # These arguments did not fit in the frame, or were lost and are being reconstructed. The node holds them until the call finishes.
     left_out = [r.object_id for r in execute.resolved if not r.value]
     got = dict(zip(left_out, s.get(left_out), strict=False)) if left_out else {}
+    typed: list[int] = []
     for r in execute.resolved:
         stored = s.work.open_value(r.value, execute, r.object_id) if r.value else got[r.object_id]
-        args[r.position] = _values.unpack(stored.format, stored.meta, stored.buffers, stored.refs)
-    if not execute.keywords:
-        return args, {}
-    n = len(args) - len(execute.keywords)
-    return args[:n], dict(zip(execute.keywords, args[n:], strict=True))
-
-
-def declared(function: Callable[..., Any], args: list[Any], kwargs: dict[str, Any]) -> tuple[list[Any], dict[str, Any]]:
-    """Returns the arguments of a call from another language as the function declares them."""
+        if args[r.position]:  # the ref came from a generated stub
+            typed.append(r.position)
+        args[r.position] = argument(stored)
+    kwargs: dict[str, Any] = {}
+    if execute.keywords:
+        n = len(args) - len(execute.keywords)
+        args, kwargs = args[:n], dict(zip(execute.keywords, args[n:], strict=True))
+    if not entry.portable and not typed:
+        return args, kwargs
     from mobula._worker.declared import fit
 
-    return fit(function, args, kwargs)
+    return fit(function, args, kwargs, None if entry.portable else typed)
 
 
 _NONE = [_values.pack(None)]
 
 
 def results(s: Session, entry: Entry, value: Any, execute: session_pb2.Execute) -> list[Packed]:
-    """Returns what a function returned, packed; runs a generator to its end."""
+    """Packs the return value of a function. A generator is run to its end."""
     kind = type(value)
     if entry.plain and kind is not GeneratorType and kind is not AsyncGeneratorType:
         return _NONE if value is None else [_values.pack(value)]
-    if kind is AsyncGeneratorType and entry.function is not None:  # of a function: a method's runs in the loop of its actor
-        value = _in_turn(value)
+    if kind is AsyncGeneratorType and entry.function is not None:  # only for a function; an actor's async generator runs in the actor's loop
+        value = _iterate_async(value)
     if entry.streaming:
         count = _stream(s, entry, value, execute)
         return [_values.pack(count if entry.portable else None)]  # Ray's completed() is a ref of None
     if entry.dynamic:
         return [_values.pack(DynamicObjectRefGenerator(_put_items(s, entry, value, execute)))]
-    if type(value) is GeneratorType and not (entry.portable and entry.returns == 1):  # another language is told that it cannot have it
+    if type(value) is GeneratorType and not (entry.portable and entry.returns == 1):  # a caller in another language gets an error
         return _first_items(entry, value, execute)
     if entry.returns == 1:
         return [_pack(value, entry, "the result")]
@@ -131,7 +166,7 @@ def results(s: Session, entry: Entry, value: Any, execute: session_pb2.Execute) 
 
 
 def _pack(value: Any, entry: Entry, what: str) -> Packed:
-    """Packs a result for whoever called."""
+    """Packs a result in a format that the caller can read."""
     if not entry.portable:
         return _values.pack(value)
     from mobula._worker import portable
@@ -140,9 +175,9 @@ def _pack(value: Any, entry: Entry, what: str) -> Packed:
 
 
 def _split(entry: Entry, value: Any) -> list[Any]:
-    """Returns the parts of a value, as many as were asked for."""
+    """Splits a return value into num_returns results."""
     if not isinstance(value, Iterator):
-        len(value)  # a TypeError for what has no parts
+        len(value)  # raises TypeError if the value is not a collection
     values = list(value)
     _check_count(entry, len(values))
     return values
@@ -154,16 +189,16 @@ def _check_count(entry: Entry, count: int) -> None:
 
 
 def _first_items(entry: Entry, value: Iterator[Any], execute: session_pb2.Execute) -> list[Packed]:
-    """Returns the first items of a generator. When it yields too few, or fails, the error stands for those that are missing.
+    """Returns the first num_returns items of a generator. If it fails or yields too few, each missing result is the error.
 
-    It is the error of the whole task when there is no item at all, or when the task may run again because of it.
+    The whole task fails if the generator yields no item, or if the task may be retried on exceptions.
     """
     items: list[Packed] = []
     try:
         for item in islice(value, entry.returns):
             items.append(_pack(item, entry, f"result {len(items)}"))
         _check_count(entry, len(items))
-    except Exception as e:  # the user's, or of too few
+    except Exception as e:  # from user code, or because there are too few items
         if not items or entry.retries:
             raise
         error = pack_error(e, entry, execute, None, process.worker.actor_repr if process.worker is not None else "")
@@ -171,8 +206,8 @@ def _first_items(entry: Entry, value: Iterator[Any], execute: session_pb2.Execut
     return items
 
 
-def _in_turn(items: AsyncGenerator[Any, None]) -> Iterator[Any]:
-    """Iterates over an async generator, in an event loop of its own."""
+def _iterate_async(items: AsyncGenerator[Any, None]) -> Iterator[Any]:
+    """Iterates over an async generator in its own event loop."""
     import asyncio
 
     end = object()
@@ -186,11 +221,11 @@ def _in_turn(items: AsyncGenerator[Any, None]) -> Iterator[Any]:
 
 
 adapt_stream: Callable[[Iterable[Any]], Iterable[Any]] = iter
-"""Stands between the generator of a task and its stream. The bridge to Ray's libraries sets it."""
+"""Wraps the generator of a task before it is streamed. The bridge to Ray's libraries sets it."""
 
 
 def _stream(s: Session, entry: Entry, value: Any, execute: session_pb2.Execute) -> int:
-    """Yields the items of a generator, and returns their number."""
+    """Streams the items of a generator, and returns their number."""
     items, index = s.work.items, 0
     for item in adapt_stream(value):
         index += 1
@@ -202,7 +237,7 @@ def _stream(s: Session, entry: Entry, value: Any, execute: session_pb2.Execute) 
 
 
 async def stream_async(s: Session, entry: Entry, value: AsyncIterator[Any], execute: session_pb2.Execute) -> list[Packed]:
-    """Yields the items of an async generator; returns the result of its task."""
+    """Streams the items of an async generator, and returns the result of its task."""
     import asyncio
 
     loop = asyncio.get_running_loop()
@@ -213,14 +248,14 @@ async def stream_async(s: Session, entry: Entry, value: AsyncIterator[Any], exec
             await _told(loop, partial(items.on_yield, execute, index))
         items.yield_item(execute, index, _pack(item, entry, f"item {index}"))
         del item
-        await asyncio.sleep(0)  # so that a generator that never waits does not keep the others out
+        await asyncio.sleep(0)  # a generator that never awaits must not starve other calls
         while entry.backpressure > 0 and not items.may_go_on(execute, index - entry.backpressure + 1):
             await _told(loop, partial(items.on_consumed, execute, index - entry.backpressure + 1))
     return [_values.pack(index if entry.portable else None)]
 
 
-class Outlet:
-    """Gives items to the stream of the running call from a coroutine that cannot yield them, such as a callback. The call returns no others."""
+class StreamWriter:
+    """Writes items to the running call's stream from a coroutine that cannot yield, such as a callback. The call must return no other items."""
 
     __slots__ = ("_ahead", "_execute", "_session", "items")
 
@@ -231,12 +266,12 @@ class Outlet:
         self.items = 0
 
     async def give(self, item: object, *, ending: bool = False) -> None:
-        """Sends an item, when there is credit and the reader is as near as the call's backpressure wants it. ``ending``: the call returns next."""
+        """Sends an item as soon as credit and the call's backpressure allow it. Set ``ending`` if the call returns right afterwards."""
         import asyncio
 
         items, execute = self._session.work.items, self._execute
         if self.items:
-            await asyncio.sleep(0)  # so that a producer that never waits keeps nobody out, and can be cancelled
+            await asyncio.sleep(0)  # a producer that never waits must not starve other calls, and must be cancellable
         while True:
             index = self.items + 1
             if not items.may_yield(execute, index):
@@ -250,7 +285,7 @@ class Outlet:
 
 
 def _told(loop: asyncio.AbstractEventLoop, ask: Callable[[Callable[[], object]], None]) -> asyncio.Future[None]:
-    """Returns what is done when a session has called the function that ask gives to it."""
+    """Returns a future that completes when the session calls the callback that was passed to ``ask``."""
     future: asyncio.Future[None] = loop.create_future()
     ask(partial(loop.call_soon_threadsafe, _fulfil, future))  # pyright: ignore[reportArgumentType]
     return future
@@ -262,21 +297,23 @@ def _fulfil(future: asyncio.Future[None]) -> None:
 
 
 def _put_items(s: Session, entry: Entry, value: Any, execute: session_pb2.Execute) -> list[ObjectRef[Any]]:
-    """Puts the items of a generator; an error of it is the last one's."""
+    """Puts the items of a generator and returns their refs. If the generator fails, the last ref has the error."""
     refs: list[ObjectRef[Any]] = []
     try:
         for item in value:
             refs.append(ObjectRef(s.put(_pack(item, entry, f"item {len(refs)}")), s))
-    except Exception as e:  # the user's
+    except Exception as e:  # from user code
         error = pack_error(e, entry, execute, None, "")
         refs.append(ObjectRef(s.put(Packed(_values.ERROR, error, [], [], len(error))), s))
     return refs
 
 
 def pack_error(e: BaseException, entry: Entry, execute: session_pb2.Execute, task: Task | None, actor_repr: str) -> bytes:
-    """Returns the error value of what a task raised."""
+    """Returns the encoded error value for a task's exception."""
     from mobula._values import errors
 
+    if isinstance(e, ArgumentError):
+        return e.encode(entry, execute)
     if entry.portable:
         from mobula._worker import portable
 

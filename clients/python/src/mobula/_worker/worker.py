@@ -1,15 +1,20 @@
-"""A worker process: takes tasks from its node, one after another or side by side, and gives back what became of them.
+"""A worker process. It receives tasks from its node, runs them sequentially or concurrently, and returns their outcomes.
 
-The main thread reads the session. Tasks, and the methods of a plain actor, run on it, so that they can be interrupted; the methods of
-an actor with ``max_concurrency`` or concurrency groups run on threads, those of an actor with async methods in an event loop on the
-main thread (`mobula._worker.lanes`).
+The main thread reads the session. Tasks and the methods of a plain actor run on the main thread, so that they can be interrupted. The methods of an
+actor with ``max_concurrency`` or concurrency groups run on threads. The methods of an async actor run in an event loop on the main thread
+(`mobula._worker.lanes`).
 
-Cancellation. The node tells of a cancelled task by a frame and a signal; the session's handler reads the frame in the main thread, in
-the middle of user code, and calls `Worker._control`. For a task that runs on the main thread this raises KeyboardInterrupt there:
-only while `_interruptible` names that task, which is set right around the call of the user's function. A method is told by a flag, an
-async one by the cancellation of its asyncio task. A call that waits for its turn is given back: whoever takes it out of the queue in which
-it stands has its outcome to give, so no call has two. Where calls run side by side nothing keeps the main thread from taking messages in
-the order in which they came; so it does, and a cancellation finds its call in a queue, at work, or done.
+# Cancellation
+
+The node cancels a task with a frame and a signal. The session's signal handler reads the frame on the main thread, in the middle of user code, and
+calls `Worker._control`.
+
+* A task on the main thread gets KeyboardInterrupt, but only while `_interruptible` names it. That field is set just around the user's function.
+* A running method sees a flag. For an async method, its asyncio task is cancelled.
+* A queued call fails without running. The thread that removes a call from its queue sends the outcome, so no call has two outcomes.
+
+If calls run concurrently, the main thread is free to handle messages in order of arrival. A cancellation then finds its call queued, running or
+finished.
 """
 
 from __future__ import annotations
@@ -30,8 +35,8 @@ from mobula._worker.run import ActorExit, Entry
 
 if TYPE_CHECKING:
     from mobula._calls.handle import ActorHandle
-    from mobula._session.parts import Message
     from mobula._session.session import Session
+    from mobula._session.shared_types import Message
     from mobula._worker.lanes import Lanes
 
 
@@ -45,30 +50,30 @@ class Worker:
         self.settings = settings or {}
         self.pid = os.getpid()
         self.entries: dict[int, Entry] = {}
-        self.tasks: dict[int, Task] = {}  # that run, by handle
-        self.cancelled: set[int] = set()  # handles that were cancelled before they began on the main thread
+        self.tasks: dict[int, Task] = {}  # the running tasks, by handle
+        self.cancelled: set[int] = set()  # handles that were cancelled before they started on the main thread
         self.actor: Any = None
         self.actor_id = b""
         self.actor_name = ""
-        self.actor_template: task_pb2.Template | None = None  # once there is an actor
-        self.actor_task: Task | None = None  # the creation
+        self.actor_template: task_pb2.Template | None = None  # set if this process has an actor
+        self.actor_task: Task | None = None  # the task that created the actor
         self.incarnation = 1
-        self.keeper: checkpoint.Keeper | None = None  # of an actor that saves its state
+        self.checkpointer: checkpoint.Checkpointer | None = None  # set if the actor saves its state
         self.is_async = False
-        self.warned = False  # of a get that blocks the loop
-        self.lanes: Lanes | None = None  # of an actor whose methods run side by side
-        self.actor_repr = ""  # as the class's own __repr__ says
-        self._interruptible = 0  # handle of the task whose code runs on the main thread, which KeyboardInterrupt may reach; 0 is none
+        self.warned = False  # the warning about a blocking get was shown
+        self.lanes: Lanes | None = None  # set if the actor's methods run concurrently
+        self.actor_repr = ""  # the result of the class's own __repr__
+        self._interruptible = 0  # the handle of the main thread's task while it may get KeyboardInterrupt, or 0
         self.gpus = assigned.Gpus()
         self.threads = threads.Threads()
         self._ending = False
-        self.last_words: list[Callable[[], None]] = []  # of calls that end the actor, said when no other call runs
+        self.pending_exits: list[Callable[[], None]] = []  # each reports a call that exited the actor, once no other call is running
         session.work.control = self._control
 
     def interrupt(self, number: int, frame: object) -> None:
-        """Handles SIGINT, which nobody but user code or another process sends to a worker: user code on the main thread gets KeyboardInterrupt.
+        """Handles SIGINT by raising KeyboardInterrupt in user code on the main thread. Only user code or another process sends this signal.
 
-        Whatever else the main thread does goes on: it only waits, for the sake of tasks, of threads or of an event loop.
+        If the main thread is not running user code, it ignores the signal, because it is only waiting for tasks, threads or an event loop.
         """
         if os.getpid() != self.pid or (self._interruptible and self.lanes is None and not self.is_async):
             raise KeyboardInterrupt
@@ -76,7 +81,7 @@ class Worker:
     # --- the main thread ------------------------------------------------------------------------------------------------------
 
     def run(self) -> int:
-        """Runs tasks until the node says to end, and returns the exit status of the process."""
+        """Runs tasks until the node sends Exit, and returns the exit status of the process."""
         work, execute, end = self.work, session_pb2.Execute, session_pb2.Exit
         while True:
             message = work.next_execute()
@@ -95,49 +100,49 @@ class Worker:
                 self.control(message)
 
     def _is_async_creation(self, execute: session_pb2.Execute) -> bool:
-        """Reports whether a task makes an actor with async methods, whose constructor runs in the loop too."""
+        """Reports whether a task creates an async actor, whose constructor also runs in the event loop."""
         if self.work.templates[execute.template].kind != ACTOR:
             return False
         try:
             entry = self.entry(execute.template)
-        except Exception:  # its code cannot be loaded, which execute reports
+        except Exception:  # its code cannot be loaded; `execute` reports that
             return False
         from mobula._calls.describe import describe
 
         return describe(entry.function, entry.name).is_async  # type: ignore[arg-type]
 
     def _control(self, message: Message) -> bool:
-        """Looks at a control message as soon as it is known, in the main thread, possibly in the middle of user code; True when it was dealt with."""
+        """Handles a control message on arrival, on the main thread and possibly in the middle of user code. Returns True if it is fully handled."""
         if self.lanes is not None or self.is_async:
             task = self.tasks.get(message.handle) if isinstance(message, session_pb2.CancelTask) else None
             if task is not None:
-                task.cancelled = True  # for a method that keeps the loop busy, and looks
-            return False  # control gets it in its turn
+                task.cancelled = True  # a method that blocks the event loop can still see the flag
+            return False  # `control` handles it in order of arrival
         if isinstance(message, session_pb2.CancelTask):
             self.cancel(message.handle)
             return True
         if isinstance(message, session_pb2.Exit) and self.tasks:
-            leave(0)  # whoever wanted the running task is gone
+            leave(0)  # the caller of the running task is gone
         return isinstance(message, session_pb2.ActorGone)
 
     def control(self, message: Message) -> None:
-        """Deals with a control message in its turn: every call that it may mean has come before it."""
-        if isinstance(message, task_pb2.Template):  # no call of it will come
+        """Handles a control message in order of arrival, so every call that it may refer to has already been received."""
+        if isinstance(message, task_pb2.Template):  # the template will not be used again
             self.entries.pop(message.id, None)
             self.work.templates.pop(message.id, None)
         if not isinstance(message, session_pb2.CancelTask):
-            return  # ActorGone: the process has one actor, and the node ends it
+            return  # ActorGone: the process has only one actor, and the node stops the process
         if self.lanes is not None:
             self.lanes.cancel(message.handle)
         else:
             self.cancel(message.handle)
 
     def cancel(self, handle: int) -> None:
-        """Tells a task of the main thread that it was cancelled; one that has not begun never does."""
+        """Cancels a task of the main thread. A task that has not started never starts."""
         task = self.tasks.get(handle)
         if task is None:
             self.cancelled.add(handle)
-            # Maybe a signal handler runs this, in the middle of anything that holds a lock: the rest is for a thread of its own.
+            # This may run in a signal handler while the main thread holds any lock, so a new thread does the rest.
             _thread.start_new_thread(self._drop, (handle,))
         elif not task.cancelled:
             task.cancelled = True
@@ -145,20 +150,23 @@ class Worker:
                 raise KeyboardInterrupt
 
     def _drop(self, handle: int) -> None:
-        """Gives back a cancelled task that waits for the main thread."""
+        """Fails a cancelled task that is queued for the main thread."""
         execute = self.work.take_back(handle)
         if execute is not None:
             self.give_back(execute)
 
     def give_back(self, execute: session_pb2.Execute) -> None:
-        """Gives the outcome of a cancelled task that will not begin, which the caller has taken out of its queue."""
+        """Sends the outcome of a cancelled task that never started. The caller has removed the task from its queue."""
         task = Task(execute, self.work.templates[execute.template])
         task.cancelled = True
         self.fail(execute, task, None, KeyboardInterrupt(), time.perf_counter_ns())
         self.session.flush()
 
     def _was_cancelled(self, handle: int) -> bool:
-        """Reports whether a task that begins on the main thread was cancelled before, and forgets marks that nothing will look for."""
+        """Reports whether a task that is starting on the main thread was cancelled earlier.
+
+        Also drops the marks of tasks that are no longer queued.
+        """
         marks = list(self.cancelled)
         waiting = {getattr(m, "handle", 0) for m in list(self.work.inbox)}
         for mark in marks:
@@ -171,12 +179,12 @@ class Worker:
     # --- one task -------------------------------------------------------------------------------------------------------------
 
     def entry(self, number: int) -> Entry:
-        """Returns what is known of a template, loading its code when it is met first."""
+        """Returns the entry of a template, and loads its code on first use."""
         entry = self.entries.get(number)
         if entry is None:
             template = self.work.templates[number]
             if template.kind != METHOD:
-                self.threads.allow(threads.of(template))  # loading its code may import libraries, which look at it once
+                self.threads.allow(threads.of(template))  # loading the code may import libraries that read the thread limit only once
             if template.contract:
                 from mobula._worker import contract
 
@@ -187,13 +195,13 @@ class Worker:
         return entry
 
     def enter(self, execute: session_pb2.Execute) -> Task:
-        """Enters a task that is about to run: from now on a cancellation finds it."""
+        """Registers a task that is about to run, so that a cancellation can find it."""
         task = Task(execute, self.work.templates[execute.template])
         self.tasks[task.handle] = task
         return task
 
     def execute(self, execute: session_pb2.Execute, task: Task | None = None) -> None:
-        """Runs one task on the calling thread and gives back its outcome. It was entered already if it is not the main thread's."""
+        """Runs one task on the calling thread and sends its outcome. On any thread but the main thread, the task must already be registered."""
         if task is None:
             task = self.enter(execute)
             if self.cancelled and self._was_cancelled(task.handle):
@@ -209,7 +217,7 @@ class Worker:
             packed = self._perform(execute, task, entry)
             self._interruptible = 0
             self.finish(execute, task, entry, packed, started)
-        except BaseException as e:  # whatever user code raises is its outcome
+        except BaseException as e:  # any exception of user code is the task's outcome
             self._interruptible = 0
             self.fail(execute, task, entry, e, started)
         finally:
@@ -217,13 +225,13 @@ class Worker:
             del self.tasks[task.handle]
             self.work.running(None)
             current.reset(token)
-            if self.last_words:
-                self.say_last_words()
+            if self.pending_exits:
+                self.report_pending_exits()
 
     def _perform(self, execute: session_pb2.Execute, task: Task, entry: Entry) -> list[_values.Packed]:
-        """Calls the function of a task and packs what it returns. Nothing of the arguments is left when it returns."""
+        """Calls the function of a task and packs its results. It keeps no reference to the arguments afterwards."""
         kind = task.template.kind
-        if (entry.with_gpus or self.gpus.assigned) and self.actor is None:  # an actor keeps what it was made with
+        if (entry.with_gpus or self.gpus.assigned) and self.actor is None:  # an actor keeps the GPUs that it was created with
             self.gpus.show(execute.gpus)
         if entry.threads != self.threads.now and kind != METHOD:
             self.threads.allow(entry.threads)
@@ -234,9 +242,7 @@ class Worker:
         else:
             function = self._construct(execute, task, entry)
         assert function is not None
-        args, kwargs = run.arguments(self.session, execute)
-        if entry.portable:
-            args, kwargs = run.declared(entry.function.__init__ if kind == ACTOR else function, args, kwargs)  # type: ignore[misc]
+        args, kwargs = run.arguments(self.session, execute, entry, entry.function.__init__ if kind == ACTOR else function)  # type: ignore[misc]
         self._interruptible = execute.handle
         if task.cancelled:
             raise KeyboardInterrupt
@@ -246,11 +252,11 @@ class Worker:
         packed = run.results(self.session, entry, value, execute)
         self._interruptible = 0
         if task.cancelled and kind == METHOD and not getattr(function, "_keeps_outcome", False):
-            raise KeyboardInterrupt  # it was told, and went on to its end: for its caller it was cancelled all the same
+            raise KeyboardInterrupt  # the method ran to its end, but its caller still sees it as cancelled
         return packed
 
     def _construct(self, execute: session_pb2.Execute, task: Task, entry: Entry) -> Callable[..., Any]:
-        """Returns what makes the actor of this process."""
+        """Returns the function that constructs the actor of this process."""
         self.actor_id, self.actor_template, self.incarnation = execute.actor_id, task.template, execute.incarnation
         self.actor_name, self.actor_task = task.template.options.name, task
         cls: Any = entry.function
@@ -263,13 +269,13 @@ class Worker:
                 self.actor = construct_async(cls, args, kwargs)
             else:
                 self.actor = cls(*args, **kwargs)
-            self.keeper = checkpoint.keeper(self.session, self.actor, self.actor_id, task.template.options.max_restarts)
-            if self.keeper is not None:
-                self.keeper.restore(execute)
+            self.checkpointer = checkpoint.for_actor(self.session, self.actor, self.actor_id, task.template.options.max_restarts)
+            if self.checkpointer is not None:
+                self.checkpointer.restore(execute)
             if cls.__repr__ is not object.__repr__:
                 try:
                     self.actor_repr = repr(self.actor)
-                except Exception:  # of the user's __repr__, which only says how the actor is shown
+                except Exception:  # from the user's __repr__, which is only used for display
                     self.actor_repr = ""
             options = task.template.options
             if not self.is_async and (options.max_concurrency > 1 or options.concurrency_groups):
@@ -292,7 +298,8 @@ class Worker:
         if name in getattr(actor, "__dict__", ()) and hasattr(type(actor), name):
             import inspect
 
-            function = inspect.getattr_static(type(actor), name).__get__(actor, type(actor))  # the class's own, whatever the instance hides it with
+            # Use the class's method even if an instance attribute hides it.
+            function = inspect.getattr_static(type(actor), name).__get__(actor, type(actor))
         if function is None:
             if name == "__ray_ready__":
                 return lambda: True
@@ -304,11 +311,11 @@ class Worker:
         return function  # type: ignore[no-any-return]
 
     def finish(self, execute: session_pb2.Execute, task: Task, entry: Entry, packed: list[_values.Packed], started: int) -> None:
-        """Gives back the results of a task."""
+        """Sends the results of a task."""
         if os.getpid() != self.pid:
             _leave_fork(None)
-        if self.keeper is not None and task.template.kind == METHOD:
-            self.keeper.save()
+        if self.checkpointer is not None and task.template.kind == METHOD:
+            self.checkpointer.save()
         entry.runs += 1
         if task.span is not None:
             task.span.end()
@@ -321,7 +328,7 @@ class Worker:
         )
 
     def fail(self, execute: session_pb2.Execute, task: Task, entry: Entry | None, e: BaseException, started: int) -> None:
-        """Gives back the error of a task, or ends the process if that is what the task asks for."""
+        """Sends the error of a task, or exits the process if the task requested that."""
         if os.getpid() != self.pid:
             _leave_fork(e)
         if task.span is not None:
@@ -337,8 +344,8 @@ class Worker:
         if task.exits:  # exit_actor in an async method raises an ordinary exception
             self._exited(execute, entry, e, run_ns)
             return
-        if self.keeper is not None and task.began and task.template.kind == METHOD:
-            self.keeper.save()
+        if self.checkpointer is not None and task.began and task.template.kind == METHOD:
+            self.checkpointer.save()
         from mobula._values import errors
 
         error = run.pack_error(e, entry, execute, task, self.actor_repr)
@@ -356,12 +363,14 @@ class Worker:
             _drop_frames(e)
 
     def _exited(self, execute: session_pb2.Execute, entry: Entry, e: BaseException, run_ns: int) -> None:
-        """Ends the actor: this call, and all that have not begun, see its death. Those that run with it are waited for: their results count."""
+        """Exits the actor. This call and all calls that have not started fail. Concurrent calls finish first, and their results are delivered."""
         from mobula._gen import value_pb2
 
         how = "exit_actor() is called." if not isinstance(e, SystemExit) or isinstance(e, ActorExit) else f"sys.exit({e.code!r}) is called."
         death = value_pb2.ErrorValue(
             kind=value_pb2.ERROR_KIND_ACTOR_DIED,
+            reason=value_pb2.ERROR_REASON_ACTOR_EXITED,
+            actor_id=execute.actor_id,
             message=f"The actor exited because its method {entry.short} ended it: {how}",
             execution=value_pb2.EXECUTION_FAILED,
             function=entry.name,
@@ -378,19 +387,19 @@ class Worker:
             end()
         else:
             self.lanes.close()
-            self.last_words.append(end)
+            self.pending_exits.append(end)
 
-    def say_last_words(self) -> None:
-        """Has the node end the actor, if a call asked for it and no call runs any more."""
-        while self.last_words and not self.tasks:
+    def report_pending_exits(self) -> None:
+        """Tells the node that the actor exits, if a call requested that and no other call is running."""
+        while self.pending_exits and not self.tasks:
             try:
-                end = self.last_words.pop(0)
-            except IndexError:  # another thread was quicker
+                end = self.pending_exits.pop(0)
+            except IndexError:  # another thread took it
                 return
             end()
 
     def _system_exit(self, e: SystemExit) -> NoReturn:
-        """Ends the process as the task asked: the node sees it, and what it ran may run again elsewhere."""
+        """Exits the process as the task requested. The node detects the exit, and may retry the process's tasks."""
         code = e.code
         if code is None:
             code = 0
@@ -400,7 +409,7 @@ class Worker:
         leave(code & 0xFF)
 
     def exit_actor(self) -> NoReturn:
-        """Ends the actor with the running call."""
+        """Exits the actor from the running call."""
         task = current.get()
         if task is not None:
             task.exits = True
@@ -411,14 +420,14 @@ class Worker:
         raise ActorExit(0)
 
     def end_actor(self) -> None:
-        """Calls ``__ray_shutdown__`` of an actor that has it, once."""
+        """Calls the actor's ``__ray_shutdown__`` once, if it has one."""
         actor, self._ending = None if self._ending else self.actor, True
         shut_down = getattr(type(actor), "__ray_shutdown__", None)
         if shut_down is not None:
             shut_down(actor)
 
     def drop_actor(self) -> None:
-        """Lets go of the actor, so that its ``__del__`` runs."""
+        """Drops the reference to the actor, so that its ``__del__`` runs."""
         if self.actor is not None:
             import gc
 
@@ -428,16 +437,16 @@ class Worker:
     # --- what user code asks --------------------------------------------------------------------------------------------------
 
     def sole_task(self) -> Task | None:
-        """Returns the task that runs, when there is one and no other."""
+        """Returns the running task if there is exactly one, or None."""
         if len(self.tasks) == 1:
             try:
                 return next(iter(self.tasks.values()))
-            except (StopIteration, RuntimeError):  # it has just ended
+            except (StopIteration, RuntimeError):  # it has just finished
                 return None
         return None
 
     def source(self) -> tuple[str, bytes]:
-        """Returns who writes what the process prints: the actor, or the running function, and the id of the task."""
+        """Returns the label for the process's output, which is the actor or the running function, and the id of the task."""
         task = current.get() or self.sole_task()
         task_id = b"" if task is None else task.task_id
         if self.actor_template is not None:
@@ -454,7 +463,7 @@ class Worker:
         return handle_of_template(self.actor_id, self.actor_template, None)
 
     def assigned_resources(self) -> dict[str, float]:
-        """Returns the resources that the running task, or else the actor, has."""
+        """Returns the resources of the actor, or of the running task if there is no actor."""
         task = self.actor_task or current.get() or self.sole_task()
         return {} if task is None else assigned.resources(task)
 
@@ -469,21 +478,21 @@ class Worker:
         return _runtime_env.shown(text) if text else _runtime_env.inherited()
 
     def gpu_ids(self) -> list[int | str]:
-        """Returns the GPUs of the running task or actor, by the names that CUDA_VISIBLE_DEVICES has for them."""
+        """Returns the GPUs of the running task or actor, as CUDA_VISIBLE_DEVICES names them."""
         return self.gpus.ids()
 
 
 def _drop_frames(e: BaseException | None) -> None:
-    """Lets go of the frames of an exception, and of the arguments that they hold."""
+    """Drops the tracebacks of an exception, which keep the task's arguments alive."""
     seen: set[int] = set()
     while e is not None and id(e) not in seen:
         seen.add(id(e))
-        BaseException.with_traceback(e, None)  # not by assignment, which a class may refuse, as a frozen dataclass does
+        BaseException.with_traceback(e, None)  # a class such as a frozen dataclass may reject an assignment
         e = e.__cause__ or e.__context__
 
 
 def _leave_fork(e: BaseException | None) -> NoReturn:
-    """Ends a process that user code forked and that came out of the task as its parent does: the outcome is the parent's to give."""
+    """Exits a child that user code forked and that has returned from the task. Only the parent sends the outcome."""
     status = 0
     if isinstance(e, SystemExit):
         status = e.code & 0xFF if isinstance(e.code, int) else int(e.code is not None)
@@ -495,9 +504,9 @@ def _leave_fork(e: BaseException | None) -> NoReturn:
 
 
 def leave(status: int) -> NoReturn:
-    """Ends the process: the actor's ``__ray_shutdown__``, exit handlers and its ``__del__`` run, in this order, and what was printed goes out.
+    """Exits the process. First runs the actor's ``__ray_shutdown__``, the exit handlers and the actor's ``__del__``, in this order.
 
-    Threads of user code are not waited for.
+    It flushes the output, but does not wait for threads that user code started.
     """
     import atexit
 
@@ -505,7 +514,7 @@ def leave(status: int) -> NoReturn:
     for step in (atexit._run_exitfuncs,) if worker is None else (worker.end_actor, atexit._run_exitfuncs, worker.drop_actor):
         try:
             step()
-        except BaseException as e:  # of the user's code: the process ends all the same
+        except BaseException as e:  # from user code; the process still exits
             sys.excepthook(type(e), e, e.__traceback__)
     stdio.flush()
     os._exit(status)

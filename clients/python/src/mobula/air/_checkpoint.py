@@ -10,27 +10,45 @@ import shutil
 import tempfile
 import weakref
 from collections.abc import Iterator, Mapping
-from typing import Self
+from typing import Any, Self
 
-import cloudpickle
-
+from mobula import _cloudpickle
+from mobula.air._location import Location, locate
 from mobula.air._metrics import Metrics
 from mobula.air._storage import StrPath, local_path, write_whole
 
-_METADATA = ".metadata.json"
+METADATA_FILE = ".metadata.json"
 DICT_FILE = "dict_checkpoint.pkl"
 """The file of a checkpoint that was given as a dict."""
 
 
 class Checkpoint:
-    """Refers to a directory with the state of a training. ``report`` copies it to where the results of the run are."""
+    """Refers to a directory with the state of a training. ``report`` copies it to where the results of the run are.
 
-    filesystem = None
+    The directory is a local path, a URI such as ``s3://bucket/folder``, or a path within a file system of pyarrow.
+    """
+
+    _filesystem: Any = None  # None on this machine
 
     def __init__(self, path: StrPath, filesystem: object = None) -> None:
-        if filesystem is not None and getattr(filesystem, "type_name", None) != "local":
-            raise ValueError("a checkpoint is a directory: mount the storage and give its path instead of a filesystem")
-        self.path = local_path(path)
+        location = locate(path, filesystem)
+        self.path = location.path
+        if location.remote:
+            self._filesystem = location.filesystem
+
+    @property
+    def location(self) -> Location:
+        """The path together with its file system."""
+        return locate(self.path, self._filesystem)
+
+    @property
+    def filesystem(self) -> Any:
+        """The ``pyarrow.fs.FileSystem`` in which ``path`` lies; None if pyarrow is not installed."""
+        return self.location.arrow_filesystem()
+
+    @filesystem.setter
+    def filesystem(self, filesystem: object) -> None:
+        self._filesystem = filesystem
 
     @classmethod
     def from_directory(cls, path: StrPath) -> Self:
@@ -42,12 +60,12 @@ class Checkpoint:
         """Returns a checkpoint that holds a dict, in a temporary directory that lasts as long as the returned object."""
         checkpoint = cls(tempfile.mkdtemp(prefix="checkpoint_"))
         weakref.finalize(checkpoint, shutil.rmtree, checkpoint.path, ignore_errors=True)
-        write_whole(os.path.join(checkpoint.path, DICT_FILE), cloudpickle.dumps(data))
+        write_whole(os.path.join(checkpoint.path, DICT_FILE), _cloudpickle.dumps(data))
         return checkpoint
 
     def to_dict(self) -> Metrics:
         """Returns the dict that the checkpoint was made from. Raises ValueError if its file was cut off."""
-        with open(os.path.join(self._directory(), DICT_FILE), "rb") as file:
+        with (self._directory() / DICT_FILE).open() as file:
             try:
                 data: Metrics = pickle.load(file)
             except (EOFError, pickle.UnpicklingError) as e:
@@ -56,46 +74,54 @@ class Checkpoint:
 
     @contextlib.contextmanager
     def as_directory(self) -> Iterator[str]:
-        """Gives the directory, to be read only."""
-        yield self._directory()
+        """Gives a local directory, to be read only. A remote checkpoint is downloaded, and the copy is deleted afterwards."""
+        with self._directory().reading() as directory:
+            yield directory
 
     def to_directory(self, path: StrPath | None = None) -> str:
         """Copies the files into path, or into a new temporary directory, and returns that."""
         source = self._directory()
         target = tempfile.mkdtemp(prefix="checkpoint_") if path is None else local_path(path)
-        if target != source:
-            shutil.copytree(source, target, dirs_exist_ok=True)
+        if locate(target) != source:
+            source.copy_to(locate(target))
         return target
 
     def get_metadata(self) -> Metrics:
         """Returns what ``set_metadata`` stored, or an empty dict."""
         try:
-            with open(os.path.join(self.path, _METADATA), "rb") as file:
-                return dict(json.load(file))
+            return dict(json.loads((self.location / METADATA_FILE).read()))
         except FileNotFoundError:
             return {}
 
     def set_metadata(self, metadata: Mapping[str, object]) -> None:
         """Stores a dict with the checkpoint, as JSON."""
-        write_whole(os.path.join(self._directory(), _METADATA), json.dumps(dict(metadata)).encode())
+        (self._directory() / METADATA_FILE).write(json.dumps(dict(metadata)).encode())
 
     def update_metadata(self, metadata: Mapping[str, object]) -> None:
         """Adds to the stored dict."""
         self.set_metadata({**self.get_metadata(), **metadata})
 
-    def _directory(self) -> str:
-        if not os.path.isdir(self.path):
-            raise FileNotFoundError(f"the checkpoint {self.path} is not a directory on this machine")
-        return self.path
+    def _directory(self) -> Location:
+        location = self.location
+        if not location.is_dir():
+            raise FileNotFoundError(f"the checkpoint {location} is not a directory{'' if location.remote else ' on this machine'}")
+        return location
 
     def __fspath__(self) -> str:
+        if self.location.remote:
+            raise TypeError(f"the checkpoint {self.location} is not on this machine: use as_directory() or to_directory()")
         return self.path
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, Checkpoint) and self.path == other.path
+        return isinstance(other, Checkpoint) and self.location == other.location
 
     def __hash__(self) -> int:
         return hash(self.path)
 
     def __repr__(self) -> str:
-        return f"Checkpoint(filesystem=local, path={self.path})"
+        return f"Checkpoint(filesystem={getattr(self._filesystem, 'type_name', 'local')}, path={self.path})"
+
+
+def checkpoint_at(location: Location) -> Checkpoint:
+    """Returns the checkpoint that is a directory of the storage."""
+    return Checkpoint(location.path, location.filesystem)

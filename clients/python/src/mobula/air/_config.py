@@ -7,9 +7,12 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Literal
 
+from mobula.air._location import Location, is_remote, is_uri, locate
 from mobula.air._metrics import Metrics
 from mobula.air._resources import PlacementGroupFactory
-from mobula.air._storage import StrPath, local_path, writable_directory
+from mobula.air._storage import StrPath, local_path
+
+_DEFAULT_STORAGE = "~/ray_results"
 
 
 @dataclass
@@ -18,7 +21,7 @@ class CheckpointConfig:
 
     Attributes:
         num_to_keep: how many of the best stay on disk, beside the latest; None keeps all.
-        checkpoint_score_attribute: the metric that ranks them; without one, newer is better.
+        checkpoint_score_attribute: the metric that ranks them; without one, newer is better. None is deleted until one has this metric.
         checkpoint_score_order: "max" or "min".
         checkpoint_frequency: a Trainable class is saved after every so many steps.
         checkpoint_at_end: a Trainable class is saved when it ends.
@@ -62,7 +65,14 @@ class FailureConfig:
 
 @dataclass
 class SyncConfig:
-    """How soon files reach the storage. Every setting is met, because they are written there in the first place."""
+    """How soon files reach remote storage. Local storage is written to directly, which meets every setting.
+
+    Attributes:
+        sync_period: results are uploaded at least every so many seconds, and also soon after each checkpoint and each trial.
+        sync_timeout: has no effect. The timeouts of the file system apply.
+        sync_artifacts: the files in a trial's working directory are uploaded when the trial stops.
+        sync_artifacts_on_checkpoint: with sync_artifacts, they are also uploaded with each checkpoint.
+    """
 
     sync_period: int = 300
     sync_timeout: int = 1800
@@ -128,7 +138,8 @@ class RunConfig:
 
     Attributes:
         name: the run's directory below storage_path; by default the function's name and the time.
-        storage_path: by default ~/ray_results. local_dir is its older name.
+        storage_path: a directory or a URI such as s3://bucket/folder; by default ~/ray_results. local_dir is its older name.
+        storage_filesystem: a file system of pyarrow, within which storage_path lies.
         verbose: 0 prints no progress.
         stop: for Tune: metrics and the values at which a trial ends, a function of trial id and result, or a Stopper.
         progress_reporter: for Tune: a CLIReporter that chooses the columns.
@@ -151,12 +162,28 @@ class RunConfig:
     worker_runtime_env: Mapping[str, object] | None = None
 
     def __post_init__(self) -> None:
-        if self.storage_filesystem is not None and getattr(self.storage_filesystem, "type_name", None) != "local":
-            raise ValueError("storage_filesystem is not supported: mount the storage and give its path as storage_path")
-        self.storage_path = local_path(self.storage_path or self.local_dir or "~/ray_results")
+        path = self.storage_path or self.local_dir
+        if not is_remote(self.storage_filesystem):
+            self.storage_path = path if path and is_uri(path) else local_path(path or _DEFAULT_STORAGE)
+        elif path is None and self.storage_path is None:
+            raise ValueError("storage_filesystem needs a storage_path, which is a directory within it")
+        else:
+            self.storage_path = os.fspath(path or "")
         self.failure_config = self.failure_config or FailureConfig()
         self.checkpoint_config = self.checkpoint_config or CheckpointConfig()
 
+    @property
+    def storage(self) -> Location:
+        """The directory in which runs have their own directories."""
+        return locate(_DEFAULT_STORAGE if self.storage_path is None else self.storage_path, self.storage_filesystem)
+
     def directory(self, default_name: str) -> str:
-        """Makes and returns the directory of the run. Raises OSError if it cannot be written."""
-        return writable_directory(os.path.join(local_path(self.storage_path or "~/ray_results"), self.name or default_name))
+        """Makes the directory of the run, and returns its path. Raises OSError if it cannot be written."""
+        return run_location(self, default_name).path
+
+
+def run_location(config: RunConfig, default_name: str) -> Location:
+    """Makes and returns the directory of a run. Raises OSError if it cannot be written."""
+    location = config.storage / (config.name or default_name).rstrip("/")
+    location.make_writable()
+    return location

@@ -1,14 +1,13 @@
-"""Keeps the best checkpoints of a run, and removes the others."""
+"""Chooses which checkpoints of a run are kept."""
 
 from __future__ import annotations
 
 import math
-import shutil
 from collections.abc import Iterable
 
 from mobula.air._checkpoint import Checkpoint
 from mobula.air._config import CheckpointConfig
-from mobula.air._metrics import Metrics, number, sign
+from mobula.air._metrics import Metrics, flatten, lookup, number, sign
 
 
 class Keeper:
@@ -29,15 +28,23 @@ class Keeper:
         """What is kept, from the worst to the best."""
         return sorted(self.kept, key=self._score)
 
-    def add(self, checkpoint: Checkpoint, metrics: Metrics) -> None:
-        """Notes a checkpoint that lies in the run's storage, and deletes those that num_to_keep has no room for."""
+    @property
+    def score_problem(self) -> str | None:
+        """Why the checkpoints cannot be ranked, if none has a number under checkpoint_score_attribute. The name may then be misspelt."""
+        name = self.config.checkpoint_score_attribute
+        if not name or not self.kept or any(hasattr(lookup(metrics, name), "__float__") for _, metrics in reversed(self.kept)):
+            return None
+        reported = ", ".join(name for name in flatten({**self.kept[-1][1], "config": {}}))[:1000] or "nothing"
+        return f"checkpoint_score_attribute is {name!r}, but no checkpoint has that number, so none is deleted; the latest has {reported}"
+
+    def add(self, checkpoint: Checkpoint, metrics: Metrics) -> list[Checkpoint]:
+        """Notes a checkpoint, and returns those that num_to_keep has no room for. The caller deletes them once the new one is recorded."""
         self.kept = [*(entry for entry in self.kept if entry[0].path != checkpoint.path), (checkpoint, metrics)]
-        if self.config.num_to_keep is None:
-            return
-        surplus = {worse for worse, _ in self.best[: -self.config.num_to_keep]} - {checkpoint}
+        if self.config.num_to_keep is None or self.score_problem:
+            return []
+        surplus = [worse for worse, _ in self.best[: -self.config.num_to_keep] if worse != checkpoint]
         self.kept = [entry for entry in self.kept if entry[0] not in surplus]
-        for worse in surplus:
-            shutil.rmtree(worse.path, ignore_errors=True)
+        return surplus
 
     def _score(self, entry: tuple[Checkpoint, Metrics]) -> float:
         name = self.config.checkpoint_score_attribute

@@ -4,27 +4,65 @@ from __future__ import annotations
 
 import functools
 import json
-import os
+import pickle
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
-from mobula.air._checkpoint import Checkpoint
+from mobula import _cloudpickle
+from mobula.air._checkpoint import Checkpoint, checkpoint_at
+from mobula.air._location import Location, locate
 from mobula.air._metrics import Metrics, flatten, number, sign
-from mobula.air._storage import StrPath, local_path
+from mobula.air._storage import StrPath
 
 if TYPE_CHECKING:
     import pandas
 
 RESULT_FILE = "result.json"
 """In the directory of a run: what was reported, one JSON object a line."""
+ERROR_PICKLE = "error.pkl"
+"""In the directory of a run that has failed: its exception."""
+PARAMS_FILE = "params.json"
+"""In the directory of a trial: its configuration."""
+JOURNAL_FILE = "journal.jsonl"
+"""Beside the directories of trials: the events of their experiment."""
 
 
-def read_lines(path: str) -> Iterator[Metrics]:
+def pickled_error(error: BaseException) -> bytes:
+    """Returns the content of ERROR_PICKLE. An exception that cannot be pickled is stored as its text."""
+    try:
+        return _cloudpickle.dumps(error)
+    except Exception:  # pickling runs the user's code
+        return pickle.dumps(RuntimeError(repr(error)))
+
+
+def read_error(directory: Location, fallback: BaseException) -> BaseException:
+    """Returns the exception of a run that has failed, or fallback if it cannot be read."""
+    try:
+        error: BaseException = pickle.loads((directory / ERROR_PICKLE).read())
+    except Exception:  # unpickling runs the user's code
+        return fallback
+    return error
+
+
+def _has_failed(directory: Location) -> bool:
+    """Reports whether a run ended with an error. Experiments of earlier versions kept ERROR_PICKLE after a retry, so the journal is asked too."""
+    if not (directory / ERROR_PICKLE).is_file():
+        return False
+    trial_id, status = None, "ERROR"
+    for event in read_lines(directory.parent / JOURNAL_FILE):
+        if event.get("directory") == directory.name:
+            trial_id = event.get("id")
+        elif trial_id and event.get("id") == trial_id:
+            status = event.get("status", status)
+    return status != "TERMINATED"
+
+
+def read_lines(location: Location) -> Iterator[Metrics]:
     """Yields the objects of a file that has one in each line. A missing file has none, and a line that was cut off is passed over."""
-    if not os.path.exists(path):
+    if not location.is_file():
         return
-    with open(path, "rb") as file:
+    with location.open() as file:
         for line in file:
             try:
                 row = json.loads(line)
@@ -44,19 +82,27 @@ class Result:
     path: str = ""
     best_checkpoints: list[tuple[Checkpoint, Metrics]] = field(default_factory=list, repr=False)
     return_value: object = field(default=None, repr=False)
-
-    filesystem = None
+    _storage_filesystem: Any = field(default=None, repr=False, compare=False)
 
     @classmethod
-    def from_path(cls, path: StrPath) -> Result:
-        """Reads the directory of a run. Raises FileNotFoundError if nothing was reported there."""
-        path = local_path(path)
-        rows = list(read_lines(os.path.join(path, RESULT_FILE)))
-        if not rows:
-            raise FileNotFoundError(f"{path} is not the directory of a run: it has no results in {RESULT_FILE}")
-        saved = {os.path.join(path, row["checkpoint_dir_name"]): row for row in rows if row.get("checkpoint_dir_name")}
-        kept = [(Checkpoint(directory), row) for directory, row in saved.items() if os.path.isdir(directory)]
-        return cls(rows[-1], kept[-1][0] if kept else None, None, path, kept)
+    def from_path(cls, path: StrPath, storage_filesystem: object = None) -> Result:
+        """Reads the directory of a run. It may read a pickle, so it must be trusted. Raises FileNotFoundError if it has no results and no error."""
+        location = locate(path, storage_filesystem)
+        rows, failed = list(read_lines(location / RESULT_FILE)), _has_failed(location)
+        if not (rows or failed):
+            raise FileNotFoundError(f"{location} is not the directory of a run: it has no results in {RESULT_FILE}")
+        error = read_error(location, RuntimeError(f"the run in {location} has failed, and its exception cannot be read")) if failed else None
+        saved = {row["checkpoint_dir_name"]: row for row in rows if row.get("checkpoint_dir_name")}
+        present = location.entries()
+        kept = [(checkpoint_at(location / name), row) for name, row in saved.items() if name in present]
+        latest = next((row["checkpoint_dir_name"] for row in reversed(rows) if row.get("checkpoint_dir_name") in present), None)
+        metrics = rows[-1] if rows else {"config": next(read_lines(location / PARAMS_FILE), {})}
+        return cls(metrics, checkpoint_at(location / latest) if latest else None, error, location.path, kept, None, location.filesystem)
+
+    @property
+    def filesystem(self) -> Any:
+        """The ``pyarrow.fs.FileSystem`` in which ``path`` lies; None if pyarrow is not installed."""
+        return locate(self.path, self._storage_filesystem).arrow_filesystem()
 
     @property
     def config(self) -> Metrics:
@@ -69,7 +115,7 @@ class Result:
         """All that was reported, a row for each report. It is read from the run's directory, and needs pandas."""
         import pandas
 
-        return pandas.DataFrame([flatten(row) for row in read_lines(os.path.join(self.path, RESULT_FILE))])
+        return pandas.DataFrame([flatten(row) for row in read_lines(locate(self.path, self._storage_filesystem) / RESULT_FILE)])
 
     def get_best_checkpoint(self, metric: str, mode: str) -> Checkpoint:
         """Returns the kept checkpoint with the best value of a metric. Raises RuntimeError if none has it."""

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from mobula.air._checkpoint import Checkpoint
+from mobula.air._location import Location
 from mobula.air._metrics import Metrics
 from mobula.air._resources import PlacementGroupFactory
 
@@ -27,6 +28,7 @@ class Context:
     local_world_size: int = 1
     local_rank: int = 0
     node_rank: int = 0
+    _storage: Location | None = field(default=None, repr=False)  # the directory of the run; trial_dir is another if this one is remote
 
     def get_experiment_name(self) -> str | None:
         """Returns the name of the run."""
@@ -41,7 +43,7 @@ class Context:
         return self.trial_name
 
     def get_trial_dir(self) -> str | None:
-        """Returns the directory of the trial's results."""
+        """Returns the directory of the trial's results. With remote storage it is a temporary local directory."""
         return self.trial_dir
 
     def get_trial_resources(self) -> PlacementGroupFactory | None:

@@ -13,7 +13,7 @@ def local_path(path: StrPath) -> str:
     """Returns the absolute form of a path or a file:// URI. Raises ValueError for any other URI."""
     text = os.fspath(path).removeprefix("file://").removeprefix("local://")
     if "://" in text:
-        raise ValueError(f"{text} is not a directory: results are written to a file system, so mount the storage and give its path")
+        raise ValueError(f"{text} is not a directory on this machine: use Checkpoint(uri).as_directory() to get a local copy")
     return os.path.abspath(os.path.expanduser(text))
 
 

@@ -7,11 +7,11 @@ mobula.get(graph.execute(3))
 ```
 """
 
-from mobula._calls.compiled import CompiledDAG, CompiledDAGFuture, CompiledDAGRef
-from mobula._calls.nodes import (
+from mobula._calls.graph.compiled import CompiledDAG, CompiledDAGFuture, CompiledDAGRef
+from mobula._calls.graph.inputs import DAGInputData
+from mobula._calls.graph.nodes import (
     ClassMethodNode,
     ClassNode,
-    DAGInputData,
     DAGNode,
     FunctionNode,
     InputAttributeNode,

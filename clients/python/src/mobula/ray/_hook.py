@@ -16,9 +16,14 @@ import importlib.util
 import os
 import sys
 from collections.abc import Sequence
-from importlib.abc import Loader, MetaPathFinder
 from importlib.machinery import ModuleSpec, PathFinder
 from types import ModuleType
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from importlib.abc import Loader, MetaPathFinder
+else:  # Every worker imports this module, and importlib.abc would double its start time. The import system needs only the methods.
+    Loader = MetaPathFinder = object
 
 # Set in the environment of a process in which ``ray`` is Mobula: to BRIDGE where the libraries are those of Ray's wheel, else to 1.
 VARIABLE = "MOBULA_RAY"

@@ -11,7 +11,7 @@ _library.declare(
     __name__,
     {
         "": "mobula.data DatasetContext=mobula.data:DataContext DatasetIterator=mobula.data:DataIterator",
-        "collate_fn dataset grouped_data iterator read_api _internal.compute _internal.savemode": "mobula.data",
+        "collate_fn dataset grouped_data iterator read_api _internal.compute _internal.random_config _internal.savemode": "mobula.data",
         "aggregate _internal.aggregate": "mobula.data.aggregate",
         "block": "mobula.data.datasource DataBatch=mobula.data.datasource:Batch AggType=mobula.data.aggregate:State U=mobula.data.aggregate:Result",
         "context": "mobula.data.context DatasetContext=mobula.data:DataContext",

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Any
 
-from mobula._program.records import ATTRIBUTES
+from mobula._program.logging_config import ATTRIBUTES
 
 __all__ = ["JobConfig", "LoggingConfig"]
 

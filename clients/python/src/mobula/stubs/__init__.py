@@ -21,7 +21,7 @@ from mobula.stubs._enums import IntEnum, StrEnum
 from mobula.stubs._errors import RemoteError, error, named_error
 from mobula.stubs._function import Function, Source
 from mobula.stubs._programs import go_program
-from mobula.stubs._read import structure
+from mobula.stubs._structure import structure
 
 T = TypeVar("T")
 

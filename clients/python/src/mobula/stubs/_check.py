@@ -13,8 +13,10 @@ import typing
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Any
 
+from mobula._calls.call import PYTHON
+from mobula._calls.declared import Array, type_hints
 from mobula._calls.refs import ObjectRef
-from mobula.stubs._read import Array, type_hints
+from mobula.stubs._portable import portable_refs
 
 # The first that fits counts: a bool is a number too, and text a sequence.
 _KINDS: tuple[tuple[str, type | tuple[type, ...]], ...] = (
@@ -29,6 +31,9 @@ _KINDS: tuple[tuple[str, type | tuple[type, ...]], ...] = (
     ("a mapping or a dataclass", Mapping),
     ("a sequence", (Sequence, Array)),
 )
+
+_UNPICKLED = (type(None), bool, int, float, complex, str, bytes, object, Any)
+"""The types whose values every language can read however Python stored them, and the types that say nothing about their values."""
 
 
 @functools.lru_cache(maxsize=256)
@@ -65,11 +70,13 @@ class _Misfit(typing.NamedTuple):
 class _Declared:
     """A type, as far as values are compared with it."""
 
-    __slots__ = ("_elements", "_fitting", "_hints", "_kinds", "_values")
+    __slots__ = ("_elements", "_fitting", "_hints", "_kinds", "_values", "pickled")
 
     def __init__(self, hint: Any) -> None:
         self._hints = _alternatives(hint)
         self._kinds = [_kind(typing.get_origin(one) or one) for one in self._hints]
+        classes: list[Any] = [typing.get_origin(one) or one for one in self._hints]
+        self.pickled = Array not in classes and any(one not in _UNPICKLED for one in classes)  # a copy would cost an array its shared memory
         self._fitting: set[type] = set()  # classes without parts that have passed
         self._elements = self._within(list, Sequence, tuple)
         self._values = None if any(map(dataclasses.is_dataclass, self._hints)) else self._within(dict, Mapping)
@@ -116,12 +123,23 @@ def _declared(thing: object) -> dict[str, _Declared]:
 class Parameters:
     """The parameters of a declaration."""
 
-    __slots__ = ("_function", "_names", "_rest")
+    __slots__ = ("_function", "_names", "_pickled", "_rest")
 
     def __init__(self, declared: Any, skip_first: bool) -> None:
         self._function = declared
+        self._pickled: frozenset[str] | None = None
         names, rest, _ = inspect.getargs(declared.__code__)
         self._names, self._rest = names[skip_first : declared.__code__.co_argcount], rest or ""
+
+    def pickled(self) -> frozenset[str]:
+        """Returns the names of the parameters whose values Python pickles when it puts or returns them."""
+        if self._pickled is None:
+            self._pickled = frozenset(name for name, declared in _declared(self._function).items() if declared.pickled and name != "return")
+        return self._pickled
+
+    def name(self, position: int) -> str:
+        """Returns the name of the parameter that takes the argument at a position."""
+        return self._names[position] if position < len(self._names) else self._rest
 
     def check(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> None:
         """Raises TypeError for an argument, or a part of one, of a kind that its parameter does not take."""
@@ -142,6 +160,8 @@ def checked(constructor: Callable[..., Any]) -> Callable[..., Any]:
     @functools.wraps(constructor)
     def construct(cls: type, /, *args: Any, **kwargs: Any) -> Any:
         parameters.check(args, kwargs)
+        if cls._source.language != PYTHON:  # type: ignore[attr-defined]
+            args, kwargs = portable_refs(parameters, args, kwargs)
         return constructor(cls, *args, **kwargs)
 
     return construct

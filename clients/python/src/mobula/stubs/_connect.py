@@ -1,4 +1,4 @@
-"""A driver that connects has the generated packages that it has imported compared with their programs and modules."""
+"""When a driver connects, checks the imported generated packages against their programs and modules."""
 
 from __future__ import annotations
 
@@ -8,24 +8,24 @@ import time
 import weakref
 from typing import TYPE_CHECKING
 
-from mobula._calls.verbs import get
+from mobula._calls.api import get
 from mobula._session.process import process, session
 from mobula.exceptions import RayError, StaleStubsError
 
 if TYPE_CHECKING:
     from mobula.stubs._function import Source
 
-_PATIENCE_S = 10
+_TIMEOUT_S = 10
 
 sources: weakref.WeakValueDictionary[tuple[int, str], Source] = weakref.WeakValueDictionary()
-"""Those with a contract, by language and module."""
+"""The sources that have a contract, by language and module."""
 
 
 def _connect() -> None:
-    """Raises StaleStubsError. What cannot be loaded now, or not in time, is compared when it is called."""
+    """Raises StaleStubsError for a broken contract. A source that cannot be loaded now, or in time, is checked when it is called."""
     if os.environ.get("MOBULA_LAZY_STUBS") == "1":
         return
-    end, outcomes = time.monotonic() + _PATIENCE_S, []
+    end, outcomes = time.monotonic() + _TIMEOUT_S, []
     for source in list(sources.values()):
         with contextlib.suppress(RayError):  # its program may be named later
             outcomes.append(source.connect())

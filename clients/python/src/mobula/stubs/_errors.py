@@ -6,10 +6,10 @@ import inspect
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from mobula._calls.declared import reader_of, type_hints
 from mobula._values import msgpack
 from mobula._values.errors import known
 from mobula.exceptions import CrossLanguageError
-from mobula.stubs._read import reader_of, type_hints
 
 if TYPE_CHECKING:
     from mobula._gen import value_pb2

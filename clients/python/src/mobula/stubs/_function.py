@@ -1,4 +1,4 @@
-"""Functions of other languages, declared as Python functions."""
+"""Functions in other languages, declared as Python functions."""
 
 from __future__ import annotations
 
@@ -7,7 +7,8 @@ from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, Generic, Literal, NoReturn, ParamSpec, TypeVar, Unpack, get_args
 
 from mobula._calls.call import CONNECT, GO, PYTHON, Call
-from mobula._calls.function import foreign_call
+from mobula._calls.declared import Reader, reader_of, ref_class, returned, stream_class
+from mobula._calls.function import cross_language_call
 from mobula._calls.options import check_task
 from mobula._calls.refs import ObjectRef
 from mobula._calls.signature import signature_of
@@ -16,8 +17,8 @@ from mobula._session.process import process
 from mobula.exceptions import InvalidArgumentError
 from mobula.stubs._check import Parameters, has_parts
 from mobula.stubs._connect import sources
+from mobula.stubs._portable import portable_refs
 from mobula.stubs._programs import program_of
-from mobula.stubs._read import Reader, reader_of, ref_class, returned, stream_class
 
 if TYPE_CHECKING:
     from mobula._calls import typed
@@ -31,19 +32,19 @@ LANGUAGES = {"go": GO, "python": PYTHON, "typescript": TYPESCRIPT}
 """Numbers of the languages in the protocol."""
 
 SEVERAL = -1
-"""Stands for the number of results of a function that is declared to return a tuple of refs."""
+"""The placeholder for num_returns of a function that is declared to return a tuple of refs."""
 
 _VARARGS = 0x04  # flag of code objects: *args
 
 
 class Source:
-    """A package or module of another language, of which functions and actors are declared."""
+    """A package or module in another language, whose functions and actors are declared in stubs."""
 
     def __init__(self, language: Literal["go", "python", "typescript"], module: str, contract: str = "") -> None:
-        """Names the source: an import path of Go, a module of Python, a module's specifier of Node.js.
+        """Names the source: a Go import path, a Python module, or a Node.js module specifier.
 
-        The contract is what the declarations believe of it, a line for each function and each type. If the source has changed so that a
-        call could not work, ``mobula.init`` fails, or else the call.
+        The contract lists what the declarations expect, with one line for each function and each type. If the source has changed so that a call could
+        not work, ``mobula.init`` fails, or else the call fails.
         """
         self.language = LANGUAGES[language]
         self.module = module
@@ -52,27 +53,30 @@ class Source:
             sources[self.language, module] = self
 
     def connect(self) -> ObjectRef[None]:
-        """Has the whole contract compared with the source. The ref is of a StaleStubsError if that does not keep it."""
+        """Checks the whole contract against the source. The returned ref has a StaleStubsError if the source breaks the contract."""
         options = {"num_cpus": 0, "max_retries": 0}
-        call = foreign_call(self.full_name(CONNECT), self.language, options, self.executable(), "\n".join(self._lines.values()))
+        call = cross_language_call(self.full_name(CONNECT), self.language, options, self.executable(), "\n".join(self._lines.values()))
         outcome: ObjectRef[None] = call.submit((), {})
-        call.session.failures.handled((outcome._id,))  # whoever calls the source is told why it cannot be loaded
+        call.session.failures.handled((outcome._id,))  # later calls report why the source cannot be loaded
         return outcome
 
     def function(
         self, name: str, /, *, isolated: bool = False, **options: Unpack[typed.TaskOptions]
     ) -> Callable[[Callable[P, R]], Function[P, ObjectRef[R]]]:
-        """Makes a declaration the function of that name. The options hold for calls that give no others; an isolated one has a process of its own."""
+        """Returns a decorator that binds a declaration to the function with this name.
+
+        The options are the defaults for its calls. An isolated function runs in its own process.
+        """
         return lambda declared: Function(self, name, declared, {**options, "isolated": isolated})
 
     def several(self, name: str, /, *, isolated: bool = False, **options: Unpack[typed.TaskOptions]) -> Callable[[Callable[P, R]], Function[P, R]]:
-        """Does the same for a function of several results: it is declared to return a tuple of refs."""
+        """Is like `function`, for a function with several results. The declaration returns a tuple of refs."""
         return lambda declared: Function(self, name, declared, {**options, "isolated": isolated, "num_returns": SEVERAL})
 
     def stream(
         self, name: str, /, *, isolated: bool = False, **options: Unpack[typed.TaskOptions]
     ) -> Callable[[Callable[P, Iterator[R]]], Function[P, ObjectRefGenerator[R]]]:
-        """Does the same for a function that yields."""
+        """Is like `function`, for a function that yields."""
         return lambda declared: Function(self, name, declared, {**options, "isolated": isolated, "num_returns": "streaming"})
 
     def full_name(self, name: str) -> str:
@@ -85,13 +89,13 @@ class Source:
         left = [name]
         while left:
             line = self._lines.get(name := left.pop())
-            if line is not None and name not in found and (not found or line[len(name)] == "{"):  # a field may be called as a function is
+            if line is not None and name not in found and (not found or line[len(name)] == "{"):  # a field may have the same name as a function
                 found[name] = line
                 left += re.findall(r"[^\W\d]\w*", line[len(name) :])
         return "\n".join(found.values())
 
     def executable(self) -> str:
-        """Returns the program that serves the source, if one must be named. Raises InvalidArgumentError when nobody has said which."""
+        """Returns the program that serves a Go source, or an empty string. Raises InvalidArgumentError if a driver has not named the program."""
         if self.language != GO:
             return ""
         program = program_of(self.module)
@@ -104,26 +108,26 @@ class Source:
 
 
 class Function(Generic[P, Out_co]):
-    """A function of another language. ``.remote(...)`` submits a call and returns its ref at once; any argument may be a ref of its type."""
+    """A function in another language. ``.remote(...)`` submits a call and immediately returns its ref. Any argument may be a ref of its type."""
 
     def __init__(self, source: Source, name: str, declared: Callable[..., Any], options: dict[str, Any]) -> None:
-        """Makes a function of its declaration, whose body never runs."""
+        """Creates a function from its declaration, whose body never runs."""
         self._source = source
         self._name = name
         self._options = options
         self._call: Call | None = None
-        self._finish: Reader | None = None  # makes what the declaration promises of a call's refs
+        self._finish: Reader | None = None  # gives a call's refs their declared types
         self.__wrapped__ = declared
         self.__name__, self.__qualname__ = declared.__name__, declared.__qualname__
         self.__module__, self.__doc__ = declared.__module__, declared.__doc__
         self._arguments = Arguments(declared, source.language)
 
     def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> NoReturn:
-        """Raises TypeError: the function runs elsewhere."""
+        """Raises TypeError, because the function can only be called remotely."""
         raise TypeError(f"Remote functions cannot be called directly. Instead of '{self.__name__}()', use '{self.__name__}.remote()'.")
 
     def remote(self, /, *args: P.args, **kwargs: P.kwargs) -> Out_co:
-        """Submits a call. Raises TypeError when the arguments do not fit or cannot be sent."""
+        """Submits a call. Raises TypeError if the arguments do not match the signature or cannot be serialized."""
         call = self._call
         if call is None or call.session is not process.session:
             call = self._connect()
@@ -135,15 +139,17 @@ class Function(Generic[P, Out_co]):
         return made if self._finish is None else self._finish(made)  # type: ignore[no-any-return]
 
     def options(self, **options: Unpack[typed.TaskOptions]) -> Function[P, Out_co]:
-        """Returns this function with other options. Raises ValueError or TypeError for what cannot be."""
+        """Returns a copy of this function with other options. Raises ValueError or TypeError for invalid options."""
         merged = {**self._options, **options}
         check_task({k: v for k, v in merged.items() if k not in ("isolated", "num_returns")}, in_options=True, is_generator=True)
         return Function(self._source, self._name, self.__wrapped__, merged)
 
     def _connect(self) -> Call:
-        options, self._finish = finisher(self.__wrapped__, self._options)
+        options, self._finish = finisher(self.__wrapped__, self._options, self._source.language)
         source = self._source
-        self._call = call = foreign_call(source.full_name(self._name), source.language, options, source.executable(), source.contract(self._name))
+        self._call = call = cross_language_call(
+            source.full_name(self._name), source.language, options, source.executable(), source.contract(self._name)
+        )
         return call
 
     def __reduce__(self) -> Any:
@@ -155,17 +161,17 @@ class Function(Generic[P, Out_co]):
         return f"Function({self._source.full_name(self._name)})"
 
 
-def finisher(declared: Any, options: dict[str, Any]) -> tuple[dict[str, Any], Reader | None]:
-    """Returns the options of a call, with its number of results, and what makes what `.remote` returns know its types; None if that is plain."""
+def finisher(declared: Any, options: dict[str, Any], language: int) -> tuple[dict[str, Any], Reader | None]:
+    """Returns the options of a call with its number of results, and a function that gives the refs their declared types (None if not needed)."""
     hint, returns = returned(declared), options.get("num_returns")
     if returns == SEVERAL:
         parts = [reader_of(part) for part in get_args(hint)]
         options = {**options, "num_returns": len(parts)}
         return options, lambda refs: tuple(ref if read is None else read(ref) for ref, read in zip(refs, parts, strict=True))
-    read = reader_of(get_args(hint)[0] if returns == "streaming" else hint)
-    if read is None:
+    hint = get_args(hint)[0] if returns == "streaming" else hint
+    if reader_of(hint) is None or (hint is float and language == GO):  # Go never sends an integer for a float
         return options, None
-    cls = stream_class(read) if returns == "streaming" else ref_class(read)
+    cls = stream_class(hint) if returns == "streaming" else ref_class(hint)
 
     def finish(made: Any) -> Any:
         made.__class__ = cls
@@ -175,27 +181,30 @@ def finisher(declared: Any, options: dict[str, Any]) -> tuple[dict[str, Any], Re
 
 
 class Arguments:
-    """How the arguments of a call become those that are sent: by their place, and for Python by name where they are given so."""
+    """Arranges the arguments of a call for sending. They go by position, except that a Python function gets keyword arguments by name."""
 
     __slots__ = ("by_name", "names", "pack", "parameters", "plain", "required", "signature")
 
     def __init__(self, declared: Any, language: int, skip_first: bool = False) -> None:
-        """Reads a declaration. Any number of last arguments are sent as one list where the language is Go, as it has them."""
+        """Reads a declaration. For Go, variadic arguments are sent as one list, which is how Go receives them."""
         self.by_name = language == PYTHON
         self.signature = signature_of(declared, skip_first=skip_first)
         self.names = self.signature.names
         self.required = declared.__code__.co_varnames[skip_first : declared.__code__.co_argcount - len(declared.__defaults__ or ())]
         self.pack = language == GO and bool(declared.__code__.co_flags & _VARARGS)
         self.parameters = Parameters(declared, skip_first)
-        self.plain: list[type] | None = None  # the types of the last arguments that needed nothing but to be sent: a loop pays for one check
+        self.plain: list[type] | None = None  # the types of the last arguments that needed no conversion, so that a loop checks them only once
 
     def arrange(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> tuple[tuple[Any, ...], dict[str, Any]]:
-        """Returns the arguments in their order, and those that go by name. Raises TypeError when they do not fit."""
+        """Returns the positional and keyword arguments to send. Raises TypeError if they do not match the signature."""
         self.signature.check(args, kwargs)
         self.parameters.check(args, kwargs)
-        if not kwargs and not self.pack and not any(map(has_parts, args)):
-            self.plain = [*map(type, args)]
-        if self.by_name:  # but for those that must be given, whose names are no part of a contract
+        classes: list[type] = [*map(type, args)]
+        if not self.by_name and (ObjectRef in classes or kwargs) and self.parameters.pickled():
+            args, kwargs = portable_refs(self.parameters, args, kwargs)
+        elif not kwargs and not self.pack and not any(map(has_parts, args)):
+            self.plain = classes
+        if self.by_name:  # required arguments go by position, because their names are not part of a contract
             rest = dict(kwargs)
             return (*args, *map(rest.pop, self.required[len(args) :])), rest
         places = len(self.names)

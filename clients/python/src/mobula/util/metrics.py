@@ -8,6 +8,7 @@ processes there, under Ray's names. They go to OpenTelemetry's metrics API as we
 from __future__ import annotations
 
 import bisect
+import math
 import re
 import threading
 from collections.abc import Mapping, Sequence
@@ -20,7 +21,8 @@ __all__ = ["Counter", "Gauge", "Histogram", "snapshot"]
 _SERIES_MAX = 10_000  # combinations of tags of one metric: more are a mistake, such as an id as a tag
 
 _lock = threading.Lock()
-_metrics: dict[str, Metric] = {}
+_metrics: dict[tuple[str, tuple[Any, ...]], Metric] = {}
+"""The metrics by name and shape, the newest last. Metrics of one name with different tags are all reported."""
 
 
 class Metric:
@@ -42,10 +44,10 @@ class Metric:
         self._sums: dict[tuple[str, ...], float] = {}  # of what a histogram has observed
         self._instrument = self._make_instrument()
         with _lock:
-            known = _metrics.get(name)
-            if known is not None and known._shape() == self._shape():
+            known = _metrics.pop((name, self._shape()), None)
+            if known is not None:
                 self._series, self._sums = known._series, known._sums  # made twice, as by two actors in turn: it goes on
-            _metrics[name] = self
+            _metrics[name, self._shape()] = self
 
     def _make_instrument(self) -> Any:
         return None
@@ -186,8 +188,8 @@ class Histogram(Metric):
         full = self._tags(tags)
         with _lock:
             key = self._key(full)
-            counts = self._series.setdefault(key, [0] * (len(self.boundaries) + 1))
-            counts[bisect.bisect_left(self.boundaries, value)] += 1
+            bucket = -1 if math.isnan(value) else bisect.bisect_left(self.boundaries, value)  # NaN is below no boundary.
+            self._series.setdefault(key, [0] * (len(self.boundaries) + 1))[bucket] += 1
             self._sums[key] = self._sums.get(key, 0.0) + value
         report.changed(_reported)
         if self._instrument is not None:
@@ -197,7 +199,7 @@ class Histogram(Metric):
 def snapshot() -> dict[str, dict[tuple[str, ...], Any]]:
     """Returns the metrics of this process: name to values by tags; for a histogram the counts between its boundaries."""
     with _lock:
-        return {name: {k: list(v) if isinstance(v, list) else v for k, v in m._series.items()} for name, m in _metrics.items()}
+        return {name: {k: list(v) if isinstance(v, list) else v for k, v in m._series.items()} for (name, _), m in _metrics.items()}
 
 
 def _reported() -> list[dict[str, Any]]:
@@ -205,12 +207,18 @@ def _reported() -> list[dict[str, Any]]:
     with _lock:
         return [
             {
-                "name": name, "kind": m._kind, "help": m._description, "tags": m._tag_keys, "bounds": getattr(m, "boundaries", []),
-                "series": [{"tags": key, "values": [*v, m._sums[key]] if isinstance(v, list) else [v]} for key, v in m._series.items()],
+                "name": m._name, "kind": m._kind, "help": str(m._description or ""), "tags": m._tag_keys,
+                "bounds": _numbers(getattr(m, "boundaries", [])),
+                "series": [{"tags": key, "values": _numbers([*v, m._sums[key]] if isinstance(v, list) else [v])} for key, v in m._series.items()],
             }
-            for name, m in _metrics.items()
+            for m in _metrics.values()
             if m._series
         ]  # fmt: skip
+
+
+def _numbers(values: Sequence[float]) -> list[float | str]:
+    """Returns numbers for JSON, which has no NaN and no infinity. They become "nan", "inf" and "-inf"."""
+    return [value if math.isfinite(value) else str(float(value)) for value in values]
 
 
 def _announce() -> None:

@@ -48,3 +48,7 @@ def test_acceptance_program_works(program, tmp_path):
     if reason := re.search(r"^# (not on Ray: .*)", program.read_text(), re.MULTILINE):
         pytest.skip(reason[1])
     run(TESTED[0], program, tmp_path)
+
+
+def test_libraries_work_on_two_nodes(tmp_path):
+    run(TESTED[0], HERE / "two_nodes.py", tmp_path)

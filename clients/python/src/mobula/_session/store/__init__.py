@@ -1,25 +1,27 @@
-"""A process's part of the object store: shared memory that it writes, and that it reads.
+"""The client of the object store: the shared memory that a process writes and reads.
 
-Large values lie in memfd segments, each written by one process and mapped by all others read-only (docs/protocol.md section 7, docs/values.md "Stored
-layout"). Reading copies nothing: what is got are read-only memoryviews into the mapping, and what is built on them, numpy's arrays above all.
+Large values are stored in memfd segments. One process writes each segment, and all other processes map it read-only (docs/protocol.md section 7,
+docs/values.md "Stored layout"). Reading copies nothing: it returns read-only memoryviews of the mapping, and objects such as numpy arrays are built
+on them.
 
-# How long memory stays
+# How long memory stays valid
 
-Each value that is opened has one ctypes array over its block. Every view of the value, through however many slices and arrays, keeps that array
-alive, and its end is what a weak reference tells (one to a memoryview tells too early: numpy keeps the memory, not the memoryview). Until then
+Each opened value has one ctypes array over its block. Every view of the value keeps that array alive, through any number of slices and arrays. A weak
+reference reports when the array is deleted. A weak reference to a memoryview would fire too early, because numpy keeps the memory but not the
+memoryview. While the array is alive:
 
-* a value that was got is held at the node, as if by one more ref;
-* an argument of a task is the node's to free when the task is done. One that user code has kept a view of is held before that, as if by a ref;
-* the mapping stays, whatever becomes of the session.
+* A value that `get` returned has one more hold at the node.
+* If user code keeps a view of a task's argument, the argument gets a hold before the task finishes. Otherwise the node may free it then.
+* The mapping stays valid, even if the session ends.
 
 # Locks
 
-Everything is guarded by the session's lock. Finalisers take none.
+The session's lock guards all state. Finalizers take no lock.
 """
 
 from mobula._session.store.layout import read_stored, stored_size, write_stored
 from mobula._session.store.memory import PAGE, copy
-from mobula._session.store.segment import Extents, Own, check
+from mobula._session.store.segment import Extents, WritableSegment, check
 from mobula._session.store.store import Store
 
-__all__ = ["PAGE", "Extents", "Own", "Store", "check", "copy", "read_stored", "stored_size", "write_stored"]
+__all__ = ["PAGE", "Extents", "WritableSegment", "Store", "check", "copy", "read_stored", "stored_size", "write_stored"]

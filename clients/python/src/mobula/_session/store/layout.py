@@ -1,10 +1,10 @@
-"""The stored layout of docs/values.md: how a value lies in its block."""
+"""Reads and writes the stored layout of a value in its block, as docs/values.md defines it."""
 
 from __future__ import annotations
 
 from struct import Struct
 
-from mobula._session.parts import PackedValue
+from mobula._session.shared_types import PackedValue
 from mobula._session.store.memory import copy
 from mobula._wire.frames import ProtocolError
 from mobula._wire.hot import split_ids
@@ -23,7 +23,7 @@ def stored_size(packed: PackedValue) -> int:
 
 
 def write_stored(packed: PackedValue, memory: memoryview, address: int) -> None:
-    """Writes a value in the stored layout to memory, which begins at address and is as long as stored_size says."""
+    """Writes a value in the stored layout. The memory starts at address, and its length must be stored_size(packed)."""
     at = _HEAD_SIZE
     _HEAD.pack_into(memory, 0, _MAGIC, len(memory), len(packed.meta), len(packed.buffers), len(packed.refs))
     lengths = b"".join(len(buffer).to_bytes(8, "little") for buffer in packed.buffers)
@@ -38,13 +38,13 @@ def write_stored(packed: PackedValue, memory: memoryview, address: int) -> None:
 
 
 def read_stored(memory: memoryview) -> tuple[memoryview, list[memoryview], list[bytes]]:
-    """Returns metadata, buffers and refs of a value in the stored layout, as views. Raises ProtocolError when it is none."""
+    """Returns the metadata and buffers of a stored value as views, and its refs. Raises ProtocolError if the layout is invalid."""
     if len(memory) < _HEAD_SIZE:
-        raise ProtocolError("a stored value is shorter than its head")
+        raise ProtocolError("a stored value is shorter than its header")
     magic, total, meta, count, refs = _HEAD.unpack_from(memory)
     at = _HEAD_SIZE + 8 * count
     if magic != _MAGIC or total != len(memory) or at + 20 * refs + meta > total:
-        raise ProtocolError("a stored value has a broken head")
+        raise ProtocolError("a stored value has a corrupt header")
     lengths = memory[_HEAD_SIZE:at].cast("Q")  # hosts are little-endian, as the layout is
     ids = memory[at : at + 20 * refs].tobytes()
     at += 20 * refs

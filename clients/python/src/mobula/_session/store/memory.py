@@ -1,31 +1,50 @@
-"""Shared memory: mappings of files, views that tell when their last user is gone, and copies."""
+"""Shared memory primitives: file mappings, views that track their last user, and fast copies."""
 
 from __future__ import annotations
 
 import ctypes
+import errno
 import mmap
 import os
 import threading
 import weakref
 from collections.abc import Callable
 
-from mobula._session.parts import Buffer
+from mobula._session.shared_types import Buffer
 
 PAGE = 4096
 """The unit of allocation: every value starts on a page of its own."""
 _SPLIT = 4 << 20
-"""From this length on a copy is shared between two threads."""
+"""A copy of at least this many bytes is split between two threads."""
 _RELEASE_GIL = 256 << 10
-"""From this length on a copy lets other threads run."""
+"""A copy of at least this many bytes releases the GIL."""
 
 _MADV_HUGEPAGE, MADV_POPULATE_WRITE = 14, 23
 _MAP_FAILED = ctypes.c_void_p(-1).value
+_SYS_MEMFD_CREATE = {"x86_64": 319, "aarch64": 279}
 
 libc = ctypes.CDLL(None, use_errno=True)
 libc.mmap.restype = ctypes.c_void_p
 libc.mmap.argtypes = (ctypes.c_void_p, ctypes.c_size_t, ctypes.c_int, ctypes.c_int, ctypes.c_int, ctypes.c_long)
 libc.munmap.argtypes = (ctypes.c_void_p, ctypes.c_size_t)
 libc.madvise.argtypes = (ctypes.c_void_p, ctypes.c_size_t, ctypes.c_int)
+
+
+def memfd_create(name: str, flags: int) -> int:
+    """Creates an anonymous file and returns its descriptor. Raises OSError.
+
+    A Python that was built against an old C library, as those of conda are, has no ``os.memfd_create``. glibc has the function from 2.27 on.
+    """
+    if hasattr(libc, "memfd_create"):
+        fd: int = libc.memfd_create(name.encode(), flags)
+    elif number := _SYS_MEMFD_CREATE.get(os.uname().machine):
+        fd = libc.syscall(ctypes.c_long(number), name.encode(), ctypes.c_long(flags))
+    else:
+        raise OSError(errno.ENOSYS, "create shared memory: the C library has no memfd_create")
+    if fd < 0:
+        error = ctypes.get_errno()
+        raise OSError(error, f"create shared memory: {os.strerror(error)}")
+    return fd
 
 
 def _map(fd: int, length: int, protection: int) -> int:
@@ -47,7 +66,7 @@ class Mapping:
         self.length = 0
         self.address = _map(fd, length, protection)
         self.length = length
-        libc.madvise(self.address, length, _MADV_HUGEPAGE)  # a refusal costs nothing
+        libc.madvise(self.address, length, _MADV_HUGEPAGE)  # a failure is harmless
 
     def __del__(self) -> None:
         if self.length:
@@ -59,24 +78,23 @@ _arrays: dict[int, type[ctypes.Array[ctypes.c_ubyte]]] = {}
 
 
 class View(weakref.ref["ctypes.Array[ctypes.c_ubyte]"]):
-    """Keeps what the views of a value need, until the last of them is gone."""
+    """Keeps the mapping and the hold of a value until the value's last view is gone."""
 
     __slots__ = ("hold", "mapping")
 
     mapping: Mapping
-    hold: object  # of the value; its finaliser takes no lock
+    hold: object  # the value's hold; its finalizer takes no lock
 
-    __hash__ = object.__hash__  # a weak reference has that of what it refers to, and arrays have none
+    __hash__ = object.__hash__  # a weak reference uses the hash of its target, and arrays are not hashable
     __eq__ = object.__eq__
 
 
-# All views that are alive. Their end takes them out of it, and nothing else: Python code could be struck there by what a signal handler raises, and
-# the memory would never be given back.
+# All live views. The weak reference callback only removes the entry and runs no Python code. An interrupt in Python code there would leak the memory.
 _alive: dict[weakref.ref[ctypes.Array[ctypes.c_ubyte]], View] = {}
 
 
 def view_of(mapping: Mapping, offset: int, length: int, hold: object) -> tuple[memoryview, View]:
-    """Returns a read-only view of a part of a mapping, and what keeps the mapping and the hold for as long."""
+    """Returns a read-only view of part of a mapping, and the object that keeps the mapping and the hold while the view exists."""
     exponent = length.bit_length()
     kind = _arrays.get(exponent)
     if kind is None:
@@ -89,7 +107,7 @@ def view_of(mapping: Mapping, offset: int, length: int, hold: object) -> tuple[m
 
 
 class _PyBuffer(ctypes.Structure):
-    """Py_buffer of the C API, for the address of memory that may not be written."""
+    """Py_buffer of the C API. It gives the address of read-only memory."""
 
     _fields_ = (
         ("buf", ctypes.c_void_p),
@@ -107,7 +125,7 @@ class _PyBuffer(ctypes.Structure):
 
 
 def split(start: int, length: int, work: Callable[[int, int], object]) -> None:
-    """Does work(start, length) in two halves on two threads when it is long. Raises what either half raised."""
+    """Calls work(start, length), in two halves on two threads if the range is long. Raises the exception of either half."""
     if length < _SPLIT:
         work(start, length)
         return

@@ -1,4 +1,4 @@
-"""Segments: what a process makes, allocates in and writes, and what it takes from others."""
+"""Creates writable segments and allocates in them, and validates the segments of other processes."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ import os
 import time
 from bisect import bisect_left
 
-from mobula._session.store.memory import MADV_POPULATE_WRITE, PAGE, Mapping, libc, split
+from mobula._session.store.memory import MADV_POPULATE_WRITE, PAGE, Mapping, libc, memfd_create, split
 from mobula._wire.frames import ProtocolError
 
 _SHARED_MAX = 64 << 20
-"""Length of a segment that many values share; longer ones are for one value."""
+"""The largest segment that several values share. A larger segment has only one value."""
 _STEP = 1 << 20
-"""The least by which the memory behind a segment grows."""
+"""The step by which the memory that backs a segment grows."""
 
 _SEAL_SEAL, _SEAL_SHRINK, _SEAL_GROW, _SEAL_WRITE, _SEAL_FUTURE_WRITE = 1, 2, 4, 8, 16
 _ADD_SEALS, _GET_SEALS = 1033, 1034
@@ -23,11 +23,11 @@ _MFD_CLOEXEC, _MFD_ALLOW_SEALING, _MFD_NOEXEC_SEAL = 1, 2, 8
 
 
 class Extents:
-    """Which pages of a segment are free: runs in ascending order, no two of which touch."""
+    """The free pages of a segment, as runs in ascending order. No two runs are adjacent."""
 
     def __init__(self, pages: int) -> None:
         self.pages = pages
-        self.runs = [0], [pages]  # where each begins, and its length
+        self.runs = [0], [pages]  # the first page and the length of each run
 
     @property
     def empty(self) -> bool:
@@ -35,7 +35,7 @@ class Extents:
         return self.runs[1] == [self.pages]
 
     def take(self, count: int) -> int | None:
-        """Allocates the first run of so many pages and returns its first page; None when there is none."""
+        """Allocates from the first run with enough pages, and returns the first page. Returns None if no run is long enough."""
         starts, lengths = self.runs
         for i, length in enumerate(lengths):
             if length >= count:
@@ -52,7 +52,7 @@ class Extents:
         self.runs = self.after(start, count)
 
     def after(self, start: int, count: int) -> tuple[list[int], list[int]]:
-        """Returns what runs will be when pages are freed, so that one assignment does it: an exception may strike anywhere else."""
+        """Returns the runs as they are after these pages are freed. The caller stores them in one assignment, which an interrupt cannot split."""
         starts, lengths = self.runs[0][:], self.runs[1][:]
         i = bisect_left(starts, start)
         if i < len(starts) and start + count == starts[i]:
@@ -66,7 +66,7 @@ class Extents:
         return starts, lengths
 
 
-class Own:
+class WritableSegment:
     """A segment that this process writes."""
 
     __slots__ = ("backed", "blocks", "emptied", "extents", "fd", "id", "length", "mapping", "memory")
@@ -94,13 +94,13 @@ class Own:
             os.close(self.fd)
 
     def fits(self, size: int) -> bool:
-        """Whether a value of that size belongs here, if there is room: the segment of one large value is for another large one."""
+        """Reports whether a value of this size may use this segment. A segment for one large value is reused only for another large value."""
         if self.length > _SHARED_MAX or size > self.length // 2:
             return not self.blocks and self.length // 2 < size <= self.length
         return True
 
     def take(self, size: int) -> int | None:
-        """Allocates and returns the offset; None when there is no room."""
+        """Allocates a block and returns its offset, or None if there is no room."""
         pages = -(-size // PAGE)
         start = self.extents.take(pages)
         if start is None:
@@ -109,7 +109,7 @@ class Own:
         return start * PAGE
 
     def give(self, offset: int) -> None:
-        """Frees what take returned; anything else is passed over."""
+        """Frees a block that `take` returned. Any other offset is ignored."""
         pages = self.blocks.get(offset, 0)
         if pages:
             now, runs = time.monotonic(), self.extents.after(offset // PAGE, pages)
@@ -117,7 +117,7 @@ class Own:
             self.extents.runs, self.emptied = runs, now
 
     def back(self, end: int) -> None:
-        """Sees to it that the first end bytes have memory behind them: a full machine is an error here, and no signal later. Raises OSError."""
+        """Backs the first `end` bytes with memory. If the machine is out of memory, this raises OSError, which avoids a fatal signal later."""
         if end <= self.backed:
             return
         start, end = self.backed, min(self.length, -(-end // _STEP) * _STEP)
@@ -128,24 +128,25 @@ class Own:
 
         split(start, end - start, populate)
         self.backed = max(self.backed, end)
-        if self.backed == self.length and not self.extents.runs[0] and len(self.blocks) == 1:  # of one large value: nobody else is here
-            fd, self.fd = self.fd, -1  # the node has its own, and many large values shall not need as many here
+        # One large value fills the segment, so no other thread uses the descriptor.
+        if self.backed == self.length and not self.extents.runs[0] and len(self.blocks) == 1:
+            fd, self.fd = self.fd, -1  # the node has its own descriptor, and many large values must not exhaust this process's limit
             os.close(fd)
 
 
 def _memfd(name: str) -> int:
-    """Makes an anonymous file that can be sealed. Raises OSError."""
+    """Creates an anonymous file that can be sealed. Raises OSError."""
     flags = _MFD_CLOEXEC | _MFD_ALLOW_SEALING
     try:
-        return os.memfd_create(name, flags | _MFD_NOEXEC_SEAL)
+        return memfd_create(name, flags | _MFD_NOEXEC_SEAL)
     except OSError:  # before Linux 6.3
-        return os.memfd_create(name, flags)
+        return memfd_create(name, flags)
 
 
 def check(fd: int, length: int, *, sealed: bool = True) -> None:
-    """Checks that a descriptor is a segment of that length which cannot shrink under its readers. Raises ProtocolError.
+    """Checks that a descriptor is a segment of this length that cannot shrink while it is read. Raises ProtocolError.
 
-    A file on disk has no seals: the node alone can write it, and never shortens it.
+    A file on disk has no seals. Only the node can write it, and the node never truncates it.
     """
     needed = _SEAL_SHRINK | _SEAL_GROW | _SEAL_SEAL if sealed else 0
     seals = fcntl.fcntl(fd, _GET_SEALS) if sealed else 0

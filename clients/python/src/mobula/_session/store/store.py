@@ -1,4 +1,4 @@
-"""The object store as a session sees it."""
+"""The session's client of the object store."""
 
 from __future__ import annotations
 
@@ -11,67 +11,69 @@ import weakref
 from typing import TYPE_CHECKING, Any
 
 from mobula._gen import session_pb2, value_pb2
-from mobula._session.parts import REFS_MAX, Moved, PackedValue, Stored, StoreFull, Waiter
+from mobula._session.shared_types import REFS_MAX, Moved, PackedValue, Stored, StoreFull, Waiter
 from mobula._session.store.layout import read_stored, stored_size, write_stored
 from mobula._session.store.memory import Mapping, View, view_of
-from mobula._session.store.segment import Own, check
+from mobula._session.store.segment import WritableSegment, check
 from mobula._wire import frames, tags
 from mobula._wire.frames import ProtocolError, frame, interrupts
 from mobula._wire.hot import Ref
 
 if TYPE_CHECKING:
-    from mobula._session.link import Link
+    from mobula._session.connection import Connection
 
 _KEEP_WARM = (2 << 30) + (64 << 20)
-"""Bytes of empty segments that are kept for the next values, so that two of a gigabyte alternate: memory that was touched before is ten times
-quicker to write."""
+"""How many bytes of empty segments are kept for reuse. The limit lets two values of 1 GiB alternate.
+
+Memory that was written before is ten times faster to write.
+"""
 _IDLE_SECONDS = 30.0
 _READERS = 1000
-"""From so many objects on those are sorted out that are gone."""
+"""When readers are tracked for this many objects, the entries of objects that are gone are removed."""
 _READERS_OF_ONE = 16
-"""The same for the readers of one object."""
+"""When one object has this many readers, the readers that are gone are removed."""
 _NO_ROOM = (
-    "this process had too many open files, or mappings, to take the shared memory in which the value lies. Close files, or raise the limit "
-    "(`ulimit -n`) before the program starts, and have the value made again"
+    "this process has too many open files or mappings to map the shared memory that has the value. Close files, or raise the limit "
+    "(`ulimit -n`) before the program starts, and create the value again"
 )
 
 
 class Store:
-    """The object store as a session sees it. Made by the session when it is first needed."""
+    """The session's client of the object store. The session creates it on first use."""
 
-    def __init__(self, session: Link) -> None:
+    def __init__(self, session: Connection) -> None:
         self._session = session
         # Guarded by the session's lock.
-        self._own: dict[int, Own] = {}  # oldest first
-        self._foreign: dict[int, Mapping | None] = {}  # segments of others; None where this process had no room for one
-        self._asking: dict[int, tuple[Waiter, list[session_pb2.Grant]]] = {}  # requests for room
+        self._writable: dict[int, WritableSegment] = {}  # oldest first
+        self._readable: dict[int, Mapping | None] = {}  # segments that the node announced; None if this process could not map the segment
+        self._asking: dict[int, tuple[Waiter, list[session_pb2.Grant]]] = {}  # pending requests for store space
         self._requests = 0
-        self._returned = 0  # the segment that was granted last of those that were given back at once
-        self._arguments: dict[int, list[tuple[bytes, View]]] = {}  # by handle of the task: objects, and their views
-        self._readers: dict[bytes, list[weakref.ref[Any]]] = {}  # by object that is held and whose place is known: its views
+        self._returned = 0  # the last granted segment that was returned unused
+        self._arguments: dict[int, list[tuple[bytes, View]]] = {}  # by task handle: the arguments' object ids and views
+        self._readers: dict[bytes, list[weakref.ref[Any]]] = {}  # the views of each held object whose location is known
         self._readers_max = _READERS
-        self._wanted = False  # a garbage collection
+        self._wanted = False  # the node has requested a garbage collection
 
     # --- reading ----------------------------------------------------------------------------------------------------------------
     def open(self, oid: bytes, handle: int | None, value: value_pb2.Value) -> Stored:
-        """Returns views of the stored value of an object that was got, or is an argument of the task with that handle.
+        """Returns views of a stored value: the result of a get, or an argument of the task with the given handle.
 
         Raises:
-            Moved: it lies elsewhere by now.
-            ProtocolError: the node has not told of its segment.
+            Moved: the value has moved.
+            ProtocolError: the node has not announced the value's segment.
         """
         session, block, opening = self._session, value.block, _Opening()
         with session.lock:
             held = handle is None and session.holds(oid)
             if held:
                 if not session.has_value(oid):
-                    raise Moved  # it was let go a moment ago
+                    raise Moved  # it was just unpinned
                 self._readers_of(oid).append(weakref.ref(opening))
             mapping = self._mapping_of(oid, block)
         hold = self._hold(oid) if held else _Pin(session, oid) if handle is None else None
         memory, view = view_of(mapping, block.offset, block.size, hold)
         if held:
-            self._readers[oid].append(weakref.ref(view()))  # not the view, which keeps the hold
+            self._readers[oid].append(weakref.ref(view()))  # refers to the array, because the view object would keep the hold
         elif handle is not None:
             with session.lock:
                 self._arguments.setdefault(handle, []).append((oid, view))
@@ -79,19 +81,19 @@ class Store:
         return Stored(value.format, meta, buffers, refs, memory)
 
     def _mapping_of(self, oid: bytes, block: value_pb2.Block) -> Mapping:
-        """Returns the segment in which an object lies. Needs the lock."""
-        own = self._own.get(block.segment)
-        mapping = self._foreign.get(block.segment) if own is None else own.mapping
-        if mapping is None and block.segment in self._foreign:
+        """Returns the mapping of the segment that contains an object. Needs the lock."""
+        own = self._writable.get(block.segment)
+        mapping = self._readable.get(block.segment) if own is None else own.mapping
+        if mapping is None and block.segment in self._readable:
             raise OSError(errno.EMFILE, _NO_ROOM)
         if mapping is None or not oid:
-            raise ProtocolError(f"a value lies in segment {block.segment}, of which this process was not told, or has no id")
+            raise ProtocolError(f"a value has no id, or its segment {block.segment} was not announced to this process")
         if block.offset + block.size > mapping.length:
-            raise ProtocolError("a value lies beyond the end of its segment")
+            raise ProtocolError("a value extends beyond the end of its segment")
         return mapping
 
     def _readers_of(self, oid: bytes) -> list[weakref.ref[Any]]:
-        """Returns the list of who reads an object, those that have ended among them. Needs the lock."""
+        """Returns weak references to the readers of an object, some of which may be dead. Needs the lock."""
         readers = self._readers
         if len(readers) >= self._readers_max:
             for known in [known for known in readers if not self._session.has_value(known) and not _alive(readers[known])]:
@@ -102,45 +104,45 @@ class Store:
             those[:] = [reader for reader in those if reader() is not None]
         return those
 
-    def _let_go(self) -> None:
-        """Forgets where values lie that nobody reads at the moment: the node may want to move them to disk. Needs the lock."""
+    def _unpin_unread(self) -> None:
+        """Unpins the values that have no readers, so that the node may spill them to disk. Needs the lock."""
         for oid in [oid for oid, readers in self._readers.items() if not _alive(readers)]:
             self._session.forget_place(oid)
             del self._readers[oid]
 
     def _hold(self, oid: bytes) -> Ref:
-        """Returns one more hold of an object."""
+        """Adds a hold on an object, and returns the ref that owns the hold."""
         self._session.hold(oid)
         return Ref(oid, self._session)  # type: ignore[arg-type]
 
     def keep(self, handle: int) -> None:
-        """Holds those arguments of a task of which there are views, until these are gone. To be called before the node is told that it is done."""
+        """Holds each argument of a task that still has views, until the views are gone. Call it before reporting that the task is done."""
         kept = set()
         for oid, view in self._arguments.pop(handle, ()):
             array = view()
             if array is not None:
                 view.hold = self._hold(oid)
                 kept.add(oid)
-            del array  # maybe this was the last
-        if kept:  # the node need not leave them where they are for the task's sake any more
+            del array  # this may be the last reference
+        if kept:  # these holds replace the task's pins on the arguments
             data = frame(frames.HOLD, session_pb2.Hold(object_ids=b"".join(kept), pin=True).SerializeToString())
             with self._session.lock:
                 self._session.append(data)
 
     # --- writing ----------------------------------------------------------------------------------------------------------------
     def write(self, packed: PackedValue) -> bytes:
-        """Writes a value to shared memory, for which it may wait, and returns the encoded Value that says where it lies.
+        """Writes a value to shared memory, and returns the encoded Value with its location. It may wait for store space.
 
         Raises:
             StoreFull: there is no room.
             SessionLost: the session has ended.
-            ValueError: there are more refs in it than fit a frame.
+            ValueError: the value has more refs than fit in a frame.
         """
         if len(packed.refs) > REFS_MAX:
-            raise ValueError(f"a value with {len(packed.refs):,} refs cannot be sent, one with {REFS_MAX:,} can: put parts, and pass their refs")
+            raise ValueError(f"a value with {len(packed.refs):,} refs cannot be sent; the limit is {REFS_MAX:,}: put parts, and pass their refs")
         size = stored_size(packed)
-        self._session.flush()  # releases
-        self._session.read_ready()  # and what they freed: warm memory is better than fresh
+        self._session.flush()  # sends pending releases
+        self._session.read_ready()  # learns which blocks were freed, because reused memory is faster than new memory
         claim = _Claim(size)
         try:
             self._place(claim)
@@ -165,19 +167,19 @@ class Store:
             ) from e
 
     def discard(self, encoded: bytes) -> None:
-        """Gives back the place of a value that write has written and that the node was not told of."""
+        """Frees the block of a value that `write` stored but that was never sent to the node."""
         block = value_pb2.Value.FromString(encoded).block
-        segment = self._own.get(block.segment)
+        segment = self._writable.get(block.segment)
         if block.size and segment is not None:
             self._free(segment, block.offset)
 
-    def _free(self, segment: Own, offset: int) -> None:
+    def _free(self, segment: WritableSegment, offset: int) -> None:
         with self._session.lock:
             segment.give(offset)
 
-    def _take(self, size: int) -> tuple[Own, int] | None:
-        """Allocates in a segment that exists. Needs the lock."""
-        for segment in self._own.values():
+    def _take(self, size: int) -> tuple[WritableSegment, int] | None:
+        """Allocates in an existing segment. Needs the lock."""
+        for segment in self._writable.values():
             if segment.fits(size):
                 offset = segment.take(size)
                 if offset is not None:
@@ -185,7 +187,7 @@ class Store:
         return None
 
     def _place(self, claim: _Claim) -> None:
-        """Allocates, and asks the node for a segment when none has room."""
+        """Allocates a block, and requests a new segment from the node if no segment has room."""
         session, size = self._session, claim.size
         with session.lock:
             claim.place = self._take(size)
@@ -204,7 +206,7 @@ class Store:
                 session.wait_for(waiter, None)
                 with session.lock:
                     session.check()
-                    claim.place = self._take(size)  # something was freed, perhaps by what was released a moment ago
+                    claim.place = self._take(size)  # a recent release may have freed a block
                     if claim.place is not None:
                         return
                     if not answer:
@@ -219,18 +221,19 @@ class Store:
                     self._withdraw(number, answer)
 
     def _withdraw(self, number: int, answer: list[session_pb2.Grant]) -> None:
-        """Takes back a request for room, or gives back what was granted and is not used. Needs the lock."""
+        """Withdraws a request for store space, or returns the granted segment if it is unused. Needs the lock."""
         if not answer:
             withdrawal = session_pb2.GrantRequest(id=number, withdraw=True)
             self._session.append(frame(frames.GRANT_REQUEST, withdrawal.SerializeToString()))
-        elif not answer[0].HasField("error") and answer[0].segment not in self._own:
+        elif not answer[0].HasField("error") and answer[0].segment not in self._writable:
             self._return(answer[0].segment)
         self._session.arm()
 
     def _return(self, segment: int) -> None:
-        """Gives back a segment that was granted and is not used: once, for a node ends the session of who gives back what it does not have.
+        """Returns an unused granted segment to the node. Needs the lock.
 
-        An exception may strike here or where the grant is handled, which then is handled again. Needs the lock.
+        An interrupt may make the grant be handled twice. The segment is returned only once, because the node closes a session that returns a segment
+        that it does not own.
         """
         data, out = frame(frames.SEGMENT_GONE, session_pb2.SegmentGone(segment=segment).SerializeToString()), self._session.conn.out
         if segment != self._returned:
@@ -238,17 +241,17 @@ class Store:
             out.append(data)
 
     def _add(self, grant: session_pb2.Grant, claim: _Claim) -> None:
-        """Makes the segment that was granted and allocates in it. Raises StoreFull."""
+        """Creates the granted segment and allocates in it. Raises StoreFull."""
         if grant.HasField("error"):
             raise StoreFull(grant.error.SerializeToString())
         session = self._session
         try:
-            segment = Own(grant.segment, grant.bytes)
+            segment = WritableSegment(grant.segment, grant.bytes)
             with session.lock:
                 session.check()
                 payload = session_pb2.Segment(segment=segment.id, size=segment.length).SerializeToString()
                 session.conn.append_file(frames.SEGMENT, payload, segment.fd)
-                self._own[segment.id] = segment
+                self._writable[segment.id] = segment
                 offset = segment.take(claim.size)
                 if offset is None:
                     raise ProtocolError(f"the node granted {grant.bytes} bytes for a value of {claim.size}")
@@ -259,24 +262,24 @@ class Store:
             raise StoreFull(
                 value_pb2.ErrorValue(
                     kind=value_pb2.ERROR_KIND_STORE_FULL,
-                    message=f"a segment of {grant.bytes:,} bytes could not be made: {e}",
+                    message=f"a segment of {grant.bytes:,} bytes could not be created: {e}",
                     execution=value_pb2.EXECUTION_NOT_EXECUTED,
                 ).SerializeToString()
             ) from e
 
     def _trim(self, keep: int, idle: float) -> None:
-        """Gives back empty segments until at most keep bytes are empty, and none for longer than idle seconds; the longest empty first.
+        """Returns empty segments to the node, starting with the segment that has been empty longest. Needs the lock.
 
-        Needs the lock.
+        Afterwards, at most `keep` bytes are empty, and no segment has been empty for more than `idle` seconds.
         """
-        empty = sorted((s for s in self._own.values() if not s.blocks), key=lambda s: s.emptied)
+        empty = sorted((s for s in self._writable.values() if not s.blocks), key=lambda s: s.emptied)
         total = sum(s.length for s in empty)
         now = time.monotonic()
         for segment in empty:
             if total <= keep and now - segment.emptied < idle:
                 break
             total -= segment.length
-            del self._own[segment.id]
+            del self._writable[segment.id]
             self._session.append(frame(frames.SEGMENT_GONE, session_pb2.SegmentGone(segment=segment.id).SerializeToString()))
             self._session.arm()
 
@@ -285,21 +288,21 @@ class Store:
         """Handles a frame of the object store. Needs the lock."""
         if kind == frames.SEGMENT:
             announced = session_pb2.Segment.FromString(payload)
-            if announced.segment not in self._foreign:
+            if announced.segment not in self._readable:
                 self._on_segment(announced)
         elif kind == frames.GRANT:
             self._on_grant(session_pb2.Grant.FromString(payload))
         elif kind == frames.FREED:
             freed = session_pb2.Freed.FromString(payload)
             for block in freed.blocks:
-                segment = self._own.get(block.segment)
+                segment = self._writable.get(block.segment)
                 if segment is not None:
                     segment.give(block.offset)
             for waiter, _ in self._asking.values():
                 waiter.tell()
             self._trim(0 if freed.give_back else _KEEP_WARM, _IDLE_SECONDS)
         elif kind == frames.SEGMENT_GONE:
-            self._foreign.pop(session_pb2.SegmentGone.FromString(payload).segment, None)
+            self._readable.pop(session_pb2.SegmentGone.FromString(payload).segment, None)
         else:
             self._wanted = True
             self._session.arm()
@@ -309,16 +312,16 @@ class Store:
         files = self._session.conn.files_in
         if not files:
             raise ProtocolError("a segment without its descriptor")
-        fd, own = files[0], self._own.get(number)
+        fd, own = files[0], self._writable.get(number)
         mapping = None if own is None else own.mapping
         if fd >= 0 and mapping is None:
             check(fd, length, sealed=not announced.file)
             try:
                 mapping = Mapping(fd, length, mmap.PROT_READ)
-            except OSError as e:  # too many mappings: who wants a value in it is told
+            except OSError as e:  # too many mappings; reading a value from this segment raises an error
                 if interrupts(e):
                     raise
-        self._foreign[number] = mapping
+        self._readable[number] = mapping
         files.popleft()
         if fd >= 0:
             os.close(fd)
@@ -329,57 +332,57 @@ class Store:
             waiter, answer = asking
             answer.append(grant)
             waiter.tell()
-        elif not grant.HasField("error") and grant.segment not in self._own:  # it was withdrawn meanwhile
+        elif not grant.HasField("error") and grant.segment not in self._writable:  # the request was withdrawn in the meantime
             self._return(grant.segment)
             self._session.urgent = True
 
     def tend(self) -> None:
-        """Finds garbage that keeps memory, if the node is short of it and has asked. Called without the lock, by the flusher."""
+        """Collects garbage that pins memory, if the node is short of memory and has requested it. The flusher calls it without the lock."""
         if not self._wanted:
             return
         self._wanted = False
         gc.collect()
         self._session.flush()
         with self._session.lock:
-            self._let_go()
+            self._unpin_unread()
             self._trim(0, _IDLE_SECONDS)
         self._session.arm()
 
     def fail(self) -> None:
-        """Wakes who waits for room: the session has ended. Views stay what they are. Needs the lock."""
+        """Wakes the threads that wait for store space, because the session has ended. Existing views stay valid. Needs the lock."""
         for waiter, _ in self._asking.values():
             waiter.tell()
-        self._own = {}
-        self._foreign = {}
+        self._writable = {}
+        self._readable = {}
 
 
 class _Opening:
-    """Reads a value for as long as there is no view of it yet."""
+    """Counts as a reader of a value until the value's first view exists."""
 
     __slots__ = ("__weakref__",)
 
 
 def _alive(readers: list[weakref.ref[Any]]) -> bool:
-    """Reports whether anybody still reads."""
+    """Reports whether any reader is alive."""
     return any(reader() is not None for reader in readers)
 
 
 class _Claim:
-    """Room for a value: where it was allocated stands here at once, so that whoever is interrupted can give it back."""
+    """A pending allocation. Its location is recorded immediately, so that an interrupted writer can free it."""
 
     __slots__ = ("place", "size")
 
     def __init__(self, size: int) -> None:
         self.size = size
-        self.place: tuple[Own, int] | None = None
+        self.place: tuple[WritableSegment, int] | None = None
 
 
 class _Pin:
-    """The pin of an object of which this process has a view and no hold."""
+    """Pins an object for which this process has a view but no hold."""
 
     __slots__ = ("_oid", "_session")
 
-    def __init__(self, session: Link, oid: bytes) -> None:
+    def __init__(self, session: Connection, oid: bytes) -> None:
         self._session, self._oid = session, oid
 
     def __del__(self) -> None:

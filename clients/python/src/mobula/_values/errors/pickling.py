@@ -74,7 +74,7 @@ def _bare(exc: BaseException, most: int) -> tuple[bytes, list[str]]:
     stream = _values.dumps((_make_bare, type(exc), args, attributes))
     made = open_exception(stream)
     if type(made) is not type(exc):
-        raise TypeError("it cannot be made again")
+        raise TypeError("it cannot be rebuilt")
     return stream, left_behind
 
 

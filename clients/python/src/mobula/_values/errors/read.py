@@ -2,23 +2,23 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable
 from typing import Any
 
 from mobula import exceptions as x
 from mobula._gen import value_pb2 as pb
 from mobula._task_error import EXECUTIONS, TITLES, header, prefix
-from mobula._values import typed_lines
+from mobula._values import interactive_source
+from mobula._values.errors.legacy import with_reason_from_text
 from mobula._values.errors.pickling import RELATIONS, class_name, open_exception
 from mobula._values.msgpack import Buffer
 
 known: dict[str, Callable[[pb.ErrorLink], BaseException]] = {}
-"""What makes exceptions of the errors of other languages that generated packages know, by their registered names."""
+"""Factories of exceptions for the errors of other languages that generated packages declare, by registered name."""
 
 
 def unpack_error(meta: Buffer) -> BaseException:
-    """Return the exception that get raises for an encoded ErrorValue; a fresh one each time, since it gets a traceback."""
+    """Return the exception that get raises for an encoded ErrorValue. Each call returns a new one, because it gets a traceback."""
     from google.protobuf.message import DecodeError
 
     try:
@@ -31,7 +31,9 @@ def unpack_error(meta: Buffer) -> BaseException:
 def from_error_value(v: pb.ErrorValue) -> BaseException:
     """Return the exception for an ErrorValue."""
     kind = v.kind
-    if kind == pb.ERROR_KIND_TASK_FAILED or _is_of_argument(v):
+    if kind != pb.ERROR_KIND_TASK_FAILED and v.reason == pb.ERROR_REASON_UNSPECIFIED:
+        v = with_reason_from_text(v)
+    if kind == pb.ERROR_KIND_TASK_FAILED or (v.reason == pb.ERROR_REASON_ARGUMENT_FAILED and v.HasField("cause")):
         return _task_error(v).as_instanceof_cause()
     if kind == pb.ERROR_KIND_CANCELLED and v.stack:
         return _interrupted(v).as_instanceof_cause()
@@ -39,13 +41,8 @@ def from_error_value(v: pb.ErrorValue) -> BaseException:
     return _plain(x.RaySystemError, v) if make is None else make(v)
 
 
-def _is_of_argument(v: pb.ErrorValue) -> bool:
-    """Report whether an error is that of a task which did not run because an argument had failed: of the argument's kind, which is its cause."""
-    return v.HasField("cause") and v.message.startswith(f"{v.function} did not run because its argument failed")
-
-
 def _known(e: x.RayError, v: pb.ErrorValue) -> Any:
-    """Add to an error what the runtime knows."""
+    """Copy the details of an ErrorValue to its exception."""
     e._encoded = v.SerializeToString()
     e.hint = v.hint
     e.execution = EXECUTIONS[v.execution] if v.execution < len(EXECUTIONS) else ""
@@ -54,8 +51,13 @@ def _known(e: x.RayError, v: pb.ErrorValue) -> Any:
 
 
 def text_of(v: pb.ErrorValue) -> str:
-    """Return all that a person should read of an error of the runtime: message, cause's last lines, hint, call site."""
-    parts = [v.message or "an error without a message"]
+    """Return the full text of a runtime error: its message and its notes."""
+    return "\n".join([v.message or "an error without a message", *_notes(v)])
+
+
+def _notes(v: pb.ErrorValue) -> list[str]:
+    """Return the lines that follow an error's message: the last output of the process, the hint and the call site."""
+    parts: list[str] = []
     lines = v.stack or v.cause.stack
     if lines.startswith(TITLES):
         parts.append(lines.rstrip())
@@ -65,11 +67,11 @@ def text_of(v: pb.ErrorValue) -> str:
         parts.append(f"Hint: {v.hint}.")
     if v.call_site:
         parts.append(f"It was submitted at {v.call_site}.")
-    return "\n".join(parts)
+    return parts
 
 
 def _plain(cls: type[x.RayError], v: pb.ErrorValue, begin: str = "") -> Any:
-    """Return an error of the runtime: its text is what the runtime says, after the words that programs look for."""
+    """Return a runtime error. Its text starts with `begin`, the words that programs written for Ray look for."""
     e = cls.__new__(cls)
     e.args = (v.message,)
     e.__dict__.update(_text=begin + text_of(v), message=v.message, error_message=v.message, client_exc=v.message, traceback_str=None)
@@ -86,7 +88,7 @@ def _task_error(v: pb.ErrorValue) -> x.RayTaskError:
     else:
         cause = _cause(v)
         if _is_python(v) or v.stack.startswith(TITLES):
-            text = typed_lines.with_lines(v.stack)
+            text = interactive_source.with_lines(v.stack)
         else:
             text = f"{header(title, v.pid)}\n{v.message}\n{v.stack}".rstrip()
     return _known(x.RayTaskError(v.function, text, cause, prefix() + title, v.pid), v)  # type: ignore[no-any-return]
@@ -131,7 +133,7 @@ def _cause(v: pb.ErrorValue) -> BaseException:
 
 
 def _known_link(v: pb.ErrorValue) -> pb.ErrorLink | None:
-    """Return the first error that a generated package knows: among those of the task, or of the tasks that made it fail."""
+    """Return the first error that a generated package declares, in the task's chain or in the chains of its causes."""
     for _ in range(_CAUSES_MAX):
         for link in v.chain:
             if link.registered in known:
@@ -164,78 +166,72 @@ def _cancelled(v: pb.ErrorValue) -> x.RayError:
     return _known(e, v)  # type: ignore[no-any-return]
 
 
-_ACTOR = re.compile(r'actor (\S+) (?:"(.*)" )?\(([0-9a-f]{32})\) ?(died: )?')
-_ACTOR_ID = re.compile(r"\(([0-9a-f]{32})\)|\bactor_id=([0-9a-f]{32})")
-
-
 def _actor_died(v: pb.ErrorValue) -> x.RayError:
-    reason = v.cause
-    while reason.kind == pb.ERROR_KIND_ACTOR_DIED and reason.HasField("cause"):
-        reason = reason.cause
-    if reason.kind == pb.ERROR_KIND_TASK_FAILED:
-        e = x.ActorDiedError(_task_error(reason))
+    cause = v.cause
+    while cause.kind == pb.ERROR_KIND_ACTOR_DIED and cause.HasField("cause"):
+        cause = cause.cause
+    if cause.kind == pb.ERROR_KIND_TASK_FAILED:
+        e = x.ActorDiedError(_task_error(cause))
     else:
-        if reason.kind == pb.ERROR_KIND_UNSCHEDULABLE:
+        if cause.kind == pb.ERROR_KIND_UNSCHEDULABLE:
             return _plain(x.ActorUnschedulableError, v, "The actor is not schedulable: ")  # type: ignore[no-any-return]
-        if reason.kind == pb.ERROR_KIND_RUNTIME_ENV:
+        if cause.kind == pb.ERROR_KIND_RUNTIME_ENV:
             return _plain(x.RuntimeEnvSetupError, v)  # type: ignore[no-any-return]
-        if reason.kind == pb.ERROR_KIND_OUT_OF_MEMORY:
+        if cause.kind == pb.ERROR_KIND_OUT_OF_MEMORY:
             return _plain(x.OutOfMemoryError, v)  # type: ignore[no-any-return]
-        if reason.kind == pb.ERROR_KIND_PLACEMENT_GROUP_REMOVED:
+        if cause.kind == pb.ERROR_KIND_PLACEMENT_GROUP_REMOVED:
             return _plain(x.ActorPlacementGroupRemoved, v)  # type: ignore[no-any-return]
         e = x.ActorDiedError()
-        e.error_msg = _obituary(v)
-    e.actor_id = _actor_id(v.message) or _actor_id(reason.stack)
+        e.error_msg = _actor_died_text(v)
+        e._why = v.detail if v.reason == pb.ERROR_REASON_ACTOR_PROCESS_DIED else _why_dead(v)
+    e.actor_id = v.actor_id.hex() or None
     return _known(e, v)  # type: ignore[no-any-return]
 
 
-def _obituary(v: pb.ErrorValue) -> str:
-    """Return who died, in the words that programs look for, and why."""
+# Each phrase continues the sentence "The actor is dead because", and the error's detail follows it.
+_DEATHS: dict[int, str] = {
+    pb.ERROR_REASON_ACTOR_PROCESS_DIED: "its worker process has died: ",
+    pb.ERROR_REASON_ACTOR_KILLED: "it was killed by `ray.kill`",
+    pb.ERROR_REASON_ACTOR_EXITED: "it ended itself",
+    pb.ERROR_REASON_ACTOR_OUT_OF_SCOPE: "it ended because no handle of it was left",
+    pb.ERROR_REASON_ACTOR_STOPPED: "it was ended: ",
+    pb.ERROR_REASON_ACTOR_OWNER_DIED: "its owner node was declared dead",
+}
+
+
+def _why_dead(v: pb.ErrorValue) -> str:
+    """Return why an actor is dead, or "" if only the error's message can say it."""
+    return _DEATHS[v.reason] + v.detail if v.reason in _DEATHS and v.actor_class else ""
+
+
+def _actor_died_text(v: pb.ErrorValue) -> str:
+    """Return which actor died and why, in the words that programs written for Ray look for."""
     lines = ["The actor died unexpectedly before finishing this task."]
-    found = _ACTOR.match(v.message)
-    if found is None:
+    why = _why_dead(v)
+    if not why:
         return f"{lines[0]}\n{text_of(v)}"
-    class_name, name, actor_id, died = found.groups()
-    lines += [f"\tclass_name: {class_name.rpartition('.')[2]}", f"\tactor_id: {actor_id}"]
+    lines += [f"\tclass_name: {v.actor_class.rpartition('.')[2]}", f"\tactor_id: {v.actor_id.hex()}"]
     if v.pid:
         lines.append(f"\tpid: {v.pid}")
-    if name:
-        lines.append(f"\tname: {name}")
-    rest = text_of(v)[found.end() :]
-    if died:
-        rest = f"its worker process has died: {rest}"
-    elif rest.startswith("was killed"):
-        rest = rest.replace("was killed", "it was killed by `ray.kill`", 1)
-    return "\n".join([*lines, f"The actor is dead because {rest if died or rest.startswith('it ') else 'it ' + rest}"])
-
-
-def _actor_id(text: str) -> str | None:
-    """Return the id of the actor that a text speaks of, if it does."""
-    found = _ACTOR_ID.search(text)
-    return (found.group(1) or found.group(2)) if found else None
+    if v.actor_name:
+        lines.append(f"\tname: {v.actor_name}")
+    return "\n".join([*lines, f"The actor is dead because {why}", *_notes(v)])
 
 
 def _actor_unavailable(v: pb.ErrorValue) -> x.RayError:
-    actor_id = _actor_id(v.message)
-    e = x.ActorUnavailableError(v.message, actor_id)
-    e._text = f"The actor {actor_id or ''} is unavailable: {text_of(v)}"
+    e = x.ActorUnavailableError(v.message, v.actor_id.hex() or None)
+    e._text = f"The actor {v.actor_id.hex()} is unavailable: {text_of(v)}"
     return _known(e, v)  # type: ignore[no-any-return]
 
 
-_OBJECT_ID = re.compile(r"\b[0-9a-f]{40}\b")
-
-
-# How the node ends the message when a limit keeps a lost result from being made again.
-_LIMITS: dict[str, type[x.ObjectLostError]] = {
-    "its task has no retries left": x.ObjectReconstructionFailedMaxAttemptsExceededError,
-    "its job had no room for its lineage": x.ObjectReconstructionFailedLineageEvictedError,
+_RECONSTRUCTION_FAILURES: dict[int, type[x.ObjectLostError]] = {
+    pb.ERROR_REASON_RETRIES_EXHAUSTED: x.ObjectReconstructionFailedMaxAttemptsExceededError,
+    pb.ERROR_REASON_LINEAGE_EVICTED: x.ObjectReconstructionFailedLineageEvictedError,
 }
 
 
 def _object_lost(v: pb.ErrorValue) -> x.RayError:
-    found = _OBJECT_ID.search(v.message)
-    kind = _LIMITS.get(v.message.rpartition("; ")[2], x.ObjectLostError)
-    e = kind(found.group(0) if found else "", call_site=v.call_site)
+    e = _RECONSTRUCTION_FAILURES.get(v.reason, x.ObjectLostError)(v.object_id.hex(), call_site=v.call_site)
     e._text = text_of(v)
     return _known(e, v)  # type: ignore[no-any-return]
 

@@ -22,6 +22,7 @@ LENGTH_MAX = 2**32 - 1
 
 EXT_BYTES, EXT_TEXT, EXT_ARRAY, EXT_INLINE, EXT_REF, EXT_ACTOR, EXT_INTEGER, EXT_COMPLEX, EXT_DURATION = range(1, 10)
 EXT_ERROR, EXT_PROTO, EXT_PICKLE = 10, 11, 12
+EXT_JAVASCRIPT = 20
 EXT_TIME = -1
 
 EPOCH = datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC)
@@ -136,7 +137,7 @@ DTYPE_BY_FORMAT = {d[2]: number for number, d in DTYPES.items() if d[2]} | {
 
 
 def nano_time(t: datetime.datetime, nanosecond: int) -> Time:
-    made = Time(t.year, t.month, t.day, t.hour, t.minute, t.second, t.microsecond, t.tzinfo)
+    made = Time(t.year, t.month, t.day, t.hour, t.minute, t.second, t.microsecond, t.tzinfo, fold=t.fold)
     made.nanosecond = nanosecond
     return made
 

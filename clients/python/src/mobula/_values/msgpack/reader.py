@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import datetime
+import functools
 import importlib
 import struct
 import sys
 from collections.abc import Callable, Sequence
 from typing import Any, NoReturn
 
-from mobula._values.msgpack import forms
+from mobula._values.msgpack import forms, zones
 from mobula._values.msgpack.forms import HOOKS, Array, Buffer, FormatError
 
 _GET_F64 = struct.Struct(">d").unpack_from
@@ -22,7 +23,7 @@ _WIDTH = (0, 0, 0, 0, 1, 2, 4, 1, 2, 4, 4, 8, 1, 2, 4, 8, 1, 2, 4, 8, 0, 0, 0, 0
 class Reader:
     """Decodes one value from hostile bytes."""
 
-    __slots__ = ("buffers", "claims", "data", "pos", "refs", "used")
+    __slots__ = ("buffers", "claims", "data", "pos", "refs", "used", "zones")
 
     def __init__(self, meta: Buffer, buffers: Sequence[Buffer], refs: Sequence[bytes]) -> None:
         self.data = meta if type(meta) is bytes else bytes(meta)
@@ -33,6 +34,7 @@ class Reader:
         """How many more elements the heads of lists and maps may announce: each takes a byte at least."""
         self.used: set[int] = set()
         """The buffers that were read: each is mentioned once, or a few bytes could ask for endless copies of one."""
+        self.zones: dict[int, zones.Zone] | None = None
 
     def read(self) -> object:
         """Read the whole value."""
@@ -270,6 +272,11 @@ class Reader:
             t = forms.EPOCH + datetime.timedelta(seconds=seconds, microseconds=nanoseconds // 1000)
         except OverflowError:
             self.malformed(f"a time {seconds} seconds from 1970: Python knows the years 1 to 9999 only")
+        if self.buffers:
+            if self.zones is None:
+                self.zones = zones.read_table(self.buffers[-1])
+            if (zone := self.zones.get(self.pos)) is not None:
+                t = zones.in_zone(t, zone)
         return forms.nano_time(t, nanoseconds % 1000) if nanoseconds % 1000 else t
 
     def ext_duration(self, payload: bytes) -> object:
@@ -281,6 +288,9 @@ class Reader:
 
     def ext_error(self, payload: bytes) -> object:
         return forms.RemoteError(str(payload, "utf-8", "replace"))
+
+    def ext_javascript(self, payload: bytes) -> object:
+        raise FormatError(f"only TypeScript can read the value: {str(payload, 'utf-8', 'replace')}")
 
     def named(self, payload: bytes, what: str) -> list[Any]:
         """Read the MessagePack list in the payload of a protobuf message or a Python object, which begins with a name."""
@@ -340,6 +350,7 @@ _READERS: dict[int, Callable[[Reader, bytes], object]] = {
     forms.EXT_ERROR: Reader.ext_error,
     forms.EXT_PROTO: Reader.ext_protobuf,
     forms.EXT_PICKLE: Reader.ext_pickle,
+    forms.EXT_JAVASCRIPT: Reader.ext_javascript,
 }
 
 
@@ -399,10 +410,19 @@ def _import_numpy() -> bool:
     return True
 
 
+@functools.cache
+def _import_well_known_messages() -> None:
+    """Import the messages that come with protobuf, such as Timestamp, so that a program need not import them to receive one."""
+    for module in ("any", "duration", "empty", "field_mask", "struct", "timestamp", "wrappers"):
+        importlib.import_module(f"google.protobuf.{module}_pb2")
+
+
 def make_protobuf(name: str, data: Buffer) -> object:
     """Return a protobuf message by its full name, whose generated module must have been imported."""
     from google.protobuf import descriptor_pool, message, message_factory
 
+    if name.startswith("google.protobuf."):
+        _import_well_known_messages()
     try:
         descriptor = descriptor_pool.Default().FindMessageTypeByName(name)
     except KeyError:

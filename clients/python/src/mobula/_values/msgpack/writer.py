@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import array
 import datetime
+import itertools
 import pickle
 import struct
 import sys
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, cast
 
-from mobula._values.msgpack import forms
+from mobula._values.msgpack import forms, zones
 from mobula._values.msgpack.forms import HOOKS, Array, Buffer, NotPortableError
 
 
@@ -27,7 +28,7 @@ _LEAVE = object()
 class Writer:
     """Encodes one value; then `parts` joined are its metadata."""
 
-    __slots__ = ("buffers", "depth", "in_key", "keep", "parts", "refs", "todo")
+    __slots__ = ("buffers", "depth", "in_key", "keep", "parts", "refs", "todo", "zones")
 
     def __init__(self) -> None:
         self.parts: list[bytes] = []
@@ -38,6 +39,8 @@ class Writer:
         self.todo: list[object] = []
         self.depth = 0
         self.in_key = False
+        self.zones: list[tuple[int, zones.Zone]] = []
+        """The zones of times, each with the index of its timestamp in `parts`."""
 
     def write(self, value: object) -> None:
         """Encode a value, its parts in the order in which they are mentioned."""
@@ -55,6 +58,9 @@ class Writer:
                 self.depth -= 1
             else:
                 self.other(v, t)
+        if self.zones:
+            ends = list(itertools.accumulate(map(len, parts)))
+            self.buffers.append(zones.write_table([(ends[i], zone) for i, zone in self.zones]))
 
     def enter(self) -> None:
         self.depth += 1
@@ -74,6 +80,12 @@ class Writer:
             self.parts.append(forms.short_bytes(b))
         else:
             self.parts.append(forms.extension(forms.EXT_BYTES, self.buffer(b)))
+
+    def put_time(self, t: datetime.datetime) -> None:
+        """Write a time with its zone. A key is written in UTC, because equal keys must be equal bytes."""
+        self.parts.append(forms.timestamp(t))
+        if not self.in_key and (zone := zones.zone_of(t)) is not None:
+            self.zones.append((len(self.parts) - 1, zone))
 
     def buffer(self, b: Buffer) -> bytes:
         """Take a buffer out of band and return its number as it stands in a payload."""
@@ -208,8 +220,11 @@ class Writer:
         if fields is None:
             raise NotPortableError(f"a {t.__module__}.{t.__qualname__} has no portable form{_advice(v)}")
         names = getattr(t, "__mobula_names__", {})  # of the fields in other languages, where a generated package knows them
+        omit_none = getattr(t, "__mobula_omit_none__", ())
         entries = [
-            (forms.short_text(forms.utf8(names.get(name, name))), getattr(v, name)) for name, f in fields.items() if f._field_type.name == "_FIELD"
+            (forms.short_text(forms.utf8(names.get(name, name))), getattr(v, name))
+            for name, f in fields.items()
+            if f._field_type.name == "_FIELD" and not (name in omit_none and getattr(v, name) is None)
         ]
         self.parts.append(forms.map_head(len(entries)))
         self.enter()
@@ -293,7 +308,7 @@ _WRITERS: dict[type, Callable[[Writer, Any], None]] = {
     tuple: Writer.put_list,
     dict: Writer.put_map,
     complex: lambda w, v: w.parts.append(forms.extension(forms.EXT_COMPLEX, struct.pack("<2d", v.real, v.imag))),
-    datetime.datetime: lambda w, v: w.parts.append(forms.timestamp(v)),
+    datetime.datetime: Writer.put_time,
     datetime.timedelta: lambda w, v: w.parts.append(forms.duration(v)),
     array.array: Writer.put_stdlib_array,
     BaseException: lambda w, v: w.parts.append(forms.error_text(v)),

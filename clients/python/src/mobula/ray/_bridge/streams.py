@@ -14,7 +14,7 @@ from mobula import ObjectRef, ObjectRefGenerator
 from mobula._calls.strategies import NodeAffinitySchedulingStrategy
 from mobula._gen import session_pb2
 from mobula._session.ask import ask
-from mobula._session.parts import U32
+from mobula._session.shared_types import U32
 from mobula._worker import run
 from mobula.exceptions import GetTimeoutError
 from mobula.ray import _hook

@@ -52,7 +52,7 @@ class CoreWorker(Partial):
         return True
 
     def get_disable_job_level_lineage_reconstruction(self) -> bool:
-        """Returns False: lost objects are made again."""
+        """Returns False: lost objects are reconstructed."""
         return False
 
     def get_local_memory_store_bytes_used(self) -> int:

@@ -6,16 +6,16 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from mobula._gen import state_pb2
-from mobula._program.cluster import own_address
+from mobula._program.cluster import Addresses
 from mobula._program.state import LIMIT_MAX, Listing, check_address
 from mobula._session.ask import ask_state
 
 __all__ = ["memory_summary"]
 
 _UNITS = {"B": 1, "KB": 10**3, "MB": 10**6, "GB": 10**9}
-_GROUPS: dict[str, tuple[str, Callable[[Any], str]]] = {
-    "NODE_ADDRESS": ("node address", lambda _: own_address()),
-    "STACK_TRACE": ("stack trace", lambda o: o.call_site or "(unknown)"),
+_GROUPS: dict[str, tuple[str, Callable[[Any, Addresses], str]]] = {
+    "NODE_ADDRESS": ("node address", lambda o, addresses: addresses.of(o.node_id)),
+    "STACK_TRACE": ("stack trace", lambda o, _: o.call_site or "(unknown)"),
 }
 _ORDERS: dict[str, tuple[str, Callable[[Any], Any]]] = {
     "OBJECT_SIZE": ("object size", lambda row: -row[0].size_bytes),
@@ -54,9 +54,10 @@ def memory_summary(
 
 def _tables(group_by: str, sort_by: str, units: str, most: int | None) -> str:
     (group_name, group_of), (order_name, order) = _GROUPS[group_by], _ORDERS[sort_by]
+    addresses = Addresses()
     groups: dict[str, list[tuple[Any, Any]]] = {}
     for o in Listing(None, None, LIMIT_MAX, 30).ask("ListObjects", "objects"):
-        groups.setdefault(group_of(o), []).extend((o, holder) for holder in (o.holders or [None]))
+        groups.setdefault(group_of(o, addresses), []).extend((o, holder) for holder in (o.holders or [None]))
     out = f"Grouping by {group_name}...        Sorting by {order_name}...        Display {most or 'all'} entries per group...\n\n\n"
     for name, rows in groups.items():
         size = sum({o.object_id: o.size_bytes for o, _ in rows}.values())
@@ -67,7 +68,7 @@ def _tables(group_by: str, sort_by: str, units: str, most: int | None) -> str:
         }
         lines = [
             (
-                own_address(), str(h.pid) if h else "-", ("Worker" if h.worker else "Driver") if h else "Node", o.call_site or "-",
+                addresses.of(o.node_id), str(h.pid) if h else "-", ("Worker" if h.worker else "Driver") if h else "Node", o.call_site or "-",
                 state_pb2.ObjectState.Name(o.state).removeprefix("OBJECT_STATE_"),
                 f"{o.size_bytes / _UNITS[units]:g} {units}" if o.state != state_pb2.OBJECT_STATE_PENDING else "?", _kind(o, h), o.object_id.hex(),
             )

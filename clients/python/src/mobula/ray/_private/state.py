@@ -6,7 +6,7 @@ from typing import Any
 
 import mobula
 from mobula import available_resources, cluster_resources, nodes, timeline
-from mobula._program.cluster import available_resources_per_node, total_resources_per_node
+from mobula._program.cluster import Addresses, available_resources_per_node, total_resources_per_node
 
 __all__ = [
     "GlobalState", "actors", "available_resources", "available_resources_per_node", "cluster_resources", "jobs", "node_ids", "nodes",
@@ -24,7 +24,11 @@ def actors(actor_id: str | None = None, job_id: Any = None, actor_state_name: st
     if actor_state_name is not None and actor_state_name not in _STATES:
         names = ", ".join(f'"{name}"' for name in _STATES[:-1])
         raise ValueError(f'"{actor_state_name}" is not a valid actor state name, it must be one of the following: {names}, or "{_STATES[-1]}"')
-    address = {"IPAddress": mobula.util.get_node_ip_address(), "Port": 0}
+    addresses = Addresses()
+
+    def address(node_id: str | None) -> dict[str, Any]:
+        return {"IPAddress": addresses.of(bytes.fromhex(node_id or "")), "Port": 0, "NodeID": node_id}
+
     found = {
         a.actor_id: {
             "ActorID": a.actor_id,
@@ -32,8 +36,8 @@ def actors(actor_id: str | None = None, job_id: Any = None, actor_state_name: st
             "IsDetached": a.is_detached,
             "Name": a.name,
             "JobID": a.job_id,
-            "Address": {**address, "NodeID": a.node_id},
-            "OwnerAddress": {**address, "NodeID": a.node_id},
+            "Address": address(a.node_id),
+            "OwnerAddress": address(a.node_id),
             "State": a.state,
             "NumRestarts": a.num_restarts,
             "Timestamp": float(a.start_time_ms or 0),
@@ -55,7 +59,7 @@ def jobs() -> list[dict[str, Any]]:
     return [
         {
             "JobID": j.job_id,
-            "DriverIPAddress": mobula.util.get_node_ip_address(),
+            "DriverIPAddress": j.driver_info.node_ip_address if j.driver_info else "",
             "DriverPid": j.driver_pid,
             "Entrypoint": j.entrypoint,
             "IsDead": j.status != "RUNNING",
@@ -75,8 +79,7 @@ def workers() -> dict[str, dict[str, str]]:
     """Returns the processes of drivers and workers by id."""
     from mobula.util.state import list_workers
 
-    address = mobula.util.get_node_ip_address()
-    return {w.worker_id: {"node_ip_address": address, "plasma_store_socket": ""} for w in list_workers(limit=_LIMIT) if w.is_alive}
+    return {w.worker_id: {"node_ip_address": w.ip, "plasma_store_socket": ""} for w in list_workers(limit=_LIMIT) if w.is_alive}
 
 
 def placement_group_table(placement_group_id: mobula.PlacementGroupID | None = None) -> dict[str, Any]:

@@ -3,5 +3,8 @@
 from mobula.ray import _alias
 
 __getattr__ = _alias.attributes(
-    __name__, "mobula.ray.experimental.locations", frozenset({"compiled_dag_ref", "internal_kv", "locations", "state", "tqdm_ray"})
+    __name__,
+    "mobula.ray.experimental.locations",
+    frozenset({"compiled_dag_ref", "internal_kv", "locations", "state", "tqdm_ray"}),
+    dict.fromkeys(("CompiledDAGFuture", "CompiledDAGRef"), "mobula.ray.experimental.compiled_dag_ref"),
 )

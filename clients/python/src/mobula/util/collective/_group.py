@@ -24,17 +24,18 @@ def form(array: Any) -> str:
 class Hub:
     """The actor where the ranks of a group meet."""
 
-    def __init__(self, world_size: int, rank_of: dict[str, int], timeout: float) -> None:
+    def __init__(self, world_size: int, rank_of: dict[str, int], timeout: float, encrypt: bool) -> None:
         self._world_size = world_size
+        self._encrypt = encrypt
         self._timeout = timeout
         self._rank_of = rank_of  # actor id to rank, of a group that was declared from outside
         self._rounds: dict[int, tuple[dict[int, Any], asyncio.Event]] = {}
         self._left: dict[int, int] = {}
         self._mail: dict[tuple[int, int, int], asyncio.Future[Any]] = {}
 
-    async def join(self, actor_id: str | None) -> tuple[int, float, int | None]:
-        """Returns the number of ranks, how long one waits for the others in seconds, and the rank of an actor that was declared."""
-        return self._world_size, self._timeout, None if actor_id is None else self._rank_of.get(actor_id)
+    async def join(self, actor_id: str | None) -> tuple[int, float, bool, int | None]:
+        """Returns the number of ranks, the timeout in seconds, whether the group encrypts, and the rank of an actor that was declared."""
+        return self._world_size, self._timeout, self._encrypt, None if actor_id is None else self._rank_of.get(actor_id)
 
     async def exchange(self, number: int, rank: int, call: tuple[str, str], offer: list[Any], sources: list[int]) -> list[Any]:
         """Waits for all ranks in the round of that number, and gives the offers of some. call has the operation and the form of its array."""
@@ -84,9 +85,10 @@ class Hub:
 class Group:
     """A rank's side of a group."""
 
-    def __init__(self, name: str, hub: Any, world_size: int, rank: int, timeout: float) -> None:
+    def __init__(self, name: str, hub: Any, world_size: int, rank: int, timeout: float, encrypt: bool) -> None:
         self.name = name
-        self._timeout = timeout  # seconds
+        self.timeout = timeout  # seconds
+        self.encrypt = encrypt
         self.world_size = world_size
         self.rank = rank
         self._hub = hub
@@ -101,11 +103,18 @@ class Group:
 
     def exchange(self, array: Any, sources: list[int]) -> list[Any]:
         """Offers an array, or None, and returns those of some ranks as read-only views."""
-        self._rounds += 1
-        offer = mobula.put(array) if array is not None and array.nbytes > INLINE_BYTES else array
-        offers = mobula.get(self._hub.exchange.remote(self._rounds, self.rank, self._call, [offer], sources))
+        offers = self._meet(mobula.put(array) if array is not None and array.nbytes > INLINE_BYTES else array, sources)
         stored = iter(mobula.get([offer for offer in offers if isinstance(offer, mobula.ObjectRef)]))
         return [next(stored) if isinstance(offer, mobula.ObjectRef) else offer for offer in offers]
+
+    def share(self, value: Any) -> list[Any]:
+        """Offers a small value, and returns the values of all ranks."""
+        return self._meet(value, list(range(self.world_size)))
+
+    def _meet(self, offer: Any, sources: list[int]) -> list[Any]:
+        self._rounds += 1
+        offers: list[Any] = mobula.get(self._hub.exchange.remote(self._rounds, self.rank, self._call, [offer], sources))
+        return offers
 
     def send(self, value: Any, target: int) -> None:
         number = self._sent[target] = self._sent.get(target, 0) + 1
@@ -113,7 +122,7 @@ class Group:
 
     def receive(self, source: int) -> Any:
         number = self._received[source] = self._received.get(source, 0) + 1
-        (ref,) = mobula.get(self._hub.receive.remote(source, self.rank, number, self._timeout))
+        (ref,) = mobula.get(self._hub.receive.remote(source, self.rank, number, self.timeout))
         return mobula.get(ref)
 
     def check_peer(self, rank: int, what: str) -> None:

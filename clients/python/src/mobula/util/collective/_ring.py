@@ -14,6 +14,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from mobula.util.collective._group import INLINE_BYTES, Group
+from mobula.util.collective._tcp import Connector
 from mobula.util.collective.types import ReduceOp
 
 PIECE_BYTES = 16 << 20
@@ -70,6 +71,18 @@ def reduce(group: Group, array: Any, op: ReduceOp, wanted: bool) -> None:
             _gather(group, parts, wanted)
 
 
+def allreduce(group: Group, tcp: Connector, array: Any, op: ReduceOp) -> None:
+    """Replaces the array of every rank by the combination of all."""
+    import numpy
+
+    with tcp.ring(array) as ring:
+        if ring is None:
+            reduce(group, array, op, wanted=True)
+            return
+        with _flat(array) as flat:
+            ring.allreduce(flat, getattr(numpy, _FUNCTIONS[op]))
+
+
 def reducescatter(group: Group, target: Any, sources: list[Any], op: ReduceOp) -> None:
     """Writes to target the combination of all ranks' sources of this rank's number."""
     import numpy
@@ -90,9 +103,12 @@ def allgather(group: Group, targets: list[Any]) -> None:
             _gather(group, [flat[piece] for flat in flats])
 
 
-def broadcast(group: Group, array: Any, source: int) -> None:
-    """Fills the array from one rank, which stores a piece while the others read the one before."""
-    with _flat(array) as flat:
+def broadcast(group: Group, tcp: Connector, array: Any, source: int) -> None:
+    """Fills the array from one rank. Without TCP, that rank stores a piece while the others read the piece before."""
+    with tcp.ring(array) as ring, _flat(array) as flat:
+        if ring is not None:
+            ring.broadcast(flat, source)
+            return
         for piece in _pieces(flat, PIECE_BYTES):
             if group.rank == source:
                 group.exchange(flat[piece], [])

@@ -1,4 +1,4 @@
-"""The functions of the collectives: groups by name, and the checks of arguments. How arrays move is in ``_group`` and ``_ring``."""
+"""The functions of the collectives: groups by name, and the checks of arguments. How arrays move is in ``_group``, ``_ring`` and ``_tcp``."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from typing import Any
 import mobula
 from mobula.util.collective import _ring
 from mobula.util.collective._group import Group, Hub, form
+from mobula.util.collective._tcp import Connector
 from mobula.util.collective.types import Backend, ReduceOp
 
 __all__ = [
@@ -20,6 +21,7 @@ _TIMEOUT_MS = 120_000
 
 
 _groups: dict[str, Group] = {}  # the groups that this process is in
+_connectors: dict[str, Connector] = {}  # their TCP connections
 
 
 def gloo_available() -> bool:
@@ -41,7 +43,7 @@ def is_backend_available(backend: str) -> bool:
     return True
 
 
-def _hub(group_name: str, world_size: int, rank_of: dict[str, int], timeout_ms: int) -> Any:
+def _hub(group_name: str, world_size: int, rank_of: dict[str, int], timeout_ms: int, encrypt: bool) -> Any:
     if timeout_ms <= 0:
         raise ValueError(f"the timeout is above 0 milliseconds, not {timeout_ms}")
     options: dict[str, Any] = {
@@ -51,7 +53,12 @@ def _hub(group_name: str, world_size: int, rank_of: dict[str, int], timeout_ms: 
         "num_cpus": 0,
         "max_concurrency": 4 * world_size + 16,
     }
-    return mobula.remote(Hub).options(**options).remote(world_size, rank_of, timeout_ms / 1000)
+    return mobula.remote(Hub).options(**options).remote(world_size, rank_of, timeout_ms / 1000, encrypt)
+
+
+def _enter(group: Group) -> Group:
+    _groups[group.name], _connectors[group.name] = group, Connector(group)
+    return group
 
 
 def _check_size(world_size: int) -> None:
@@ -60,11 +67,12 @@ def _check_size(world_size: int) -> None:
 
 
 def init_collective_group(
-    world_size: int, rank: int, backend: str = Backend.GLOO, group_name: str = "default", gloo_timeout: int = _TIMEOUT_MS
+    world_size: int, rank: int, backend: str = Backend.GLOO, group_name: str = "default", gloo_timeout: int = _TIMEOUT_MS, *, encrypt: bool = True
 ) -> None:
     """Makes the calling process one rank of a group; all ranks call it.
 
     ``gloo_timeout`` is how long a rank waits for the others in an operation, in milliseconds; that of the first rank counts.
+    If all ranks pass ``encrypt=False``, large allreduces and broadcasts use plain TCP between machines, as gloo does, which is faster.
 
     Raises ``ValueError`` for a rank that cannot be, ``RuntimeError`` when the process is in a group of that name.
     """
@@ -76,11 +84,11 @@ def init_collective_group(
         raise ValueError(f"rank {rank} is not between 0 and {world_size - 1}")
     if group_name in _groups:
         raise RuntimeError(f"this process is in a group {group_name!r} already")
-    hub = _hub(group_name, world_size, {}, gloo_timeout)
-    size, timeout, _ = mobula.get(hub.join.remote(None))
+    hub = _hub(group_name, world_size, {}, gloo_timeout, encrypt)
+    size, timeout, _, _ = mobula.get(hub.join.remote(None))
     if size != world_size:
         raise ValueError(f"group {group_name!r} has {size} ranks, not {world_size}")
-    _groups[group_name] = Group(group_name, hub, world_size, rank, timeout)
+    _enter(Group(group_name, hub, world_size, rank, timeout, encrypt))
 
 
 _declared: dict[str, Any] = {}  # hubs of groups that this process declared: the handle keeps the hub alive
@@ -93,8 +101,10 @@ def create_collective_group(
     backend: str = Backend.GLOO,
     group_name: str = "default",
     gloo_timeout: int = _TIMEOUT_MS,
+    *,
+    encrypt: bool = True,
 ) -> None:
-    """Declares a group of actors from outside; each actor joins it with its first operation."""
+    """Declares a group of actors from outside. Each actor joins it with its first operation. The options are those of ``init_collective_group``."""
     Backend(backend)
     _check_size(world_size)
     if len(actors) != len(ranks) or len(actors) != world_size:
@@ -104,7 +114,7 @@ def create_collective_group(
     if group_name in _declared:
         raise RuntimeError(f"group {group_name!r} is declared already")
     rank_of = {actor._actor_id.hex(): rank for actor, rank in zip(actors, ranks, strict=True)}
-    hub = _hub(group_name, world_size, rank_of, gloo_timeout)
+    hub = _hub(group_name, world_size, rank_of, gloo_timeout, encrypt)
     mobula.get(hub.join.remote(None))
     _declared[group_name] = hub
 
@@ -121,10 +131,9 @@ def _group(group_name: str) -> Group:
         except ValueError:
             hub = None
         if hub is not None:
-            size, timeout, rank = mobula.get(hub.join.remote(actor_id))
+            size, timeout, encrypt, rank = mobula.get(hub.join.remote(actor_id))
             if rank is not None:
-                group = _groups[group_name] = Group(group_name, hub, size, rank, timeout)
-                return group
+                return _enter(Group(group_name, hub, size, rank, timeout, encrypt))
     raise RuntimeError(f"this process is not in a group {group_name!r}: call init_collective_group first")
 
 
@@ -135,7 +144,8 @@ def is_group_initialized(group_name: str = "default") -> bool:
 
 def destroy_collective_group(group_name: str = "default") -> None:
     """Leaves a group, or forgets one that was declared. The hub ends with the last that knows it."""
-    _groups.pop(group_name, None)
+    if _groups.pop(group_name, None) is not None:
+        _connectors.pop(group_name).close()
     _declared.pop(group_name, None)
 
 
@@ -189,7 +199,7 @@ def allreduce(tensor: Any, group_name: str = "default", op: ReduceOp = ReduceOp.
     """Replaces the tensor on every rank by the combination of all, which is the same to the last bit on each."""
     group, array = _group(group_name), _target(tensor)
     group.begin(f"allreduce with {op.name}", array)
-    _ring.reduce(group, array, op, wanted=True)
+    _ring.allreduce(group, _connectors[group_name], array, op)
 
 
 def reduce(tensor: Any, dst_rank: int = 0, group_name: str = "default", op: ReduceOp = ReduceOp.SUM) -> None:
@@ -207,7 +217,7 @@ def broadcast(tensor: Any, src_rank: int = 0, group_name: str = "default") -> No
     group.check_peer(src_rank, "src_rank")
     array = _array(tensor) if group.rank == src_rank else _target(tensor)
     group.begin(f"broadcast from {src_rank}", array)
-    _ring.broadcast(group, array, src_rank)
+    _ring.broadcast(group, _connectors[group_name], array, src_rank)
 
 
 def allgather(tensor_list: list[Any], tensor: Any, group_name: str = "default") -> None:

@@ -9,7 +9,7 @@ import threading
 import time
 import weakref
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import islice
 from multiprocessing import TimeoutError
@@ -17,41 +17,52 @@ from queue import SimpleQueue
 from typing import Any, NoReturn
 
 import mobula
+from mobula.util.multiprocessing._refs import RefBatch, RefWaiter
 from mobula.util.multiprocessing.processes import Batch, Call, Failure, Pace, Process, Processes
-from mobula.util.own import Own
+from mobula.util.writable_copy import WritableCopy
 
 __all__ = ["AsyncResult", "IMapIterator", "Pool", "TimeoutError"]
 
 _CHUNKS_PER_PROCESS = 4
 
 _AHEAD, _AHEAD_BYTES = 16, 16 << 20
-"""Batches for each process that a lazy map takes before their results are asked for: two when their arguments are larger together."""
+"""How many batches per process a lazy map submits ahead of its reader. If their arguments together exceed this size, it submits only two."""
 
 _ONE_BY_ONE = {"max_concurrency", "max_pending_calls", "max_restarts", "max_task_retries"}
-"""Options of actors with which a process gets no batch before it has ended the last: what they say is about calls that it has."""
+"""With these actor options, a process gets a batch only after it has finished the previous one, because the options apply to queued calls."""
 
 _COPIED_BYTES = 1 << 20
-"""A process gets copies of its own of arrays that are no larger, and views of shared memory of the others."""
+"""A process gets writable copies of arrays up to this size, and views of shared memory for larger arrays."""
 
 
 class AsyncResult:
-    """The outcome of an asynchronous call of a pool, as :class:`multiprocessing.pool.AsyncResult`."""
+    """The outcome of an asynchronous call of a pool, as :class:`multiprocessing.pool.AsyncResult`.
+
+    A pool creates it from its own batches. A program may create it from ``refs``, each of which resolves to a list of results.
+    ``batches`` is another name of ``refs``.
+    """
 
     def __init__(
         self,
         pool: Pool,
-        batches: list[Batch],
-        single: bool,
-        callback: Callable[[Any], object] | None,
-        error_callback: Callable[[BaseException], object] | None,
+        refs: Sequence[Any] | None = None,
+        single: bool = False,
+        callback: Callable[[Any], object] | None = None,
+        error_callback: Callable[[BaseException], object] | None = None,
+        *,
+        batches: Sequence[Any] | None = None,
     ) -> None:
-        self._processes = pool._processes
-        self._batches = batches
+        if (refs is None) == (batches is None):
+            raise TypeError("AsyncResult needs either refs or batches")
+        self._batches: list[Any] = list(refs or batches or ())
+        self._processes: Processes | RefWaiter = pool._processes
+        if self._batches and not isinstance(self._batches[0], Batch):
+            self._batches, self._processes = [RefBatch(ref) for ref in self._batches], RefWaiter()
         self._single = single
         self._outcome: list[Any] | None = None
         self._lock = threading.Lock()
         if callback is not None or error_callback is not None:
-            pool._tell_when_done(batches, lambda: self._tell(callback, error_callback))
+            self._processes.when_ended(self._batches, partial(pool._callback_thread().add, partial(self._tell, callback, error_callback)))
 
     def _tell(self, callback: Callable[[Any], object] | None, error_callback: Callable[[BaseException], object] | None) -> None:
         try:
@@ -64,7 +75,7 @@ class AsyncResult:
             callback(value)
 
     def _outcomes(self) -> list[Any]:
-        """Returns what became of each call, all of which have ended."""
+        """Returns the outcome of each call. All calls must have finished."""
         with self._lock:
             if self._outcome is None:
                 self._outcome = [outcome for batch in self._batches for outcome in batch.outcomes()]
@@ -100,8 +111,8 @@ class AsyncResult:
         return not any(isinstance(outcome, Failure) for outcome in self._outcomes())
 
 
-class _Teller:
-    """The thread of a pool on which callbacks run, one after another, as the outcomes come."""
+class _CallbackThread:
+    """The thread of a pool that runs callbacks sequentially, as the outcomes arrive."""
 
     def __init__(self) -> None:
         self._queue: SimpleQueue[Callable[[], None] | None] = SimpleQueue()
@@ -111,23 +122,23 @@ class _Teller:
         while (tell := self._queue.get()) is not None:
             try:
                 tell()
-            except Exception as e:  # of a callback: as an unhandled one in any thread
+            except Exception as e:  # print it like an unhandled exception of any thread
                 sys.excepthook(type(e), e, e.__traceback__)
             del tell
 
     def add(self, tell: Callable[[], None]) -> None:
-        """Has ``tell`` called."""
+        """Queues a callback."""
         self._queue.put(tell)
 
     def close(self) -> None:
-        """Ends the thread when it has told what it was given so far."""
+        """Stops the thread after the queued callbacks have run."""
         self._queue.put(None)
 
 
 class IMapIterator:
-    """Yields the results of a lazy map; of a call that raised it yields the exception, as Ray does, and goes on.
+    """Yields the results of a lazy map. If a call raised, it yields the exception and continues, as Ray does.
 
-    ``next(timeout)`` raises ``multiprocessing.TimeoutError`` when no result comes in time.
+    ``next(timeout)`` raises ``multiprocessing.TimeoutError`` if no result arrives in time.
     """
 
     def __init__(self, pool: Pool, func: Callable[..., Any], values: Iterable[Any], chunksize: int, ordered: bool) -> None:
@@ -143,7 +154,7 @@ class IMapIterator:
         self._fill()
 
     def _fill(self, everything: bool = False) -> None:
-        """Submits batches until enough are under way, or all are."""
+        """Submits batches until enough are pending, or until all are submitted."""
         while everything or len(self._pending) < self._most():
             chunk: list[Call] = [((value,), {}) for value in islice(self._values, self._chunksize)]
             if not chunk:
@@ -152,7 +163,7 @@ class IMapIterator:
             self._pending.append(self._pool._submit(self._func, chunk, self._pace))
 
     def _most(self) -> int:
-        """Returns how many batches may be under way."""
+        """Returns how many batches may be pending."""
         return (_AHEAD if sum(batch.size for batch in self._pending) < _AHEAD_BYTES else 2) * self._pool.processes
 
     def __iter__(self) -> Iterator[Any]:
@@ -177,7 +188,7 @@ class IMapIterator:
 
 
 def _processes(wanted: int | None, cpus_each: float, address: str | None) -> int:
-    """Returns the number of processes of a pool, opening the session if there is none. Raises ``ValueError`` for more than fit."""
+    """Returns the number of processes of a pool, and opens a session if necessary. Raises ``ValueError`` if the cluster has too few CPUs."""
     if not mobula.is_initialized():
         joins = address is not None or os.environ.get("MOBULA_ADDRESS") or os.environ.get("RAY_ADDRESS")
         mobula.init(address=address, num_cpus=None if joins else wanted)
@@ -226,24 +237,24 @@ class Pool:
         actor_class = mobula.remote(Process).options(**options)
         arguments = initializer, tuple(initargs or ())
         self._processes = Processes(self.processes, lambda: actor_class.remote(*arguments), maxtasksperchild, ahead)
-        self._paces: dict[str, Pace] = {}  # of functions that were called one by one, by their names
+        self._paces: dict[str, Pace] = {}  # by name, for functions that were called with `apply`
         self._copied_bytes: float = _COPIED_BYTES
-        self._lazy: weakref.WeakSet[IMapIterator] = weakref.WeakSet()  # those that have more to submit
-        self._teller: _Teller | None = None
+        self._lazy: weakref.WeakSet[IMapIterator] = weakref.WeakSet()  # lazy maps that have more to submit
+        self._callbacks: _CallbackThread | None = None
         self._closed = False
 
     def _shared(self, func: Callable[..., Any]) -> Any:
-        """Returns what stands for a function that many batches call: what it captures is sent once."""
-        return mobula.put(Own(func, self._copied_bytes))
+        """Puts a function that many batches call, so that the values that it captures are sent only once."""
+        return mobula.put(WritableCopy(func, self._copied_bytes))
 
     def _submit(self, func: Any, calls: list[Call], pace: Pace, *, copy: bool = True) -> Batch:
         return self._processes.submit(func, calls, pace, bytes_max=self._copied_bytes, copy=copy)
 
-    def _tell_when_done(self, batches: list[Batch], tell: Callable[[], None]) -> None:
-        """Has ``tell`` called on the pool's thread for that when all the batches have ended."""
-        if self._teller is None:
-            self._teller = _Teller()
-        self._processes.when_ended(batches, partial(self._teller.add, tell))
+    def _callback_thread(self) -> _CallbackThread:
+        """Returns the thread on which callbacks run. The first callback starts it."""
+        if self._callbacks is None:
+            self._callbacks = _CallbackThread()
+        return self._callbacks
 
     def _check_running(self) -> None:
         if self._closed or self._processes.lost():
@@ -299,7 +310,7 @@ class Pool:
         *,
         copy: bool = True,
     ) -> AsyncResult:
-        """Submits calls of one function, whose arguments are copied if the caller goes on meanwhile."""
+        """Submits calls of one function. ``copy`` copies the arguments, for a caller that continues while the calls run."""
         shared, pace = self._shared(func), Pace()
         batches = [self._submit(shared, chunk, pace, copy=copy) for chunk in self._chunk(calls, chunksize)]
         return AsyncResult(self, batches, False, callback, error_callback)
@@ -344,26 +355,26 @@ class Pool:
         return IMapIterator(self, func, iterable, chunksize or 1, ordered=False)
 
     def close(self) -> None:
-        """Takes no more work; what was given goes on. ``join`` waits for it."""
+        """Stops accepting work. Submitted work continues, and ``join`` waits for it."""
         self._closed = True
         if not self._lazy:
             self._processes.close()
 
     def _exhausted(self, results: IMapIterator) -> None:
-        """Takes note that a lazy map has submitted all."""
+        """Records that a lazy map has submitted all its calls."""
         self._lazy.discard(results)
         if self._closed and not self._lazy:
             self._processes.close()
 
     def terminate(self) -> None:
-        """Ends the processes at once; what they do is lost."""
+        """Kills the processes. Unfinished work is lost."""
         self._closed = True
         self._processes.kill()
-        if self._teller is not None:
-            self._teller.close()
+        if self._callbacks is not None:
+            self._callbacks.close()
 
     def join(self) -> None:
-        """Waits until the processes have ended. Raises ``ValueError`` unless ``close`` or ``terminate`` was called."""
+        """Waits until the processes have exited. Raises ``ValueError`` unless ``close`` or ``terminate`` was called."""
         if not self._closed:
             raise ValueError("Pool is still running")
         for results in list(self._lazy):
@@ -375,9 +386,9 @@ class Pool:
         raise NotImplementedError("pool objects cannot be passed between processes or pickled")
 
     def __del__(self) -> None:
-        teller = getattr(self, "_teller", None)  # a pool that was refused has none
-        if teller is not None:
-            teller.close()
+        callbacks = getattr(self, "_callbacks", None)  # missing if the constructor raised
+        if callbacks is not None:
+            callbacks.close()
 
     def __enter__(self) -> Pool:
         self._check_running()

@@ -1,11 +1,10 @@
-"""The processes of a pool, and which of them makes which calls.
+"""The processes of a pool, and the assignment of calls to them.
 
-Calls come in batches, which wait here for whichever process is free next: so uneven work keeps all of them busy. While batches are short a
-process gets the next ones ahead, since it would wait for the driver longer than they take. Nothing is lost by that: those that it has not
-begun come back when it dies, and when another process has nothing to do.
+Calls come in batches, which wait in a queue for the next free process, so uneven work keeps all processes busy. While batches are short, a process
+gets its next batches in advance, because a round trip to the driver would take longer than a batch. Batches that a process has not started are
+reassigned if it dies, or if another process is idle.
 
-A process tells of the outcome of a batch before it begins the next. So when it dies, the first batch without an outcome is the one that it
-had begun, and no other was.
+A process sends the outcome of a batch before it starts the next batch. If it dies, only the first batch without an outcome can have started.
 """
 
 from __future__ import annotations
@@ -23,20 +22,20 @@ from mobula._calls.refs import take
 from mobula._session.process import process
 from mobula._values.pickling import pack_pickle
 from mobula.util.outcomes import error_of, when_known
-from mobula.util.own import Own
+from mobula.util.writable_copy import WritableCopy
 
 __all__: list[str] = []
 
 Call: TypeAlias = tuple[tuple[Any, ...], dict[str, Any]]
 
 _AHEAD_SECONDS, _AHEAD_MAX = 0.01, 64
-"""A process has as many batches as take it so long, and no more than that."""
+"""A process is assigned enough batches for this many seconds, up to this maximum."""
 
 _TRIES = 3
-"""Processes that may end before they begin a batch which was next, until that is an error."""
+"""A batch fails after this many processes have died while it was next in their queue."""
 
 _KEPT_BYTES = 64 << 10
-"""Arguments that are no larger wait in this process, others in the object store."""
+"""Arguments up to this size wait in this process. Larger arguments wait in the object store."""
 
 
 class Failure:
@@ -55,15 +54,15 @@ class Process:
         if initializer is not None:
             initializer(*initargs)
 
-    def run(self, func: Callable[..., Any] | None, calls: Any) -> Own:
-        """Makes some calls one after another, and returns how many seconds that took, and the outcomes; what one raises is its outcome.
+    def run(self, func: Callable[..., Any] | None, calls: Any) -> WritableCopy:
+        """Runs calls sequentially, and returns the elapsed seconds and the outcomes. If a call raises, the exception is its outcome.
 
         Args:
-            func: the function; None when each call has its own as the first argument.
-            calls: their arguments, a sequence of Call, or that pickled.
+            func: the function, or None if each call has its own function as the first argument.
+            calls: the arguments, as a sequence of Call or as the pickle of that sequence.
         """
         session: Any = process.session
-        session.flush()  # the outcome of the batch before, which this one might take with it
+        session.flush()  # sends the previous batch's outcome, which would be lost if this batch crashed the process
         start = time.perf_counter()
         if isinstance(calls, bytes):
             calls = pickle.loads(calls)
@@ -74,34 +73,34 @@ class Process:
                 outcomes.append(func(*args, **kwargs))
             except Exception as error:
                 outcomes.append(Failure(error))
-        return Own((time.perf_counter() - start, outcomes))
+        return WritableCopy((time.perf_counter() - start, outcomes))
 
-    run._keeps_outcome = True  # type: ignore[attr-defined]  # a batch that is called back too late has run, and counts
+    run._keeps_outcome = True  # type: ignore[attr-defined]  # a batch that is cancelled too late has run, so its result counts
 
 
 class Pace:
-    """How long batches of one kind take, and so how many of them a process may have."""
+    """Tracks the duration of batches of one kind, which determines how many a process may be assigned."""
 
     __slots__ = ("_seconds", "ahead")
 
     def __init__(self) -> None:
-        self._seconds: float | None = None  # of a batch on average, the latest ones counting most
+        self._seconds: float | None = None  # the moving average of a batch's duration
         self.ahead = 1
 
     def note(self, seconds: float) -> None:
-        """Takes note of what a batch took."""
+        """Records the duration of a batch."""
         mean = seconds if self._seconds is None else self._seconds + (seconds - self._seconds) / 8
         self._seconds = mean
         self.ahead = _AHEAD_MAX if mean * _AHEAD_MAX < _AHEAD_SECONDS else max(1, int(_AHEAD_SECONDS / mean))
 
 
 def _call(func: Callable[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
-    """Makes a call that came with its function."""
+    """Runs a call that has its own function."""
     return func(*args, **kwargs)
 
 
 class Batch:
-    """Some calls of one function, which one process makes one after another."""
+    """Calls of one function, which one process runs sequentially."""
 
     __slots__ = ("_calls", "_func", "_outcomes", "_taking", "count", "ended", "error", "on_end", "pace", "ref", "size", "tries", "watched")
 
@@ -111,21 +110,21 @@ class Batch:
         self.count = count
         self.pace = pace
         self.watched = False
-        self.tries = 0  # processes that ended when it was next
-        self.size = 0  # of the arguments in bytes, as far as they were sent when it was submitted
-        self.ref: Any = None  # of the outcomes, once a process has the batch
-        self.error: BaseException | None = None  # why none ever got it
-        self._taking = threading.Lock()  # guards the next
+        self.tries = 0  # how many processes died while this batch was next
+        self.size = 0  # the size of the arguments in bytes, if they were sent during submit
+        self.ref: Any = None  # the ref of the outcomes, once the batch is assigned
+        self.error: BaseException | None = None  # why the batch never reached a process
+        self._taking = threading.Lock()  # guards _outcomes
         self._outcomes: list[Any] | None = None
         self.ended = False
         self.on_end: Callable[[], object] | None = None  # called once, with the lock of the processes held
 
     def start(self, actor: Any) -> None:
-        """Gives the batch to a process."""
+        """Submits the batch to a process."""
         self.ref, self.watched = actor.run.remote(self._func, self._calls), False
 
     def end(self, error: BaseException | None = None) -> None:
-        """Takes note that the outcomes are there, or that there will be none."""
+        """Records that the outcomes are ready, or that the batch has failed without any."""
         self.error, self.ended = error, True
         self._func = self._calls = None
         if self.on_end is not None:
@@ -141,77 +140,77 @@ class Batch:
                         raise self.error
                     seconds, outcomes = take(self.ref)
                     self.pace.note(seconds)
-                except Exception as error:  # a process that dies takes its calls with it
+                except Exception as error:  # a dead process fails all calls of the batch
                     outcomes = [Failure(error)] * self.count
                 self._outcomes, self.ref = outcomes, None
             return outcomes
 
 
 def _ended(error: BaseException | None) -> bool:
-    """Reports whether an error is that of a process which has ended."""
+    """Reports whether an error means that the process has died."""
     return isinstance(error, (mobula.exceptions.ActorDiedError, mobula.exceptions.OutOfMemoryError))
 
 
 def _came_back(error: BaseException | None) -> bool:
-    """Reports whether an error is that of a batch which was called back before it had begun."""
+    """Reports whether an error means that the batch was cancelled before it started."""
     return isinstance(error, mobula.exceptions.TaskCancelledError) and getattr(error, "execution", "") == "not executed"
 
 
 class Processes:
-    """Gives batches to processes as these are free.
+    """Assigns batches to processes as they become free.
 
-    Whoever waits for a batch and the thread for callbacks both take note of what has ended: the one is quick, the other always there.
+    Both a waiting thread and the callback thread record finished batches. The waiting thread is faster, but there is not always one.
     """
 
     def __init__(self, count: int, make: Callable[[], Any], batches_max: int | None, ahead: bool) -> None:
-        """Starts some processes.
+        """Starts the processes.
 
         Args:
-            count: how many.
-            make: makes one.
-            batches_max: batches after which one is replaced.
-            ahead: whether a process may have batches that it has not begun. Its actor must not be started again by itself then.
+            count: the number of processes.
+            make: creates one process.
+            batches_max: the number of batches after which a process is replaced.
+            ahead: whether a process may get batches in advance. If so, its actor must not restart automatically.
         """
         self._make = make
         self._batches_max = batches_max
         self._ahead = ahead
-        self._lock = threading.RLock()  # guards all below; held while a call is submitted, never while one is waited for
+        self._lock = threading.RLock()  # guards the fields below; held while submitting a call, never while waiting for one
         self._actors = [make() for _ in range(count)]
-        self._session: Any = process.session  # the processes end with it
-        self._made = [0] * count  # batches that each has got
-        self._having: list[deque[Batch]] = [deque() for _ in range(count)]  # what each has to do, in this order
-        self._staying = list(range(count))  # those that have not been told to end
+        self._session: Any = process.session  # the processes exit with this session
+        self._made = [0] * count  # how many batches each process has received
+        self._having: list[deque[Batch]] = [deque() for _ in range(count)]  # the unfinished batches of each process, in order
+        self._staying = list(range(count))  # the processes that were not told to exit
         self._busy: dict[Any, tuple[int, Batch]] = {}  # by the ref of the batch
         self._waiting: deque[Batch] = deque()
         self._evening: threading.Timer | None = None
         self._closed = self._killed = False
-        self._leaving: list[Any] = []  # refs that are ready when a process has ended
+        self._leaving: list[Any] = []  # refs that become ready when a process has exited
 
     def submit(self, func: Any, calls: list[Call], pace: Pace, *, bytes_max: float, copy: bool) -> Batch:
-        """Takes a batch, and returns it before it has run.
+        """Queues a batch and returns it without waiting.
 
         Args:
-            func: a ref of the function; None when each call has its own as the first argument.
-            calls: the arguments of its calls.
-            pace: that of batches like this one.
-            bytes_max: of an array of which a process gets a copy of its own.
-            copy: whether the caller may change the arguments before the batch has ended.
+            func: a ref of the function, or None if each call has its own function as the first argument.
+            calls: the arguments of the calls.
+            pace: the timing of similar batches.
+            bytes_max: the size of the largest array of which a process gets a writable copy.
+            copy: whether the caller may change the arguments before the batch has finished.
         """
-        own = Own(calls, bytes_max)
-        kept: Any = own
+        copied = WritableCopy(calls, bytes_max)
+        kept: Any = copied
         if copy:
             packed = pack_pickle(calls, "the arguments")
             small = not packed.refs and not packed.buffers and packed.size <= _KEPT_BYTES
-            kept, own.size = (bytes(packed.meta), packed.size) if small else (mobula.put(own), own.size)
+            kept, copied.size = (bytes(packed.meta), packed.size) if small else (mobula.put(copied), copied.size)
         batch = Batch(func, kept, len(calls), pace)
         with self._lock:
             self._waiting.append(batch)
             self._assign()
-        batch.size = own.size
+        batch.size = copied.size
         return batch
 
     def _free(self, batch: Batch) -> int | None:
-        """Returns the process that is to have a batch next, if one is free for it. Needs the lock."""
+        """Returns the process that should get this batch, or None if no process is free. Needs the lock."""
         number = min(self._staying, key=lambda n: len(self._having[n]), default=None)
         if number is None or not (having := self._having[number]):
             return number
@@ -220,7 +219,7 @@ class Processes:
         return number if len(having) < min(batch.pace.ahead, having[-1].pace.ahead) else None
 
     def _assign(self) -> None:
-        """Gives batches that wait to processes that are free. Needs the lock."""
+        """Assigns queued batches to free processes. Needs the lock."""
         if self.lost():
             return
         while self._waiting and (number := self._free(self._waiting[0])) is not None:
@@ -251,7 +250,7 @@ class Processes:
                 self._leave(number)
 
     def _even(self) -> None:
-        """Calls back half of what waits behind a batch that takes long after all, for processes that have nothing to do."""
+        """Rebalances if a batch is unexpectedly slow: cancels half of the batches queued behind it, so that idle processes can run them."""
         with self._lock:
             self._evening = None
             if self._killed or self.lost():
@@ -259,12 +258,12 @@ class Processes:
             if not self._waiting and not all(self._having):
                 having = max(self._having, key=len)
                 for batch in list(having)[(len(having) + 1) // 2 :]:
-                    mobula.cancel(batch.ref, recursive=False)  # which does nothing to one that has begun
+                    mobula.cancel(batch.ref, recursive=False)  # has no effect on a batch that has started
                     self._watch(batch)
             self._assign()
 
     def lost(self) -> bool:
-        """Reports whether the session has ended, and the processes with it; what they had to do has failed then."""
+        """Reports whether the session has ended, and the processes with it. If so, fails all unfinished batches."""
         if not self._session.closed:
             return False
         with self._lock:
@@ -285,7 +284,7 @@ class Processes:
         self._actors[number], self._made[number] = self._make(), 0
 
     def _end(self, ref: Any) -> None:
-        """Takes note that a batch has ended, once."""
+        """Records that a batch has finished. A repeated call does nothing."""
         with self._lock:
             number, batch = self._busy.get(ref, (-1, None))
             if batch is None:
@@ -293,9 +292,9 @@ class Processes:
             error = error_of(ref)
             having, ended = self._having[number], [batch]
             if _ended(error) and not self._killed and not self.lost():
-                self._bury(number)
+                self._replace_dead(number)
             else:
-                if error is None:  # those before it have ended too
+                if error is None:  # the earlier batches have finished too
                     ended = [having.popleft() for _ in range(having.index(batch) + 1)]
                 else:
                     having.remove(batch)
@@ -305,16 +304,19 @@ class Processes:
                 self._watch(having[len(having) // 2])
         for batch in ended:
             if batch.ended:
-                batch.outcomes()  # at once, so that the object store need not have room for those of a whole map
+                batch.outcomes()  # fetch now, so that the object store need not hold the results of a whole map
 
     def _watch(self, batch: Batch) -> None:
-        """Has the end of a batch that a process has noted, and with it that of those before. One of what a process has is always watched."""
+        """Requests a callback when a batch finishes, which implies that the earlier batches have too.
+
+        Each busy process always has a watched batch.
+        """
         if not batch.watched:
             batch.watched = True
             when_known(batch.ref, lambda ref=batch.ref: self._end(ref))  # type: ignore[misc]
 
     def _settle(self, batches: list[Batch]) -> None:
-        """Takes note of batches whose outcome is known: they have ended, or wait again. Needs the lock."""
+        """Finishes batches whose outcome is known, and requeues those that were cancelled before they started. Needs the lock."""
         again: list[Batch] = []
         for batch in batches:
             del self._busy[batch.ref]
@@ -324,11 +326,11 @@ class Processes:
                 batch.end()
         self._waiting.extendleft(reversed(again))
 
-    def _bury(self, number: int) -> None:
-        """Replaces a process that has ended, and has others do what it had not begun. Needs the lock."""
+    def _replace_dead(self, number: int) -> None:
+        """Replaces a dead process, and requeues the batches that it had not started. Needs the lock."""
         having, self._having[number] = self._having[number], deque()
         self._actors[number], self._made[number] = self._make(), 0
-        errors = [error_of(batch.ref) for batch in having]  # known by now, as that of all that it had
+        errors = [error_of(batch.ref) for batch in having]  # all of its batches have an outcome by now
         first = next(i for i, error in enumerate(errors) if _ended(error))
         batch, error = having[first], errors[first]
         batch.tries += 1
@@ -341,7 +343,7 @@ class Processes:
         self._settle(list(having))
 
     def wait(self, batches: Sequence[Batch], timeout: float | None) -> Batch | None:
-        """Waits until one of some batches has ended, and returns it; None when that takes longer than ``timeout`` seconds."""
+        """Waits until one of the batches has finished, and returns it. Returns None after ``timeout`` seconds."""
         if batches[0].ended:
             return batches[0]
         deadline = None if timeout is None else time.monotonic() + timeout
@@ -358,7 +360,7 @@ class Processes:
             self._end(ready[0])
 
     def when_ended(self, batches: Sequence[Batch], tell: Callable[[], object]) -> None:
-        """Has ``tell`` called when all of some batches have ended, at once if they have. It must not wait."""
+        """Calls ``tell`` when all the batches have finished, or immediately if they already have. ``tell`` must not block."""
         with self._lock:
             left = [batch for batch in batches if not batch.ended]
             if not left:
@@ -370,13 +372,13 @@ class Processes:
                     self._watch(batch)
 
     def close(self) -> None:
-        """Has each process end when no batch is left for it."""
+        """Makes each process exit when no batch is left for it."""
         with self._lock:
             self._closed = True
             self._assign()
 
     def join(self) -> None:
-        """Waits until the processes have ended, after ``close`` or ``kill``."""
+        """Waits until the processes have exited, after ``close`` or ``kill``."""
         while not self.lost():
             with self._lock:
                 busy, leaving = list(self._busy), self._leaving
@@ -387,7 +389,7 @@ class Processes:
             self._end(mobula.wait(busy)[0][0])
 
     def kill(self) -> None:
-        """Ends the processes at once. What they do is lost, and what waits is not done."""
+        """Kills the processes. Running batches are lost, and queued batches never run."""
         with self._lock:
             self._closed = self._killed = True
             while self._waiting:

@@ -76,17 +76,18 @@ def actor_row(a: state_pb2.ActorInfo) -> ActorState:
     )  # fmt: skip
 
 
-def task_row(t: state_pb2.TaskInfo) -> TaskState:
-    """Returns the row of a task."""
+def task_row(t: state_pb2.TaskInfo, here: str | None = None) -> TaskState:
+    """Returns the row of a task. ``here`` is the node of a task that has a worker but names no node."""
     state = TASK_STATES.get(t.state, "NIL")
     events = [("PENDING_ARGS_AVAIL", t.submitted_unix_ns), ("PENDING_NODE_ASSIGNMENT", t.args_ready_unix_ns), ("RUNNING", t.begun_unix_ns)]
     events.append((state, t.ended_unix_ns))
+    node_id = t.node_id.hex() or (here if t.worker_id else None)
     return TaskState(
         task_id=t.task_id.hex(), attempt_number=max(0, t.attempt - 1), name=t.name or task_name(t), state=state, job_id=t.job_id.hex(),
         actor_id=t.actor_id.hex() or None, type=TASK_TYPES.get(t.kind, "NORMAL_TASK"), func_or_class_name=task_name(t),
         worker_id=t.worker_id.hex() or None, worker_pid=t.pid or None, missing_args=t.missing_args,
         creation_time_ms=t.submitted_unix_ns // MS, start_time_ms=t.begun_unix_ns // MS or None, end_time_ms=t.ended_unix_ns // MS or None,
-        error_message=t.error or None, error_type=_error_type(t), call_site=t.call_site, node_id=t.node_id.hex() or None,
+        error_message=t.error or None, error_type=_error_type(t), call_site=t.call_site, node_id=node_id,
         parent_task_id=t.parent_task_id.hex() or None, language=language_name(t.language), required_resources=quantities(t.resources),
         placement_group_id=t.placement_group_id.hex() or None, runtime_env_info={"serialized_runtime_env": t.runtime_env or "{}"},
         events=[{"state": name, "created_ms": at / MS} for name, at in events if at],

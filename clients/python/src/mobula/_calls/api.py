@@ -1,0 +1,288 @@
+"""The basic functions of the API: get, put, wait, cancel and kill."""
+
+from __future__ import annotations
+
+import os
+import sys
+import threading
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any, Protocol, TypeAlias, TypeVar, overload
+
+from mobula import _values, exceptions
+from mobula._calls.call import call_site
+from mobula._calls.handle import ActorHandle
+from mobula._calls.refs import ObjectRef
+from mobula._calls.streams import ObjectRefGenerator
+from mobula._session.process import check_running, process, session
+from mobula._wire.hot import has_ids, ref_ids, unique_ids
+
+if TYPE_CHECKING:
+    from mobula._calls.method import Actor
+    from mobula._calls.typed import ListOf
+    from mobula._session.session import Session
+
+T = TypeVar("T")
+Ref = TypeVar("Ref", bound=ObjectRef[Any])
+Waitable: TypeAlias = ObjectRef[Any] | ObjectRefGenerator[Any]
+
+
+def _value(stored: Any) -> Any:
+    """Unpacks a value that has arrived. If it is an error, raises it."""
+    value = _values.unpack(stored.format, stored.meta, stored.buffers, stored.refs)
+    if stored.format == _values.ERROR:
+        raise value  # type: ignore[misc]
+    return value
+
+
+@overload
+def get(object_refs: ObjectRef[T], *, timeout: float | None = None) -> T: ...
+@overload
+def get(object_refs: ListOf[ObjectRef[T]], *, timeout: float | None = None) -> list[T]: ...
+def get(object_refs: Any, *, timeout: float | None = None, _use_object_store: bool = False) -> Any:
+    """Returns the value of a ref, or the values of a list of refs in the same order.
+
+    Arrays are read-only views of shared memory. The call waits without limit, or for ``timeout`` seconds. A timeout of 0 does not wait.
+
+    Raises:
+        GetTimeoutError: the timeout has passed.
+        ValueError, TypeError: the argument is not a ref or a list of refs.
+        Exception: the error of the first failed ref, without waiting for later refs. If a task raised an exception, the error is both a RayTaskError
+            and an instance of that exception's class.
+    """
+    try:
+        if isinstance(object_refs, ObjectRef):
+            s = object_refs._session
+            if s is not process.session:
+                _check_session(s)
+            if process.worker is not None:
+                _warn_in_loop()
+            value = _value(s.get_one(object_refs._id, timeout))
+            return value if object_refs._read is None else object_refs._read(value)
+        if not isinstance(object_refs, list):
+            return _get_other(object_refs, timeout)
+        if not object_refs:
+            session()
+            return []
+        ids = ref_ids(object_refs, ObjectRef)
+        plain = ids is not None
+        if ids is None:
+            if all(hasattr(type(x), "_mobula_get") for x in object_refs):
+                return _get_each(object_refs, timeout)
+            for ref in object_refs:
+                if not isinstance(ref, ObjectRef):
+                    raise TypeError(f"Attempting to call `get` on the value {ref}, which is not an ray.ObjectRef.")
+            ids = [ref._id for ref in object_refs]
+        s = object_refs[0]._session
+        if s is not process.session:
+            _check_session(s)
+        if process.worker is not None:
+            _warn_in_loop()
+        stored = s.get(ids, timeout)
+        if stored[-1].format == _values.ERROR:
+            _value(stored[-1])
+        values = [_values.unpack(v.format, v.meta, v.buffers, v.refs) for v in stored]
+        return values if plain else [v if ref._read is None else ref._read(v) for ref, v in zip(object_refs, values, strict=True)]
+    except exceptions.GetTimeoutError as e:
+        from mobula._session.shared_types import GetTimeout
+
+        if type(e) is not GetTimeout:  # a task raised it
+            raise
+        raise exceptions.GetTimeoutError(f"Get timed out: some object(s) not ready after {timeout} seconds.") from e
+
+
+def _check_session(s: Any) -> None:
+    """Rejects a ref of a session that has ended, because its object is gone."""
+    check_running()
+    if getattr(s, "closed", True):
+        raise exceptions.SessionClosedError("the ref belongs to a session that has ended, so its object is gone. Create the object again.")
+
+
+def _get_other(x: Any, timeout: float | None) -> Any:
+    if isinstance(x, ObjectRefGenerator):
+        return x
+    if hasattr(type(x), "_mobula_get"):
+        return x._mobula_get(timeout)
+    session()
+    raise ValueError(f"Invalid type of object refs, {type(x)}, is given. 'object_refs' must either be an ObjectRef or a list of ObjectRefs. ")
+
+
+def _get_each(xs: list[Any], timeout: float | None) -> list[Any]:
+    """Gets objects that behave like refs, such as the results of compiled graphs."""
+    if timeout is None:
+        return [x._mobula_get(None) for x in xs]
+    import time
+
+    deadline = time.monotonic() + timeout
+    return [x._mobula_get(max(0.0, deadline - time.monotonic())) for x in xs]
+
+
+def _warn_in_loop() -> None:
+    """Warns once that a blocking get stops the event loop of an async actor."""
+    worker = process.worker
+    if worker is None or not worker.is_async or worker.warned or threading.current_thread() is not threading.main_thread():
+        return
+    worker.warned = True
+    if os.environ.get("RAY_WARN_BLOCKING_GET_INSIDE_ASYNC") == "0":
+        return
+    import warnings
+
+    warnings.warn(
+        "Using blocking ray.get inside async actor. This blocks the event loop. Please use `await` on object ref with asyncio.gather if you "
+        "want to yield execution to the event loop instead.",
+        stacklevel=3,
+    )
+
+
+def put(value: T, *, portable: bool = False, _owner: Any = None, _tensor_transport: str | None = None) -> ObjectRef[T]:
+    """Stores a value as an object and returns its ref. With ``portable``, every language can read the object.
+
+    Raises TypeError if the value is a ref or cannot be serialized, and ObjectStoreFullError if there is no room.
+    """
+    if isinstance(value, ObjectRef):
+        raise TypeError(
+            "Calling 'put' on an ray.ObjectRef is not allowed. If you really want to do this, you can wrap the ray.ObjectRef in a list and "
+            "call 'put' on it."
+        )
+    if _owner is not None:
+        raise ValueError("_owner is not supported: objects do not belong to processes, so they outlive whoever put them")
+    s = process.session or session()
+    packed = _values.pack(value, portable=portable)
+    return ObjectRef(s.put(packed, call_site=call_site(s, sys._getframe(1))), s)
+
+
+_FEW = 16
+_WAITED_MAX = 100_000
+"""The most ids that are cached from one wait to the next."""
+
+
+@overload
+def wait(
+    ray_waitables: list[Ref], *, num_returns: int = 1, timeout: float | None = None, fetch_local: bool = True
+) -> tuple[list[Ref], list[Ref]]: ...
+@overload
+def wait(
+    ray_waitables: list[ObjectRefGenerator[T]], *, num_returns: int = 1, timeout: float | None = None, fetch_local: bool = True
+) -> tuple[list[ObjectRefGenerator[T]], list[ObjectRefGenerator[T]]]: ...
+@overload
+def wait(
+    ray_waitables: list[Waitable], *, num_returns: int = 1, timeout: float | None = None, fetch_local: bool = True
+) -> tuple[list[Waitable], list[Waitable]]: ...
+def wait(ray_waitables: list[Any], *, num_returns: int = 1, timeout: float | None = None, fetch_local: bool = True) -> tuple[list[Any], list[Any]]:
+    """Waits until ``num_returns`` of the refs are ready, or for ``timeout`` seconds.
+
+    A stream is ready when its next item is ready. Returns two lists in the given order: at most ``num_returns`` ready refs, and all other refs.
+    Raises TypeError if the argument is not a list of refs, and ValueError for duplicates or an invalid ``num_returns``.
+    """
+    if isinstance(ray_waitables, (ObjectRef, ObjectRefGenerator)):
+        expected = "ray.ObjectRef or ray.ObjectRefGenerator"
+        raise TypeError(f"wait() expected a list of {expected}, got a single {expected} {ray_waitables}")
+    if not isinstance(ray_waitables, list):
+        raise TypeError(f"wait() expected a list of ray.ObjectRef or ray.ObjectRefGenerator, got {type(ray_waitables)}")
+    if timeout is not None and timeout < 0:
+        raise ValueError(f"The 'timeout' argument must be nonnegative. Received {timeout}")
+    s, ids = process.session, None
+    if s is not None:  # a loop passes the refs that the last wait left, whose ids are cached and unique
+        ids, s.waits.left = s.waits.left, None
+        if ids is not None and not has_ids(ray_waitables, ObjectRef, ids):
+            ids = None
+    if ids is None:
+        ids = unique_ids(ray_waitables, ObjectRef)
+    streams = False
+    if ids is None:
+        for x in ray_waitables:
+            if not isinstance(x, (ObjectRef, ObjectRefGenerator)):
+                raise TypeError(f"wait() expected a list of ray.ObjectRef or ray.ObjectRefGenerator, got list containing {type(x)}")
+        streams = any(isinstance(x, ObjectRefGenerator) for x in ray_waitables)
+    s = session()
+    if not ray_waitables:
+        return [], []
+    if ids is None:
+        if len(set(ray_waitables)) != len(ray_waitables):
+            raise ValueError("Wait requires a list of unique ray_waitables.")
+        ids = [] if streams else [r._id for r in ray_waitables]
+    if num_returns <= 0:
+        raise ValueError(f"Invalid number of objects to return {num_returns}.")
+    if num_returns > len(ray_waitables):
+        raise ValueError("num_returns cannot be greater than the number of ray_waitables provided to ray.wait.")
+    if streams:
+        ready = _wait_streams(s, ray_waitables, num_returns, timeout)
+    else:
+        chosen = s.waits.first(ids, num_returns, timeout)
+        if len(chosen) <= _FEW:
+            others = ray_waitables.copy()  # only one pass over all refs, which dominates a loop that takes results one by one
+            taken = [others.pop(at) for at in reversed(chosen)]
+            if len(others) <= _WAITED_MAX:
+                for at in reversed(chosen):
+                    del ids[at]
+                s.waits.left = ids
+            return taken[::-1], others
+        ready = [False] * len(ids)
+        for at in chosen:
+            ready[at] = True
+    done: list[Any] = []
+    rest: list[Any] = []
+    for x, is_ready in zip(ray_waitables, ready, strict=True):
+        (done if is_ready and len(done) < num_returns else rest).append(x)
+    return done, rest
+
+
+def _wait_streams(s: Session, waitables: Sequence[Any], count: int, timeout: float | None) -> list[bool]:
+    """Waits for refs and streams together. It rechecks them after each change, until enough are ready."""
+    import time
+
+    deadline = None if timeout is None else time.monotonic() + timeout
+    awaited = [x._stream if isinstance(x, ObjectRefGenerator) else x._id for x in waitables]
+    s.ask([x for x in awaited if isinstance(x, bytes)], False)
+    in_time = True
+    while True:
+        ready = [x._ready() if isinstance(x, ObjectRefGenerator) else s.waits.has_come(x._id) for x in waitables]
+        if sum(ready) >= count or not in_time:
+            return ready
+        # A stream whose end was already returned never becomes ready again.
+        missing = [a for a, x, is_ready in zip(awaited, waitables, ready, strict=True) if not is_ready and not getattr(x, "_ended", False)]
+        in_time = s.waits.any_of(missing, deadline)
+
+
+def cancel(ray_waitable: Waitable, *, force: bool = False, recursive: bool = True) -> None:
+    """Cancels a task. A task that has not started is dropped. A running task gets a KeyboardInterrupt, or is killed with ``force``.
+
+    A running actor method can check ``get_runtime_context().is_canceled()``. If the method is async, its asyncio task is cancelled. With
+    ``recursive``, the tasks that the task submitted are cancelled too. The task's refs raise TaskCancelledError, unless it finished first. Raises
+    TypeError if the argument is not a ref, and ValueError for ``force`` with an actor method.
+    """
+    if isinstance(ray_waitable, ObjectRefGenerator):
+        ray_waitable = ray_waitable._generator_ref
+    if not isinstance(ray_waitable, ObjectRef):
+        raise TypeError(f"ray.cancel() only supported for object refs. For actors, try ray.kill(). Got: {type(ray_waitable)}.")
+    if force and ray_waitable._method:
+        raise ValueError("force=True is not supported for actor tasks.")
+    session().cancel(ray_waitable._id, force=force, recursive=recursive)
+
+
+class _StubActor(Protocol):
+    """An actor handle from generated stubs, as a type checker sees it. At run time it is an ActorHandle."""
+
+    @classmethod
+    def _make(cls, constructor: str, /, *args: object, **kwargs: object) -> object: ...
+
+
+def kill(actor: ActorHandle[Any] | type[Actor] | _StubActor, *, no_restart: bool = True) -> None:
+    """Kills an actor immediately. Running calls fail, and exit handlers do not run. ``no_restart=False`` uses one of the actor's restarts.
+
+    An actor that is still starting or restarting is not restarted, even with ``no_restart=False``.
+
+    Raises ValueError if the argument is not an actor handle.
+    """
+    s = session()
+    if not isinstance(actor, ActorHandle):
+        raise ValueError(f"ray.kill() only supported for actors. For tasks, try ray.cancel(). Got: {type(actor)}.")
+    hold = actor._mobula_hold
+    if hold is not None and hold._session is not s:
+        from mobula.exceptions import ActorHandleNotFoundError
+
+        raise ActorHandleNotFoundError(
+            "ActorHandle objects are not valid across Ray sessions. The actor handle was created in an earlier session, which was ended by "
+            "ray.shutdown(). Please create a new actor handle in the current session."
+        )
+    s.kill_actor(actor._mobula_id, no_restart=no_restart)
+    s.flush()

@@ -1,0 +1,64 @@
+"""cloudpickle, made to work with the lazy annotations of Python 3.14. Use this module to pickle anything that a user defined.
+
+cloudpickle evaluates the annotations of a function that it pickles by value, which raises NameError for a type that is imported only under
+``TYPE_CHECKING`` or defined further down. It also drops the annotations of a class. Here both keep their annotations, and a name that is not
+defined becomes a forward reference. The pickles do not refer to this module: ``pickle.loads`` reads them.
+"""
+
+from __future__ import annotations
+
+import functools
+import io
+import sys
+from types import FunctionType
+from typing import IO, Any
+
+import cloudpickle
+
+if sys.version_info >= (3, 14):
+    from annotationlib import Format, ForwardRef, get_annotations
+
+    class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
+        """cloudpickle's pickler, which does not fail on annotations that cannot be evaluated."""
+
+        def reducer_override(self, obj: Any) -> Any:
+            if type(obj) is ForwardRef:  # it refers to the globals of its module, which must not be pickled with it
+                return functools.partial(ForwardRef, module=obj.__forward_module__, is_class=obj.__forward_is_class__), (obj.__forward_arg__,)
+            reduced = super().reducer_override(obj)
+            if issubclass(type(obj), type) and reduced is not NotImplemented and len(reduced) > 2:  # a class that is pickled by value
+                attributes = reduced[2][0]
+                attributes.pop("__annotate_func__", None)
+                attributes.pop("__annotations_cache__", None)
+                if annotations := get_annotations(obj, format=Format.FORWARDREF):
+                    attributes["__annotations__"] = annotations
+            return reduced
+
+        def _dynamic_function_reduce(self, func: FunctionType) -> Any:
+            try:
+                func.__annotations__  # noqa: B018 - reading them evaluates them
+            except Exception:  # they are the user's expressions
+                func = _with_forward_references(func)
+            return super()._dynamic_function_reduce(func)
+
+    def _with_forward_references(function: FunctionType) -> FunctionType:
+        """Returns a copy of a function whose annotations can be read. The original stays lazy, since the program may define the names later."""
+        copy = FunctionType(function.__code__, function.__globals__, function.__name__, function.__defaults__, function.__closure__)
+        for name in ("__qualname__", "__module__", "__doc__", "__kwdefaults__", "__dict__"):
+            setattr(copy, name, getattr(function, name))
+        copy.__annotations__ = get_annotations(function, format=Format.FORWARDREF)
+        return copy
+
+else:
+    Pickler = cloudpickle.Pickler
+
+
+def dump(obj: object, file: IO[bytes], protocol: int | None = None) -> None:
+    """Writes the pickle of a value to a file."""
+    Pickler(file, protocol).dump(obj)
+
+
+def dumps(obj: object) -> bytes:
+    """Returns the pickle of a value."""
+    file = io.BytesIO()
+    dump(obj, file)
+    return file.getvalue()

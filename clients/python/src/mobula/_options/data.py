@@ -1,0 +1,253 @@
+"""The options of Data."""
+
+from collections.abc import Sequence
+
+from mobula._options.table import Hint, Refused, Table, Tested
+from mobula.data import _settings
+
+
+def _config_keys() -> dict[str, Sequence[str]]:
+    """Returns the keys that pass through ``**options``, by the TypedDict that declares them, and the settings and hooks that only Ray has."""
+    from mobula.data._engine.compute import ComputeOptions
+    from mobula.data._engine.functions import FunctionOptions
+    from mobula.data._io.files import FileOptions, ReadOptions
+    from mobula.data._io.sink import WriteOptions
+    from mobula.data._iteration import BatchOptions
+    from mobula.data._writing import ParquetOptions
+
+    keys: dict[str, list[str]] = {}
+    for options, base in [
+        (ComputeOptions, object),
+        (BatchOptions, object),
+        (FunctionOptions, ComputeOptions),
+        (ReadOptions, ComputeOptions),
+        (FileOptions, ReadOptions),
+        (WriteOptions, ComputeOptions),
+        (ParquetOptions, WriteOptions),
+    ]:
+        keys[options.__name__] = [name for name in options.__annotations__ if name not in getattr(base, "__annotations__", ())]
+    return {
+        **keys,
+        "DataContext": [*_settings.LOGGING_HINTS.split(), *_settings.ENGINE_HINTS.split(), *_settings.FIXED_SETTINGS["DataContext"]],
+        "ExecutionOptions": [*_settings.LOCALITY_HINTS.split(), *_settings.FIXED_SETTINGS["ExecutionOptions"]],
+        "Datasource": _DATASOURCE_HINTS.split(),
+        "FileBasedDatasource": _FILE_DATASOURCE_HINTS.split(),
+    }
+
+
+_DATASOURCE_HINTS = "estimate_inmemory_data_size() apply_predicate() apply_projection() supports_predicate_pushdown() supports_projection_pushdown()"
+_FILE_DATASOURCE_HINTS = "_rows_per_file() _NUM_THREADS_PER_TASK _FILE_EXTENSIONS"
+_WITH_HOOK = "type('Own', ($owner,), {'$option': lambda *arguments: None})"
+
+_HANDED_ON = Tested("test_every_operator_hands_on_its_options")
+_WORKERS = Tested("test_strategies_and_limits_set_the_number_of_workers")
+_FUNCTIONS = Tested("test_options_of_functions")
+_REARRANGE = Tested("test_options_that_rearrange_rows")
+_RETURN = Tested("test_options_that_return_rows")
+_TOTALS = Tested("test_options_of_the_methods_that_aggregate")
+_AGGREGATIONS = Tested("test_options_and_hooks_of_aggregations")
+_PREPROCESSORS = Tested("test_options_of_preprocessors")
+_PREPROCESSOR_HOOKS = Tested("test_hooks_of_preprocessors")
+_FILES = Tested("test_options_of_all_file_readers")
+_READERS = Tested("test_options_of_each_reader")
+_WRITERS = Tested("test_options_of_each_writer")
+_HOOKS = Tested("test_hooks_of_sources_and_sinks")
+_CUT = Tested("test_sources_of_values_are_cut_as_asked")
+_CONTEXT = Tested("test_the_context_of_a_dataset")
+_EXPRESSIONS = Tested("test_functions_of_expressions_hand_their_keywords_to_arrow")
+_SEEDS = Tested("test_a_seed_config_gives_each_run_its_own_order")
+_PARQUET_SCHEMA = Tested("test_write_parquet_gives_all_files_the_schema")
+_OWN_NODE = Tested("test_local_paths_and_undistributed_hooks_use_the_node_of_the_program")
+
+TABLE = Table(
+    packages="mobula.data",
+    config_keys=_config_keys,
+    entries={
+        # Settings
+        "DataContext": {
+            "target_max_block_size enable_auto_log_stats": _CONTEXT,
+            "execution_options": _WORKERS,
+            "max_errored_blocks": Tested("test_as_many_failed_tasks_as_allowed_are_left_out"),
+            "enable_progress_bars": Tested("test_a_terminal_shows_a_progress_bar"),
+            _settings.LOGGING_HINTS: Hint("It only chooses what Ray prints and measures."),
+            _settings.ENGINE_HINTS: Hint("It only tunes how Ray's engine stores, moves and schedules blocks."),
+            " ".join(_settings.FIXED_SETTINGS["DataContext"]): Refused("setattr(DataContext(), '$option', 'on')"),
+            "custom_execution_callback_classes retried_io_errors any_other_key": Refused("setattr(DataContext(), '$option', [])"),
+        },
+        "ExecutionOptions": {
+            "resource_limits exclude_resources": _WORKERS,
+            "preserve_order": Hint("Rows always keep their order."),
+            "verbose_progress": Hint("It only chooses how much progress is printed."),
+            _settings.LOCALITY_HINTS: Hint("It only chooses among the nodes on which a task may run."),
+            "label_selector": Refused("setattr(ExecutionOptions(), '$option', {'zone': 'a'})"),
+        },
+        "ExecutionResources ExecutionResources.for_limits ExecutionResources.copy": {"cpu gpu object_store_memory": _WORKERS},
+        "Dataset": {"context": _CONTEXT, "num_blocks()": _RETURN},
+        # Where operators run
+        "ComputeOptions": {
+            "compute concurrency": _WORKERS,
+            "num_cpus num_gpus memory resources accelerator_type label_selector runtime_env scheduling_strategy max_calls max_retries "
+            "retry_exceptions max_restarts max_task_retries max_concurrency ray_remote_args": Tested(
+                "test_the_options_of_tasks_and_actors_reach_the_runtime"
+            ),
+        },
+        "ActorPoolStrategy": {"min_size max_size size initial_size max_tasks_in_flight_per_actor": _WORKERS},
+        "TaskPoolStrategy": {"size": _WORKERS},
+        "range range_tensor read_binary_files read_csv read_datasource read_images read_json read_numpy read_parquet read_sql read_text "
+        "Dataset.map Dataset.flat_map Dataset.map_batches Dataset.filter Dataset.add_column Dataset.with_column Dataset.with_columns "
+        "Dataset.select_columns Dataset.drop_columns Dataset.rename_columns Dataset.streaming_train_test_split GroupedData.map_groups "
+        "Dataset.write_datasink Dataset.write_parquet Dataset.write_csv Dataset.write_json Dataset.write_numpy Dataset.write_images "
+        "Dataset.write_sql Preprocessor.transform": {"**options": _HANDED_ON},
+        # Functions
+        "FunctionOptions": {"fn_args fn_kwargs fn_constructor_args fn_constructor_kwargs": _FUNCTIONS},
+        "Dataset.map_batches": {
+            "batch_size batch_format zero_copy_batch udf_modifying_row_count": _FUNCTIONS,
+            "ray_remote_args_fn": Refused("Dataset(None).map_batches(print, $option=dict)"),
+        },
+        "GroupedData.map_groups": {"batch_format zero_copy_batch": _FUNCTIONS},
+        "Dataset.filter": {"fn expr": _FUNCTIONS},
+        "Dataset.add_column": {"batch_format": _FUNCTIONS},
+        "TaskContext": {"choices": Tested("test_a_task_context_keeps_the_choices_of_its_steps")},
+        # Expressions
+        "Expr": {"name needs": _EXPRESSIONS},
+        "Expr.is_null Expr.is_not_null Expr.cast Expr.ceil Expr.floor Expr.round Expr.trunc Expr.sign Expr.exp Expr.ln Expr.log2 Expr.log10 "
+        "Expr.sin Expr.cos Expr.tan Expr.asin Expr.acos Expr.atan": {"**kwargs": _EXPRESSIONS},
+        "Expr.abs Expr.negate": {"**kwargs": Hint("Arrow's functions take only memory_pool, and refuse other keywords.")},
+        "download": {"filesystem": Tested("test_download_reads_the_file_that_each_row_names")},
+        "random": {"seed reseed_after_execution": Tested("test_random_numbers_follow_their_seed")},
+        # Rearranging and splitting
+        "Dataset.random_sample Dataset.random_shuffle Dataset.randomize_block_order": {"seed": _SEEDS},
+        "RandomSeedConfig": {"seed reseed_after_execution": _SEEDS},
+        "Dataset.sort": {"descending boundaries": _REARRANGE},
+        "Dataset.repartition": {
+            "num_blocks target_num_rows_per_block shuffle keys": _REARRANGE,
+            "sort": Hint("Blocks that are cut by keys are always sorted."),
+            "strict": Hint("All blocks but the last always have the target's number of rows."),
+        },
+        "Dataset.groupby": {"num_partitions": _REARRANGE},
+        "Dataset.join": {"join_type num_partitions on right_on left_suffix right_suffix": _REARRANGE},
+        "Dataset.split": {"equal": _REARRANGE},
+        "Dataset.streaming_split": {"equal": Tested("test_readers_share_the_rows_even_when_they_read_in_turn")},
+        "Dataset.split Dataset.streaming_split": {"locality_hints": Hint("It only says on which nodes the readers run.")},
+        "Dataset.train_test_split": {"shuffle seed stratify": _REARRANGE},
+        "Dataset.streaming_train_test_split": {
+            "seed": Tested("test_a_streaming_split_is_a_partition_in_every_run"),
+            "split_type hash_column": Tested("test_a_split_by_hash_keeps_equal_values_together"),
+        },
+        # Getting rows
+        "Dataset.take Dataset.take_all Dataset.show Dataset.to_pandas": {"limit": _RETURN},
+        "Dataset.take_batch": {"batch_size batch_format": _RETURN},
+        "Dataset.to_numpy_refs": {"column": _RETURN},
+        "Dataset.schema Dataset.columns": {"fetch_if_missing": _RETURN},
+        "DataIterator": {"_parts()": _RETURN},
+        "DataIterator.iter_batches": {"batch_format **options": _RETURN},
+        "DataIterator.iter_torch_batches": {"dtypes device collate_fn pin_memory **options": Tested("test_options_of_torch_batches")},
+        "BatchOptions": {
+            "batch_size drop_last": _RETURN,
+            "local_shuffle_buffer_size local_shuffle_seed": Tested("test_a_local_shuffle_keeps_all_rows_and_follows_its_seed"),
+            "prefetch_batches": Hint("It only chooses how many batches are converted ahead."),
+        },
+        # Aggregations
+        "Dataset.sum Dataset.min Dataset.max Dataset.mean Dataset.std "
+        "GroupedData.sum GroupedData.min GroupedData.max GroupedData.mean GroupedData.std": {"on ignore_nulls": _TOTALS},
+        "Dataset.std GroupedData.std": {"ddof": _TOTALS},
+        "Dataset.unique": {"ignore_nulls": _TOTALS},
+        "AbsMax Count Quantile Std Unique": {"on ignore_nulls alias_name": _AGGREGATIONS},
+        "AsList CountDistinct": {"ignore_nulls alias_name": _AGGREGATIONS},
+        "MissingValuePercentage ValueCounter": {"alias_name": _AGGREGATIONS},
+        "Quantile": {"q": _AGGREGATIONS},
+        "Std": {"ddof": _AGGREGATIONS},
+        "AggregateFn": {"accumulate_row accumulate_block finalize": _AGGREGATIONS},
+        "AggregateFnV2": {"aggregate_block() combine() finalize()": _AGGREGATIONS},
+        "Aggregation": {"inputs() states() results()": _AGGREGATIONS},
+        # Preprocessors
+        "Preprocessor": {"_fit() preferred_batch_format() _get_transform_config()": _PREPROCESSOR_HOOKS},
+        "Preprocessor.transform": {"batch_size": _PREPROCESSOR_HOOKS},
+        "Categorizer CustomKBinsDiscretizer Normalizer PowerTransformer RobustScaler SimpleImputer Tokenizer TorchVisionPreprocessor "
+        "UniformKBinsDiscretizer": {"output_columns": _PREPROCESSORS},
+        "Categorizer": {"max_categories": _PREPROCESSORS, "_values()": _PREPROCESSOR_HOOKS},
+        "Concatenator": {"output_column_name dtype raise_if_missing flatten": _PREPROCESSORS},
+        "CustomKBinsDiscretizer": {"right include_lowest": _PREPROCESSORS},
+        "LabelEncoder": {"output_column": _PREPROCESSORS},
+        "MaxAbsScaler": {"_center_and_spread()": _PREPROCESSOR_HOOKS},
+        "Normalizer": {"norm": _PREPROCESSORS},
+        "PowerTransformer": {"method": _PREPROCESSORS},
+        "RobustScaler": {"quantile_range": _PREPROCESSORS},
+        "SimpleImputer": {"strategy fill_value": _PREPROCESSORS},
+        "Tokenizer": {"tokenization_fn": _PREPROCESSORS},
+        "TorchVisionPreprocessor": {"batched": _PREPROCESSORS},
+        "UniformKBinsDiscretizer": {"right": _PREPROCESSORS},
+        # Reading
+        "from_arrow from_huggingface from_pandas": {"override_num_blocks": _CUT},
+        "from_items ReadOptions": {"override_num_blocks parallelism": _CUT},
+        "range_tensor": {"shape": _CUT},
+        "FileOptions": {
+            "filesystem file_extensions ignore_missing_paths include_paths partitioning partition_filter shuffle arrow_open_stream_args": _FILES
+        },
+        "FileShuffleConfig": {"seed reseed_after_execution": _FILES},
+        "Partitioning PathPartitionFilter.of": {"style base_dir field_names field_types": _FILES},
+        "read_csv": {
+            "delimiter encoding read_options parse_options convert_options": Tested("test_options_go_before_what_a_file_shows"),
+            "infer_bytes": Tested("test_infer_bytes_limits_the_first_pass_and_a_later_misfit_is_an_error"),
+            "decimal_point": Tested("test_an_option_of_csv_sets_only_what_it_names"),
+        },
+        "read_json": {"encoding read_options parse_options infer_bytes": _READERS, "lines": Hint("The reader recognises JSON Lines by itself.")},
+        "read_images": {"size mode": Tested("test_images_of_any_size_with_their_folders_as_labels")},
+        "read_numpy": {"allow_pickle": _READERS},
+        "read_parquet": {"columns filter schema": _READERS},
+        "read_sql": {"sql_params": Tested("test_a_database"), "shard_keys": Refused("read_sql('SELECT 1', print, $option=['id'])")},
+        "read_text": {"encoding drop_empty_lines": _READERS},
+        # Writing
+        "WriteOptions": {
+            "mode filesystem": Tested("test_modes_and_a_failed_write"),
+            "min_rows_per_file max_rows_per_file arrow_open_stream_args": Tested("test_rows_of_files"),
+            "num_rows_per_file try_create_dir": _WRITERS,
+            "filename_provider": Refused("Dataset(None).write_csv(tmp_path, $option=object())"),
+        },
+        "ParquetOptions": {
+            "use_dictionary write_statistics": _PARQUET_SCHEMA,
+            "version": _WRITERS,
+            "coerce_timestamps allow_truncated_timestamps use_deprecated_int96_timestamps data_page_size write_page_index": Tested(
+                "test_write_parquet_hands_its_options_to_arrow"
+            ),
+        },
+        "Dataset.write_parquet": {
+            "partition_cols schema": _PARQUET_SCHEMA,
+            "compression compression_level row_group_size arrow_parquet_args_fn": _WRITERS,
+        },
+        "Dataset.write_csv": {"escape_formulas": Tested("test_write_csv_can_escape_formulas"), "write_options arrow_csv_args_fn": _WRITERS},
+        "Dataset.write_json": {"force_ascii": _WRITERS, "orient lines": Refused("Dataset(None).write_json(tmp_path, $option=None)")},
+        "Dataset.write_images": {"file_format": _WRITERS},
+        # Sources and sinks of a program's own
+        "Datasource": {
+            "get_read_tasks() get_name()": _HOOKS,
+            "supports_distributed_reads": _OWN_NODE,
+            _DATASOURCE_HINTS: Hint("It only lets Ray plan a read, or read fewer rows and columns that later operators drop."),
+            "create_reader() prepare_read()": Refused(f"read_datasource({_WITH_HOOK}())"),
+        },
+        "ReadTask": {"schema": Hint("The blocks of the task have their own schema.")},
+        "BlockMetadata": {
+            "input_files": _HOOKS,
+            "num_rows size_bytes": Hint("It only guides how the pieces of a source are bundled into tasks."),
+            "exec_stats schema": Hint("The run measures its tasks, and the blocks have their own schema."),
+        },
+        "BlockAccessor.iter_rows": {"public_row_format": Hint("Both of Ray's formats are mappings with the same values.")},
+        "FileBasedDatasource": {
+            "**options _read_stream() _open_input_source()": _HOOKS,
+            _FILE_DATASOURCE_HINTS: Hint("It only describes the files, or says how many threads read them."),
+            "resolve_compression()": Refused(f"{_WITH_HOOK}(tmp_path)"),
+        },
+        "Datasink": {
+            "on_write_start() write() on_write_complete() on_write_failed() get_name() min_rows_per_write": _HOOKS,
+            "supports_distributed_writes": _OWN_NODE,
+            "min_bytes_per_write": Refused(f"Dataset(None).write_datasink({_WITH_HOOK}())"),
+        },
+        "BlockBasedFileDatasink RowBasedFileDatasink": {"file_format **options": _HOOKS},
+        "BlockBasedFileDatasink": {
+            "write_block_to_file()": _HOOKS,
+            "partition_by schema decoder": Refused("$owner(tmp_path, $option=None)"),
+            "open_output_stream() write_block()": Refused(f"{_WITH_HOOK}(tmp_path)"),
+        },
+        "RowBasedFileDatasink": {"write_row_to_file()": _HOOKS},
+    },
+)

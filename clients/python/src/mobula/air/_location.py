@@ -1,0 +1,281 @@
+"""A file or a directory in the storage of a run, which is on this machine or in a file system of pyarrow."""
+
+from __future__ import annotations
+
+import abc
+import contextlib
+import io
+import os
+import posixpath
+import shutil
+import tempfile
+from collections.abc import Callable, Collection, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import IO, Any
+
+from mobula.air._storage import StrPath, local_path, writable_directory, write_whole
+
+_COPY_THREADS = 8
+_COPY_BYTES = 8 << 20
+_OBJECT_STORES = ("s3", "gcs", "abfs")
+"""In these file systems a file appears only when it is complete, and renaming it makes a copy."""
+
+
+def is_uri(path: StrPath) -> bool:
+    """Reports whether a path is the URI of something that is not on this machine."""
+    return "://" in os.fspath(path).removeprefix("file://").removeprefix("local://")
+
+
+def is_remote(filesystem: object) -> bool:
+    """Reports whether a file system is other than the local one. Raises TypeError unless it is None or a file system of pyarrow."""
+    if filesystem is not None and not hasattr(filesystem, "type_name"):
+        raise TypeError(
+            f"a file system must be a pyarrow.fs.FileSystem, not a {type(filesystem).__name__}; "
+            "wrap one of fsspec as pyarrow.fs.PyFileSystem(pyarrow.fs.FSSpecHandler(filesystem))"
+        )
+    return getattr(filesystem, "type_name", "local") != "local"
+
+
+def locate(path: StrPath, filesystem: object = None) -> Location:
+    """Returns the location of a local path, a URI, a path within a file system, or a checkpoint."""
+    if isinstance(own := getattr(path, "location", None), Location):
+        return own
+    if is_remote(filesystem):
+        if is_uri(path):
+            raise ValueError("with a file system, give the path within it, such as bucket/folder, and not a URI")
+        return RemoteLocation(os.fspath(path).rstrip("/"), filesystem)
+    if not is_uri(path):
+        return LocalLocation(local_path(path))
+    try:
+        import pyarrow.fs
+    except ImportError as e:
+        raise ImportError("a storage URI needs pyarrow: pip install pyarrow") from e
+    filesystem, within = pyarrow.fs.FileSystem.from_uri(os.fspath(path))
+    return locate(within, filesystem)
+
+
+@dataclass(frozen=True)
+class Location(abc.ABC):
+    """A path in a file system. filesystem is None on this machine, so that a local run does not need pyarrow."""
+
+    path: str
+    filesystem: Any = field(default=None, compare=False)
+
+    def __truediv__(self, name: str) -> Location:
+        return type(self)(posixpath.join(self.path, name) if name else self.path, self.filesystem)
+
+    @property
+    def name(self) -> str:
+        """The last part of the path."""
+        return posixpath.basename(self.path)
+
+    @property
+    def parent(self) -> Location:
+        """The directory that contains this location."""
+        return type(self)(posixpath.dirname(self.path), self.filesystem)
+
+    @property
+    def remote(self) -> bool:
+        """Whether the files can only be reached through pyarrow."""
+        return self.filesystem is not None
+
+    def arrow_filesystem(self) -> Any:
+        """Returns the file system as pyarrow has it; None if pyarrow is not installed."""
+        if self.remote:
+            return self.filesystem
+        try:
+            import pyarrow.fs
+        except ImportError:
+            return None
+        return pyarrow.fs.LocalFileSystem()
+
+    def contains(self, other: Location) -> bool:
+        """Reports whether another location is this one or lies below it."""
+        return type(self) is type(other) and Path(other.path).is_relative_to(self.path)
+
+    @abc.abstractmethod
+    def is_dir(self) -> bool:
+        """Reports whether there is a directory."""
+
+    @abc.abstractmethod
+    def is_file(self) -> bool:
+        """Reports whether there is a file."""
+
+    @abc.abstractmethod
+    def entries(self) -> dict[str, int | None]:
+        """Returns the names in a directory, each with the size of the file, or None for a directory. Raises FileNotFoundError."""
+
+    @abc.abstractmethod
+    def open(self) -> IO[bytes]:
+        """Opens a file for reading. Raises FileNotFoundError."""
+
+    @abc.abstractmethod
+    def write(self, data: bytes) -> None:
+        """Replaces a file so that a reader finds the old content or the new."""
+
+    @abc.abstractmethod
+    def make(self) -> None:
+        """Creates the directory and its parents, unless they exist."""
+
+    @abc.abstractmethod
+    def make_writable(self) -> None:
+        """Creates the directory. Raises an OSError that names storage_path if no file can be written there."""
+
+    @abc.abstractmethod
+    def delete(self) -> None:
+        """Deletes the file, or the directory with its contents, if it exists."""
+
+    @abc.abstractmethod
+    def _stream(self, *, writing: bool) -> Any:
+        """Opens a file that may be larger than the memory."""
+
+    def read(self) -> bytes:
+        """Returns the content of a file. Raises FileNotFoundError."""
+        with self._stream(writing=False) as file:
+            return bytes(file.read())
+
+    def walk(self, skip: Collection[str] = (), prefix: str = "") -> dict[str, int | None]:
+        """Returns ``entries`` for the whole tree, by relative path, without the paths in skip. A directory precedes its contents."""
+        found: dict[str, int | None] = {}
+        for name, size in self.entries().items():
+            if prefix + name not in skip:
+                found[prefix + name] = size
+                if size is None:
+                    found.update((self / name).walk(skip, f"{prefix}{name}/"))
+        return found
+
+    def copy_to(self, target: Location, skip: Collection[str] = (), copy_local: Callable[[str, str], object] = shutil.copy2) -> None:
+        """Copies the contents of a directory into another, except for the relative paths in skip. Symbolic links are followed."""
+        if not (self.remote or target.remote):
+
+            def ignored(parent: str, names: list[str]) -> list[str]:
+                return [name for name in names if os.path.relpath(os.path.join(parent, name), self.path) in skip]
+
+            shutil.copytree(self.path, target.path, ignore=ignored if skip else None, copy_function=copy_local, dirs_exist_ok=True)
+            return
+        tree = self.walk(skip)
+        for directory in ("", *(name for name, size in tree.items() if size is None)):
+            (target / directory).make()
+        with ThreadPoolExecutor(_COPY_THREADS) as threads:
+            list(threads.map(lambda name: (self / name)._copy_file(target / name), [name for name, size in tree.items() if size is not None]))
+
+    def _copy_file(self, target: Location) -> None:
+        with self._stream(writing=False) as source, target._stream(writing=True) as sink:
+            shutil.copyfileobj(source, sink, _COPY_BYTES)
+
+    @contextlib.contextmanager
+    def reading(self) -> Iterator[str]:
+        """Gives a local directory with the contents of this one. A remote directory is downloaded, and the copy is deleted afterwards."""
+        if not self.remote:
+            yield self.path
+            return
+        with tempfile.TemporaryDirectory(prefix="checkpoint_") as directory:
+            self.copy_to(LocalLocation(directory))
+            yield directory
+
+    @contextlib.contextmanager
+    def writing(self) -> Iterator[str]:
+        """Creates this directory, and gives a local one to write its contents into. For a remote directory they are uploaded afterwards."""
+        if not self.remote:
+            self.make()
+            yield self.path
+            return
+        with tempfile.TemporaryDirectory(prefix="checkpoint_") as directory:
+            yield directory
+            LocalLocation(directory).copy_to(self)
+
+
+class LocalLocation(Location):
+    """An absolute path on this machine."""
+
+    def is_dir(self) -> bool:
+        return os.path.isdir(self.path)
+
+    def is_file(self) -> bool:
+        return os.path.isfile(self.path)
+
+    def entries(self) -> dict[str, int | None]:
+        found: dict[str, int | None] = {}
+        with os.scandir(self.path) as listed:
+            for entry in listed:
+                with contextlib.suppress(FileNotFoundError):  # it was deleted after the listing
+                    if entry.is_dir() or entry.is_file():
+                        found[entry.name] = None if entry.is_dir() else entry.stat().st_size
+        return found
+
+    def open(self) -> IO[bytes]:
+        return open(self.path, "rb")
+
+    def write(self, data: bytes) -> None:
+        write_whole(self.path, data)
+
+    def make(self) -> None:
+        os.makedirs(self.path, exist_ok=True)
+
+    def make_writable(self) -> None:
+        writable_directory(self.path)
+
+    def delete(self) -> None:
+        if self.is_dir():
+            shutil.rmtree(self.path, ignore_errors=True)
+        else:
+            Path(self.path).unlink(missing_ok=True)
+
+    def _stream(self, *, writing: bool) -> Any:
+        return open(self.path, "wb" if writing else "rb")
+
+    def __str__(self) -> str:
+        return self.path
+
+
+class RemoteLocation(Location):
+    """A path in a file system of pyarrow."""
+
+    def is_dir(self) -> bool:
+        return bool(self.filesystem.get_file_info(self.path).type.name == "Directory")
+
+    def is_file(self) -> bool:
+        return bool(self.filesystem.get_file_info(self.path).is_file)
+
+    def entries(self) -> dict[str, int | None]:
+        import pyarrow.fs
+
+        return {info.base_name: info.size if info.is_file else None for info in self.filesystem.get_file_info(pyarrow.fs.FileSelector(self.path))}
+
+    def open(self) -> IO[bytes]:
+        return io.BytesIO(self.read())
+
+    def write(self, data: bytes) -> None:
+        written = self if self.filesystem.type_name in _OBJECT_STORES else RemoteLocation(f"{self.path}.partial", self.filesystem)
+        with written._stream(writing=True) as file:
+            file.write(data)
+        if written is not self:
+            self.filesystem.move(written.path, self.path)
+
+    def make(self) -> None:
+        self.filesystem.create_dir(self.path, recursive=True)
+
+    def make_writable(self) -> None:
+        probe = self / f".probe-{os.urandom(4).hex()}"
+        try:
+            self.make()
+            probe.write(b"")
+            probe.delete()
+        except OSError as e:
+            raise OSError(f"results cannot be written to {self} ({e}): check the credentials, or choose another storage_path") from None
+
+    def delete(self) -> None:
+        with contextlib.suppress(FileNotFoundError):
+            if self.is_file():
+                self.filesystem.delete_file(self.path)
+            elif self.is_dir():
+                self.filesystem.delete_dir(self.path)
+
+    def _stream(self, *, writing: bool) -> Any:
+        # By default pyarrow compresses and decompresses a file whose name ends in .gz or the like.
+        return (self.filesystem.open_output_stream if writing else self.filesystem.open_input_stream)(self.path, compression=None)
+
+    def __str__(self) -> str:
+        return f"{self.path} ({self.filesystem.type_name})"

@@ -1,0 +1,90 @@
+"""Injects an exception at each point of the client's code where a signal handler could raise one, as Ctrl-C or a SIGALRM timeout does."""
+
+from __future__ import annotations
+
+import dis
+import os
+import sys
+from collections.abc import Callable
+from itertools import pairwise
+from types import CodeType, FrameType
+from typing import Any
+
+import mobula
+
+_PACKAGE = os.path.dirname(mobula.__file__)
+_LOOKS = frozenset({"CALL", "CALL_FUNCTION_EX", "CALL_KW", "JUMP_BACKWARD", "RESUME"})
+"""Python checks for signals after these instructions."""
+_FINALISERS = frozenset({"__del__", "_forked"})
+"""Python prints and discards an exception that is raised in these functions."""
+
+
+class InjectedInterrupt(TimeoutError):
+    """The injected exception. It is an OSError, like the exception of a typical timeout handler."""
+
+
+def _is_finaliser(frame: FrameType | None) -> bool:
+    while frame is not None:
+        if frame.f_code.co_name in _FINALISERS:
+            return True
+        frame = frame.f_back
+    return False
+
+
+_places: dict[CodeType, frozenset[int]] = {}
+
+
+def _places_of(code: CodeType) -> frozenset[int]:
+    """Returns the offsets before which a signal handler may run, if the same except clauses would catch its exception."""
+    places = _places.get(code)
+    if places is None:
+        table = dis._parse_exception_table(code)  # type: ignore[attr-defined]
+
+        def target(offset: int) -> int | None:
+            return next((entry.target for entry in table if entry.start <= offset < entry.end), None)
+
+        instructions = [i for i in dis.get_instructions(code) if i.opname != "CACHE"]
+        places = frozenset(
+            after.offset
+            for before, after in pairwise(instructions)
+            if before.opname in _LOOKS and not after.is_jump_target and target(before.offset) == target(after.offset)
+        )
+        _places[code] = places
+    return places
+
+
+def inject_interrupt(operation: Callable[[], object], number: int) -> str | None:
+    """Runs an operation and raises at its interrupt point `number`, counted from 0. Returns the location, or None if there are fewer points.
+
+    Raises AssertionError if the operation swallowed the exception.
+    """
+    left, where = number, None
+    called: set[int] = set()  # frames that have called Python code; Python does not check for signals when that call returns
+
+    def trace(frame: FrameType, event: str, _: Any) -> Any:
+        nonlocal left, where
+        if event == "call":
+            called.add(id(frame.f_back))
+            if not frame.f_code.co_filename.startswith(_PACKAGE) or _is_finaliser(frame):
+                return None
+            frame.f_trace_opcodes, frame.f_trace_lines = True, False
+        elif event == "opcode":
+            if id(frame) in called:
+                called.discard(id(frame))
+            elif frame.f_lasti in _places_of(frame.f_code):
+                left -= 1
+                if left == -1:
+                    where = f"{frame.f_code.co_qualname}, line {frame.f_lineno}"
+                    raise InjectedInterrupt("injected")
+        return trace
+
+    before = sys.gettrace()
+    sys.settrace(trace)
+    try:
+        operation()
+    except InjectedInterrupt:
+        return where
+    finally:
+        sys.settrace(before)
+    assert where is None, f"what was raised in {where} was lost"
+    return None
