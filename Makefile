@@ -1,14 +1,21 @@
 # Everything that a developer or a CI machine runs. It needs Go, Python (3.11 or newer), Node (20 or newer), git, make and a C compiler
 # (for the race detector). The tools of Go are pinned modules under tools/, built from source into .bin/ once and again only when their
 # go.mod changes: prebuilt binaries would be quicker to fetch, but none comes for every platform. The tools of Python are pinned in
-# clients/python/requirements-dev.txt and live in .venv, those of TypeScript in clients/typescript/package-lock.json.
+# clients/python/requirements-*.txt and live in .venv, those of TypeScript in clients/typescript/package-lock.json.
 
 SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-# The checks share the module's files and both cores: one after the other is quicker, and its output can be read.
-.NOTPARALLEL:
 .DELETE_ON_ERROR:
+# The tests start thousands of Python processes. Without bytecode files, each of them would compile the whole client again.
+unexport PYTHONDONTWRITEBYTECODE
+# The tests must not join the user's nodes, and the user's programs must not find the nodes of tests.
+TEST_TARGETS := unit go-test race-test types-test typescript-test package-test slow
+$(TEST_TARGETS): export MOBULA_ADDRESS :=
+$(TEST_TARGETS): export RAY_ADDRESS :=
+$(TEST_TARGETS): export XDG_STATE_HOME := $(CURDIR)/.bin/state
+# The property tests draw the same examples in every run. Only `make slow` looks for new ones.
+unit go-test race-test: export RAPID_SEED ?= 1
 
 # Packages that unit, test and slow run; `make unit PKG=./nodemanager/...` for some of them.
 PKG ?= ./...
@@ -20,23 +27,44 @@ PROTO_BASE ?= main
 FUZZ_TIME ?= 20s
 # How many clusters `make slow` simulates.
 SEEDS ?= 2000
-# The Python for .venv (3.11 or newer), and others that `make python-test` runs the suite on as well where they are installed.
+# The first seed and the number of seeds with which `make slow` sends random types between the languages.
+TYPE_SEED ?= 2
+TYPE_SEEDS ?= 20
+# The first seed and the number of seeds of `make random-programs`, and further flags, such as --clusters 2 or --without partition.
+PROGRAM_SEED ?= 1
+PROGRAM_SEEDS ?= 100
+PROGRAM_FLAGS ?=
+# The commit whose nodes `make upgrade-test` runs beside the current ones.
+UPGRADE_FROM ?= 688c983
+# The Python for .venv (3.11 or newer).
 PYTHON ?= python3
-PYTHONS ?= 3.12 3.13
+# How bin/mobula is built. The Go tests and `make check` use plain `go build`, whose compiled packages the tests and linters share.
+GO_BUILD ?= CGO_ENABLED=0 go build -trimpath
+# How many processes run the Python tests. Many tests wait, so it is one more than the number of cores.
+TEST_JOBS ?= $(shell cores=$$(getconf _NPROCESSORS_ONLN); echo $$((cores < 8 ? cores + 1 : 8)))
 # Flags of the demo and of the benchmark; BENCH_JSON=file also writes the benchmark's results there.
 DEMO_FLAGS ?=
 BENCH_FLAGS ?=
 BENCH_JSON ?=
 
+# Go's compiler takes about a sixth less time when it collects garbage less often.
+FAST_GO = GOGC=400
+PYTEST = -m pytest -q -n $(TEST_JOBS) --dist loadfile
+# With this variable set, Node.js reads all certificates at each start, which triples the start's cost. Only the installations need it.
+NODE_OFFLINE = NODE_EXTRA_CA_CERTS=
+PIP_INSTALL = -m pip install --quiet --disable-pip-version-check
+# Several suites run at the same time, so each line of their output starts with the name of its suite: `COMMAND $(call label,NAME)`.
+label = 2>&1 | while IFS= read -r line || [[ -n $$line ]]; do printf '%-10s | %s\n' '$(1)' "$$line"; done
+
 .PHONY: help
 help: ## Show this list.
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 # One rule for every tool module: build what its go.mod lists as tools, for this machine whatever GOOS and GOARCH say.
 .bin/%.built: tools/%/go.mod tools/%/go.sum
 	@echo "==> build tools/$* (once)"
 	@mkdir -p .bin
-	@GOOS= GOARCH= GOWORK=off go -C tools/$* build -mod=readonly -buildvcs=false -trimpath -ldflags='-s -w' -o "$(CURDIR)/.bin/" tool
+	@GOOS= GOARCH= GOWORK=off $(FAST_GO) go -C tools/$* build -mod=readonly -buildvcs=false -ldflags='-s -w' -o "$(CURDIR)/.bin/" tool
 	@touch $@
 
 tools/python/node_modules/.built: tools/python/package.json tools/python/package-lock.json
@@ -76,7 +104,7 @@ lint: .bin/buf.built .bin/lint.built ## Check style and correctness without runn
 	unformatted=$$(gofmt -l $$files); \
 	if [[ -n $$unformatted ]]; then echo "not formatted, run gofmt -w on:"; echo "$$unformatted"; exit 1; fi
 	@echo "==> go vet"
-	@go vet ./...
+	@$(FAST_GO) go vet ./...
 	@echo "==> golangci-lint"
 	@.bin/golangci-lint run --allow-parallel-runners ./...
 	@echo "==> buf lint, format, breaking"
@@ -84,87 +112,121 @@ lint: .bin/buf.built .bin/lint.built ## Check style and correctness without runn
 	@.bin/buf format -d --exit-code
 	@tools/buf-breaking.sh "$(PROTO_BASE)"
 	@echo "==> build for darwin"
-	@GOOS=darwin CGO_ENABLED=0 go build ./...
+	@GOOS=darwin CGO_ENABLED=0 $(FAST_GO) go build ./...
 
 .PHONY: build
 build: ## Build bin/mobula.
 	@echo "==> go build bin/mobula ($(VERSION))"
 	@mkdir -p bin
-	@CGO_ENABLED=0 go build -trimpath -ldflags '-s -w -X main.version=$(VERSION)' -o bin/mobula ./cmd/mobula
+	@$(FAST_GO) $(GO_BUILD) -ldflags '-s -w -X main.version=$(VERSION)' -o bin/mobula ./cmd/mobula
 
-# python-package puts the package into the environment $(1), editable, with bin/mobula and, where there is a C compiler, its extension.
+# python-package installs the package into the environment $(1), editable, with bin/mobula and, if there is a C compiler, its extension.
 define python-package
-@MOBULA_BUILD_BINARY="$(CURDIR)/bin/mobula" $(1)/bin/python -m pip install --quiet --disable-pip-version-check \
-  --no-build-isolation --no-deps --editable clients/python
-endef
-
-# python-env makes the environment $(1) with the Python $(2): what requirements-$(3).txt pins, and the package.
-define python-env
-@echo "==> $(1): install the tools and the package (once)"
-@$(2) -m venv --clear $(1)
-@$(1)/bin/python -m pip install --quiet --disable-pip-version-check -r clients/python/requirements-$(3).txt
-$(call python-package,$(1))
-@touch $@
+@MOBULA_BUILD_BINARY="$(CURDIR)/bin/mobula" $(1)/bin/python $(PIP_INSTALL) --no-build-isolation --no-deps --editable clients/python
 endef
 PYTHON_PINS := clients/python/requirements-dev.txt clients/python/pyproject.toml clients/python/hatch_build.py
 
-.venv/built: $(PYTHON_PINS) | build
-	$(call python-env,.venv,$(PYTHON),dev)
+# The dependencies are a step of their own, so that they are installed while Go compiles. Python compiles only the modules that tests
+# import. Collecting the tests does that once; otherwise each process of the first run would do it. That run reports any error.
+.venv/dependencies: $(PYTHON_PINS)
+	@echo "==> .venv: install the tools (once)"
+	@$(PYTHON) -m venv --clear .venv
+	@.venv/bin/python $(PIP_INSTALL) --no-compile -r clients/python/requirements-dev.txt
+	@cd clients/python && PYTHONPATH=src ../../.venv/bin/python -m pytest -q --collect-only --ignore tests/libraries >/dev/null || true
+	@touch $@
 
-.venv-libraries/built: $(PYTHON_PINS) $(wildcard clients/python/*-libraries.txt) | build
-	$(call python-env,.venv-libraries,$(PYTHON),libraries)
+# `make test` leaves these out, because they are a third of the installation.
+PYTHON_LINTERS ?= .venv/linters
+.venv/linters: clients/python/requirements-lint.txt .venv/dependencies | .venv/built
+	@echo "==> .venv: install the linters and type checkers (once)"
+	@.venv/bin/python $(PIP_INSTALL) --no-compile -r $<
+	@touch $@
 
-.venv-%/built: $(PYTHON_PINS) | build
-	$(call python-env,.venv-$*,python$*,dev)
+.venv-libraries/dependencies: $(PYTHON_PINS) $(wildcard clients/python/*-libraries.txt)
+	@echo "==> .venv-libraries: install torch and the other dependencies of the libraries' tests (once)"
+	@$(PYTHON) -m venv --clear .venv-libraries
+	@.venv-libraries/bin/python $(PIP_INSTALL) -r clients/python/requirements-libraries.txt
+	@touch $@
 
-# One build serves every Python.
-PYTHON_EXTENSION := clients/python/src/mobula/_fast.abi3.so
-$(PYTHON_EXTENSION): $(wildcard clients/python/src/mobula/_c/*) | .venv/built
-	@echo "==> build the extension of the Python client"
+# This also builds the extension, which serves every Python.
+.venv/built: .venv/dependencies $(wildcard clients/python/src/mobula/_c/*) | build
 	$(call python-package,.venv)
+	@touch $@
+
+.venv-libraries/built: .venv-libraries/dependencies | .venv/built
+	$(call python-package,.venv-libraries)
+	@touch $@
 
 .PHONY: python
-python: build .venv/built $(PYTHON_EXTENSION) ## Make .venv: the Python client, editable, with the binary just built, and the tools that check it.
+python: build .venv/built $(PYTHON_LINTERS) ## Make .venv: the Python client, editable, with the binary just built, and the tools that check it.
 	@mkdir -p clients/python/src/mobula/_bin
 	@install -m 755 bin/mobula clients/python/src/mobula/_bin/mobula
 
-# Python that is no part of the package: programs and tests, whose functions need no docstrings.
-PYTHON_OUTSIDE := examples tests/bench tests/languages
+# Python that is no part of the package: programs, tools and tests, whose functions need no docstrings.
+PYTHON_OUTSIDE := examples tests/bench tests/languages tools/api
 
 .PHONY: python-lint
-python-lint: python ## Check style and types of the Python client.
+python-lint: python ## Check the style and types of the Python client.
 	@echo "==> ruff check, ruff format, mypy, pyright"
 	@cd clients/python && ../../.venv/bin/ruff check . && ../../.venv/bin/ruff format --check . && ../../.venv/bin/mypy
 	@.venv/bin/ruff check --config clients/python/pyproject.toml --ignore D1 $(PYTHON_OUTSIDE)
+	@cd tools/api && ../../.venv/bin/mypy --strict check.py
 	@cd clients/python && ../../.venv/bin/basedpyright --pythonpath ../../.venv/bin/python
 
 .PHONY: python-test
-python-test: python ## Run the suite of the Python client, on every Python that is here.
+python-test: python ## Run the tests of the Python client.
 	@echo "==> pytest: $$(.venv/bin/python --version)"
-	@cd clients/python && ../../.venv/bin/python -m pytest -q --ignore tests/libraries
-	@for version in $(PYTHONS); do \
-	  if "python$$version" -c '' 2>/dev/null; then \
-	    $(MAKE) --no-print-directory ".venv-$$version/built"; \
-	    echo "==> pytest: Python $$version"; (cd clients/python && "../../.venv-$$version/bin/python" -m pytest -q --ignore tests/libraries); \
-	  else echo "==> Python $$version is not here: not tested"; fi; \
-	done
+	@cd clients/python && MOBULA_BINARY="$(CURDIR)/bin/mobula" $(NODE_OFFLINE) \
+	  ../../.venv/bin/python $(PYTEST) --no-loadscope-reorder -m 'not slow and not check' --ignore tests/libraries $(call label,python)
+
+.PHONY: package-test
+package-test: python typescript ## Build the Python and npm packages, check typed programs and the docs against them, and run Mobula with pip, Jupyter and Dask.
+	@echo "==> pytest: packages, typed programs, docs and other tools"
+	@cd clients/python && MOBULA_BINARY="$(CURDIR)/bin/mobula" ../../.venv/bin/python $(PYTEST) -m check --ignore tests/libraries
+	@echo "==> node --test: packages, the generator and docs"
+	@go build -ldflags='-s -w' -o clients/typescript/build/actors ./examples/actors
+	@MOBULA_PYTHON="$(CURDIR)/.venv/bin/python" npm --prefix clients/typescript run --silent test-package
+
+.PHONY: conda-test
+conda-test: build ## Run a smoke test on a Python from conda-forge, if micromamba is installed.
+	@tools/conda-test.sh smoke
+
+# The S3 server against which Tune and Train are tested. Without micromamba the tests look for minio on PATH, or are skipped.
+.bin/minio.built:
+	@if command -v micromamba >/dev/null; then \
+	  echo "==> install MinIO from conda-forge (once)"; rm -rf .bin/minio; \
+	  micromamba create --quiet --yes --prefix "$(CURDIR)/.bin/minio" --channel conda-forge minio-server && touch $@; \
+	else echo "==> MinIO is not installed, because micromamba is not on PATH"; fi
+libraries-test slow: export PATH := $(PATH):$(CURDIR)/.bin/minio/bin
 
 .PHONY: libraries-test
-libraries-test: python .venv-libraries/built ## Run the suites of tune, serve, train, rl and data, in .venv-libraries: it has torch, which is some GB.
+libraries-test: python .venv-libraries/built .bin/minio.built ## Run the tests of tune, serve, train, rl and data in .venv-libraries, which takes some GB for torch.
 	@echo "==> pytest: the libraries"
-	@cd clients/python && ../../.venv-libraries/bin/python -m pytest -q tests/libraries
+	@cd clients/python && MOBULA_BINARY="$(CURDIR)/bin/mobula" ../../.venv-libraries/bin/python $(PYTEST) tests/libraries
+
+.PHONY: api-check
+api-check: python typescript .venv-libraries/built ## Fail if a public name, parameter or flag of an earlier version is gone.
+	@echo "==> compare the public API with tools/api/records"
+	@.venv-libraries/bin/python tools/api/check.py
+	@cd tools/api && ../../.venv/bin/python -m pytest -q -p no:asyncio
 
 .PHONY: typescript
 typescript: clients/typescript/node_modules/.built ## Build the TypeScript client: clients/typescript/dist.
 	@echo "==> tsc: clients/typescript"
 	@npm --prefix clients/typescript run --silent build
 
-.PHONY: typescript-test
-typescript-test: python typescript ## Run the suite of the TypeScript client, against a node with workers of Python and Go.
-	@echo "==> node --test: $$(node --version)"
-	@go build -o clients/typescript/build/actors ./examples/actors
+.PHONY: typescript-lint
+typescript-lint: typescript ## Check the style of the TypeScript client, and the form of its package.
+	@echo "==> biome, publint, attw"
+	@npm --prefix clients/typescript run --silent lint
 	@npm --prefix clients/typescript run --silent check-package >/dev/null
-	@MOBULA_BINARY="$(CURDIR)/bin/mobula" MOBULA_PYTHON="$(CURDIR)/.venv/bin/python" npm --prefix clients/typescript run --silent test
+
+.PHONY: typescript-test
+typescript-test: python typescript ## Run the tests of the TypeScript client, against a node with Python and Go workers.
+	@echo "==> node --test: $$(node --version)"
+	@go build -ldflags='-s -w' -o clients/typescript/build/actors ./examples/actors
+	@MOBULA_BINARY="$(CURDIR)/bin/mobula" MOBULA_PYTHON="$(CURDIR)/.venv/bin/python" $(NODE_OFFLINE) \
+	  npm --prefix clients/typescript run --silent test $(call label,typescript)
 
 .PHONY: typescript-package
 typescript-package: build typescript ## Make the npm packages, with the mobula program for this platform: clients/typescript/build/*.tgz.
@@ -184,21 +246,69 @@ unit: ## Run the short tests, without the race detector.
 	@echo "==> go test -short"
 	@go test -short -timeout 5m $(PKG)
 
+# The Go tests of everything but the runtime and the clients: the generator, the command line, the libraries, the examples, the benchmark, the
+# docs and the import rules. `make race-test` runs them.
+NOT_RUNTIME := /mobula/(cmd|codegen|examples|tools|serve|tune|(internal|services)/serve|services/tunereport|tests/(bench|docs|importrules|manyjobs|newuser|serving))(/|$$)
+HIDE_EMPTY = | { grep -v --line-buffered 'no test files' || true; }
+
+# Programs that the tests build link twice as fast without debug information.
+go-test python-test race-test types-test: export GOFLAGS += -ldflags=-w
+go-test race-test types-test: GO_BUILD = go build
+# The tests themselves run with the usual garbage collector, and use bin/mobula instead of linking their own. Without the GORACE option,
+# every process that has the race detector sleeps for a second when it exits. The packages that only drive other processes compile a third
+# faster without inlining and debug information.
+GO_TEST = MOBULA_TEST_BINARY="$(CURDIR)/bin/mobula" GORACE=atexit_sleep_ms=0 $(NODE_OFFLINE) $(FAST_GO) go test \
+  -exec 'env GOGC=100' -vet=off -timeout 20m $(foreach p,./tests/... ./cmd/mobula,-gcflags='$(p)=-l -dwarf=false')
+# The packages of PKG, the slowest first. They wait much of the time, and the others then fill both cores until the end.
+SLOWEST := /(tests/(integration|servers|languages|newuser)|cmd/mobula|cmd/mobula-gen|go/mobula|replica|telemetry|nodemanager/(service|workerpool))$$
+PACKAGES = go list $(PKG) | awk '$$0 ~ "$(SLOWEST)" { print; next } { rest = rest $$0 "\n" } END { printf "%s", rest }'
+
+.PHONY: go-test
+go-test: python typescript ## Run the short Go tests of the runtime and the Go client, including those that call Python and TypeScript.
+	@echo "==> go test -short"
+	@$(GO_TEST) -short -skip TestTheDeclaredTypeArrives $$($(PACKAGES) | grep -vE '$(NOT_RUNTIME)') $(call label,go) $(HIDE_EMPTY)
+
+.PHONY: race-test
+race-test: python typescript ## Run all short Go tests under the race detector, including those of the commands, the generator, the libraries and the docs.
+	@echo "==> go test -race -short"
+	@$(GO_TEST) -race -short -p 2 $$($(PACKAGES)) $(HIDE_EMPTY)
+
+.PHONY: types-test
+types-test: python typescript ## Send random types and values between every pair of languages, by every route.
+	@echo "==> go test: declared types"
+	@$(GO_TEST) -run TestTheDeclaredTypeArrives ./tests/languages
+
 .PHONY: test
-test: generate-check lint python-lint typescript ## Run what every change must pass: generate-check, lint, short tests under the race detector, the suites of Python and TypeScript.
-	@echo "==> go test -race -short, one package at a time: many start processes or builds of their own, and two cores are few"
-	@go test -race -short -p 1 -timeout 8m $(PKG)
-	@$(MAKE) --no-print-directory python-test
-	@$(MAKE) --no-print-directory typescript-test
+test: ## Install what is needed, and run the tests of the runtime and of the Go, Python and TypeScript clients.
+	@$(MAKE) --no-print-directory --jobs 3 GO_BUILD='go build' PYTHON_LINTERS= python-test go-test typescript-test
+	@echo "==> all tests passed"
+
+# generate-check rewrites sources, so the other checks start after it.
+.PHONY: source-checks
+source-checks:
+	@$(MAKE) --no-print-directory .bin/lint.built generate-check
+	@$(MAKE) --no-print-directory lint python-lint types-test
+
+# Each step of the first line uses about one core. The steps of the second line use both cores, or rebuild files that the others read.
+.PHONY: check
+check: ## Run the linters, type checkers, generated-code checks, API comparison, race detector, and the tests of the docs and libraries.
+	@$(MAKE) --no-print-directory GO_BUILD='go build' --jobs 2 .venv-libraries/dependencies source-checks
+	@$(MAKE) --no-print-directory GO_BUILD='go build' typescript-lint api-check package-test conda-test race-test libraries-test
+	@echo "==> all checks passed"
 
 .PHONY: slow
-slow: python typescript .venv-libraries/built ## Run the long suites: all tests, every fuzz target for FUZZ_TIME, programs from PyPI, a build for linux/arm64.
+slow: python typescript .venv-libraries/built .bin/minio.built ## Run the long suites: all tests, every fuzz target for FUZZ_TIME, Python 3.11 to 3.14, programs from PyPI, a build for linux/arm64.
 	@echo "==> go test -race"
 	@go test -race -timeout 60m $(PKG)
+	@echo "==> run 5,000 jobs on two nodes"
+	@go test -v -timeout 60m ./tests/manyjobs -jobs 5000
 	@echo "==> simulate the control plane with $(SEEDS) seeds"
 	@go test -v -timeout 120m -run TestSimulation ./controlplane/replica -seeds $(SEEDS) | grep -vE '^=== |--- PASS'
+	@echo "==> send random types between the languages, with $(TYPE_SEEDS) seeds"
+	@go test -timeout 120m -run TestTheDeclaredTypeArrives ./tests/languages -seed $(TYPE_SEED) -seeds $(TYPE_SEEDS)
 	@tools/fuzz.sh $(FUZZ_TIME)
-	@$(MAKE) --no-print-directory scenarios collector-test
+	@$(MAKE) --no-print-directory scenarios random-programs upgrade-test collector-test
+	@PYTEST_ADDOPTS='-n $(TEST_JOBS) --dist loadfile' tools/conda-test.sh suite
 	@echo "==> pytest: packages from PyPI that are written for Ray"
 	@cd clients/python && MOBULA_THIRD_PARTY=1 ../../.venv/bin/python -m pytest -q tests/test_third_party.py
 	@cd clients/python && MOBULA_THIRD_PARTY=all ../../.venv/bin/python -m pytest -q tests/test_third_party.py -k "transformers or ultralytics or neuralforecast"
@@ -206,8 +316,13 @@ slow: python typescript .venv-libraries/built ## Run the long suites: all tests,
 	@cd clients/python && MOBULA_DEPENDENCIES=1 ../../.venv/bin/python -m pytest -q tests/test_dependencies.py
 	@echo "==> pytest: what thousands of rounds of mixed work leave behind"
 	@cd clients/python && MOBULA_SOAK=2000 ../../.venv/bin/python -m pytest -q tests/test_soak.py
-	@echo "==> pytest: the long tests of the libraries"
+	@echo "==> pytest: the long tests of the client and of the libraries"
+	@cd clients/python && ../../.venv/bin/python -m pytest -q -m slow --ignore tests/libraries
 	@cd clients/python && ../../.venv-libraries/bin/python -m pytest -q -m slow tests/libraries
+	@echo "==> pytest: the tests of Hypothesis, with new random examples"
+	@cd clients/python && ../../.venv/bin/python -m pytest -q -m hypothesis --hypothesis-profile=random --ignore tests/libraries
+	@echo "==> install the TypeScript package from a git URL"
+	@MOBULA_BINARY="$(CURDIR)/bin/mobula" npm --prefix clients/typescript run --silent test-slow
 	@echo "==> build for linux/arm64"
 	@GOOS=linux GOARCH=arm64 CGO_ENABLED=0 go build ./...
 
@@ -215,6 +330,24 @@ slow: python typescript .venv-libraries/built ## Run the long suites: all tests,
 scenarios: python ## Run the failure scenarios, and write docs/scenarios.md.
 	@echo "==> scenarios"
 	@cd clients/python && MOBULA_BINARY="$(CURDIR)/bin/mobula" ../../.venv/bin/python -m tests.scenarios.report
+
+.PHONY: random-programs
+random-programs: python ## Run PROGRAM_SEEDS random programs from PROGRAM_SEED on, while nodes are killed, paused, drained and partitioned.
+	@echo "==> $(PROGRAM_SEEDS) random programs"
+	@cd clients/python && MOBULA_BINARY="$(CURDIR)/bin/mobula" \
+	  ../../.venv/bin/python -m tests.random_programs $(PROGRAM_SEED) $(PROGRAM_SEEDS) $(PROGRAM_FLAGS)
+
+.bin/mobula-$(UPGRADE_FROM):
+	@echo "==> go build $@ (once)"
+	@mkdir -p .bin
+	@source=$$(mktemp -d); trap 'rm -rf "$$source"' EXIT; git archive $(UPGRADE_FROM) | tar -x -C "$$source"; \
+	  CGO_ENABLED=0 go -C "$$source" build -trimpath -ldflags '-s -w -X main.version=$(UPGRADE_FROM)' -o "$(CURDIR)/$@" ./cmd/mobula
+
+.PHONY: upgrade-test
+upgrade-test: python .bin/mobula-$(UPGRADE_FROM) ## Run random programs on nodes of two versions, and during a rolling upgrade. It needs the git history.
+	@echo "==> pytest: upgrade from $(UPGRADE_FROM)"
+	@cd clients/python && MOBULA_BINARY="$(CURDIR)/bin/mobula" MOBULA_EARLIER_BINARY="$(CURDIR)/.bin/mobula-$(UPGRADE_FROM)" \
+	  ../../.venv/bin/python -m pytest -q -m slow tests/test_random_programs.py
 
 .PHONY: collector-test
 collector-test: python typescript .bin/collector.built ## Send the traces of all three languages through the OpenTelemetry Collector, which takes minutes to build.
@@ -236,6 +369,11 @@ bench-python: python ## Run the Python benchmark on Mobula and on Ray in turn; R
 	@echo "==> tests/bench/beside_ray.py"
 	@.venv/bin/python tests/bench/beside_ray.py $(if $(BENCH_JSON),--json $(BENCH_JSON)) $(BENCH_FLAGS)
 
+.PHONY: bench-transfers
+bench-transfers: python ## Measure a shuffle and a broadcast between nodes, on Mobula and on Ray.
+	@echo "==> tests/bench/transfers.py"
+	@.venv/bin/python tests/bench/transfers.py $(BENCH_FLAGS)
+
 .PHONY: bench-libraries
 bench-libraries: python .venv-libraries/built ## Run the benchmark of the libraries beside their peers, which are installed into .venv-ray-libraries.
 	@echo "==> tests/bench/libraries"
@@ -243,5 +381,5 @@ bench-libraries: python .venv-libraries/built ## Run the benchmark of the librar
 
 .PHONY: clean
 clean: ## Remove everything that was built, the tools too.
-	rm -rf bin .bin .venv .venv-* clients/python/src/mobula/_bin $(PYTHON_EXTENSION) tools/python/node_modules
+	rm -rf bin .bin .venv .venv-* clients/python/src/mobula/_bin clients/python/src/mobula/_fast.abi3.so tools/python/node_modules
 	rm -rf clients/typescript/build clients/typescript/dist clients/typescript/node_modules

@@ -8,9 +8,9 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/mobula-dev/mobula/agent"
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/head"
 	"github.com/mobula-dev/mobula/tests/bench/workload"
 )
 
@@ -64,7 +64,7 @@ func manyActors(ctx context.Context, r *runner) (rows []row, err error) {
 func (n *node) awaitNoActors(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, lineLimit)
 	defer cancel()
-	c, err := head.Dial(ctx, n.address)
+	c, err := agent.Dial(ctx, n.address)
 	if err != nil {
 		return err
 	}

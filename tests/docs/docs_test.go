@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mobula-dev/mobula/tests/fixture"
 	"github.com/mobula-dev/mobula/tests/newuser/module"
 )
 
@@ -110,8 +111,11 @@ func (p *play) script(t *testing.T, text string) error {
 	var variables []string
 	if regexp.MustCompile(`(?m)^\s*mobula `).MatchString(text) {
 		if p.bin == "" {
-			p.bin = filepath.Join(t.TempDir(), "bin")
-			p.module.Go(t, "build", "-C", p.module.Repository, "-o", filepath.Join(p.bin, "mobula"), "./cmd/mobula")
+			path, _, err := fixture.Binary(t.TempDir())
+			if err != nil {
+				return err
+			}
+			p.bin = filepath.Dir(path)
 		}
 		variables = []string{"PATH=" + p.bin + string(os.PathListSeparator) + os.Getenv("PATH")}
 	}
@@ -201,10 +205,13 @@ func TestProgramOfTheREADMEIsThatOfTheExamples(t *testing.T) {
 // link matches what a document links to.
 var link = regexp.MustCompile(`\]\(([^)\s]+)\)`)
 
+// javaScript matches a block of JavaScript or TypeScript, in which a method with a computed name looks like a link.
+var javaScript = regexp.MustCompile("(?s)\n```[jt]s\n.*?\n```")
+
 func TestLinksBetweenDocumentsLeadSomewhere(t *testing.T) {
 	t.Parallel()
 	for _, path := range documents(t) {
-		text := read(t, path)
+		text := javaScript.ReplaceAllString(read(t, path), "")
 		for _, l := range link.FindAllStringSubmatch(text, -1) {
 			target, anchor, _ := strings.Cut(l[1], "#")
 			if strings.Contains(target, "://") {

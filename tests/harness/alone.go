@@ -18,9 +18,9 @@ import (
 
 const (
 	// aloneLimit is how long a test may take in its own process before it is taken for a hang, unless it says so itself.
-	aloneLimit = 90 * time.Second
+	aloneLimit = 4 * time.Minute
 	// goneLimit is how long the processes of a test may outlive it. They are gone in a tenth of a second, unless the machine is busy.
-	goneLimit = 5 * time.Second
+	goneLimit = WaitLimit
 )
 
 // marks makes the marks of one process's tests differ.
@@ -56,7 +56,7 @@ func AloneFor(t *testing.T, most time.Duration, body func()) {
 	cmd.Env = childEnv(mark, envAlone+"="+t.Name(), "TMPDIR="+dir)
 	var output bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &output, &output
-	cmd.WaitDelay = time.Second // what it left behind may hold its output open
+	cmd.WaitDelay = goneLimit // what it left behind may hold its output open
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -137,7 +137,7 @@ const raceExit = "GORACE=atexit_sleep_ms=0"
 
 // childEnv is the environment of a child of a test.
 func childEnv(mark string, vars ...string) []string {
-	vars = append(vars, envMark+"="+mark, "MOBULA_ADDRESS=", raceExit)
+	vars = append(vars, envMark+"="+mark, "MOBULA_ADDRESS=", "RAY_ADDRESS=", raceExit)
 	env := slices.DeleteFunc(os.Environ(), func(kv string) bool {
 		name, _, _ := strings.Cut(kv, "=")
 		return slices.ContainsFunc(vars, func(v string) bool { return strings.HasPrefix(v, name+"=") })

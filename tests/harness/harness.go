@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
+	"github.com/mobula-dev/mobula/internal/backoff"
 )
 
 // The variables that tell a process of the test's executable what it is.
@@ -32,9 +33,9 @@ const (
 // nodeProgram is the program that StartNode runs.
 const nodeProgram = "node"
 
-// Patience is how long the harness waits for what must happen. It is far above what anything takes, also with the race detector on a
+// WaitLimit is how long the harness waits for what must happen. It is far above what anything takes, also with the race detector on a
 // busy machine: a test that meets it has found a hang.
-const Patience = 20 * time.Second
+const WaitLimit = time.Minute
 
 // Program is what a child process of a test does in place of tests. What it writes to out is for Process.Line.
 type Program func(ctx context.Context, input string, out io.Writer) error
@@ -70,7 +71,7 @@ func Open(t *testing.T, options ...mobula.InitOption) context.Context {
 // OpenUntil is Open for a test that ends the session itself.
 func OpenUntil(t *testing.T, options ...mobula.InitOption) (context.Context, func()) {
 	t.Helper()
-	start, cancel := context.WithTimeout(context.Background(), Patience)
+	start, cancel := context.WithTimeout(context.Background(), WaitLimit)
 	defer cancel()
 	name, value, _ := strings.Cut(raceExit, "=")
 	with := []mobula.InitOption{mobula.WithCPUs(2), mobula.WithWorkerEnv(envMark, os.Getenv(envMark)), mobula.WithWorkerEnv(name, value)}
@@ -85,7 +86,7 @@ func OpenUntil(t *testing.T, options ...mobula.InitOption) (context.Context, fun
 // Get waits for a ref and fails the test when there is no value.
 func Get[T any](t *testing.T, ref mobula.Ref[T]) T {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), WaitLimit)
 	defer cancel()
 	v, err := ref.Get(ctx)
 	if err != nil {
@@ -111,14 +112,14 @@ func why(ctx context.Context, ref mobula.AnyRef) string {
 // Failure waits for a ref that must resolve to an error of that kind, and returns it.
 func Failure[T any](t *testing.T, ref mobula.Ref[T], kind mobula.ErrorKind) *mobula.Error {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), WaitLimit)
 	defer cancel()
 	v, err := ref.Get(ctx)
 	if err == nil {
 		t.Fatalf("get returned %v, want an error of kind %v", v, kind)
 	}
 	if ctx.Err() != nil {
-		t.Fatalf("the ref did not resolve within %v: %v\n%s", Patience, err, why(ctx, ref))
+		t.Fatalf("the ref did not resolve within %v: %v\n%s", WaitLimit, err, why(ctx, ref))
 	}
 	return Kind(t, err, kind)
 }
@@ -159,13 +160,11 @@ func Eventually(t *testing.T, within time.Duration, what string, condition func(
 	}
 }
 
-// poll asks until condition holds or the time is over.
+// poll asks until condition holds or the time is over. It asks less often the longer it waits, because many conditions read all of /proc.
 func poll(within time.Duration, condition func() bool) bool {
-	const step = 5 * time.Millisecond
+	pause := backoff.New(2*time.Millisecond, 100*time.Millisecond)
 	deadline := time.NewTimer(within)
 	defer deadline.Stop()
-	tick := time.NewTicker(step)
-	defer tick.Stop()
 	for {
 		if condition() {
 			return true
@@ -173,7 +172,7 @@ func poll(within time.Duration, condition func() bool) bool {
 		select {
 		case <-deadline.C:
 			return condition()
-		case <-tick.C:
+		case <-time.After(pause.Next()):
 		}
 	}
 }

@@ -17,8 +17,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mobula-dev/mobula/head"
-	"github.com/mobula-dev/mobula/head/cluster"
+	"github.com/mobula-dev/mobula/agent"
+	"github.com/mobula-dev/mobula/agent/cluster"
 )
 
 // Process is a child of a test that runs a program.
@@ -48,7 +48,7 @@ func StartDriver(t *testing.T, program, input string, env ...string) *Process {
 		t.Fatal(err)
 	}
 	cmd.Stdout, cmd.Stderr = w, (*stderr)(p)
-	cmd.WaitDelay = time.Second // what it left behind may hold its standard error open
+	cmd.WaitDelay = WaitLimit / 2 // What it left behind may still write to its standard error.
 	err = cmd.Start()
 	_ = w.Close() // the child has its own
 	if err != nil {
@@ -118,18 +118,18 @@ func (p *Process) PID() int { return p.cmd.Process.Pid }
 // Line waits for the next line that the program printed.
 func (p *Process) Line(t *testing.T) string {
 	t.Helper()
-	timer := time.NewTimer(Patience)
+	timer := time.NewTimer(WaitLimit)
 	defer timer.Stop()
 	select {
 	case line := <-p.lines:
 		return line
 	case <-timer.C:
-		t.Fatalf("process %d printed nothing within %v", p.PID(), Patience)
+		t.Fatalf("process %d printed nothing within %v", p.PID(), WaitLimit)
 	case <-p.ended:
 		select {
 		case line := <-p.lines:
 			return line
-		case <-time.After(time.Second): // its last line may still be on its way
+		case <-time.After(WaitLimit): // its last line may still be on its way
 			p.mu.Lock()
 			defer p.mu.Unlock()
 			t.Fatalf("process %d ended (%v) and printed nothing more; standard error:\n%s", p.PID(), p.cmd.ProcessState, p.stderr.Bytes())
@@ -157,12 +157,12 @@ func (p *Process) Finish() { _ = p.stdin.Close() } // closing twice is harmless
 // Wait waits until the process has ended and returns how.
 func (p *Process) Wait(t *testing.T) *os.ProcessState {
 	t.Helper()
-	timer := time.NewTimer(Patience)
+	timer := time.NewTimer(WaitLimit)
 	defer timer.Stop()
 	select {
 	case <-p.ended:
 	case <-timer.C:
-		t.Fatalf("process %d has not ended within %v", p.PID(), Patience)
+		t.Fatalf("process %d has not ended within %v", p.PID(), WaitLimit)
 	}
 	return p.cmd.ProcessState
 }
@@ -175,12 +175,12 @@ type Node struct {
 	// Dir is the node's directory.
 	Dir string
 	// Join is what other nodes need to join its cluster, as Config.Join; nil unless it is a head that listens.
-	Join *head.Join
+	Join *agent.Join
 }
 
 // StartNode starts a node that ends with the test. cfg.Dir is chosen when it is empty. With cfg.Listen others can join it, and with the Join of such a
 // node in cfg it joins that one.
-func StartNode(t *testing.T, cfg head.Config) *Node {
+func StartNode(t *testing.T, cfg agent.Config) *Node {
 	t.Helper()
 	if cfg.Dir == "" {
 		dir, err := os.MkdirTemp("", "node") //nolint:usetesting // Not t.TempDir: the socket's path must be short
@@ -210,7 +210,7 @@ func StartNode(t *testing.T, cfg head.Config) *Node {
 }
 
 // RefusedNode starts a node in a directory that it must refuse, and returns what it says on its standard error.
-func RefusedNode(t *testing.T, cfg head.Config) string {
+func RefusedNode(t *testing.T, cfg agent.Config) string {
 	t.Helper()
 	p := startNode(t, cfg)
 	if state := p.Wait(t); state.Success() {
@@ -220,7 +220,7 @@ func RefusedNode(t *testing.T, cfg head.Config) string {
 }
 
 // startNode starts the process of a node.
-func startNode(t *testing.T, cfg head.Config) *Process {
+func startNode(t *testing.T, cfg agent.Config) *Process {
 	t.Helper()
 	if cfg.CPUs == 0 {
 		cfg.CPUs = 2
@@ -235,24 +235,27 @@ func startNode(t *testing.T, cfg head.Config) *Process {
 // greeting is the line that a node prints when it serves.
 type greeting struct {
 	Address string
-	Join    *head.Join
+	Join    *agent.Join
 }
 
 // serveNode is the program of StartNode: a node until its input ends, it is interrupted, or it has lost its cluster.
 func serveNode(_ context.Context, input string, out io.Writer) error {
-	var cfg head.Config
+	var cfg agent.Config
 	if err := json.Unmarshal([]byte(input), &cfg); err != nil {
 		return fmt.Errorf("read the node's configuration: %w", err)
 	}
 	cfg.Logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	cfg.Cluster = cluster.Open
+	if cfg.Durable {
+		cfg.Alone = cluster.OpenAlone
+	}
 	lost := make(chan error, 1)
 	cfg.Lost = func(err error) { lost <- err }
-	h, err := head.Open(context.Background(), cfg)
+	h, err := agent.Open(context.Background(), cfg)
 	if err != nil {
 		return err
 	}
-	if err := json.NewEncoder(out).Encode(greeting{Address: h.Address(), Join: h.Invitation()}); err != nil {
+	if err := json.NewEncoder(out).Encode(greeting{Address: h.Address(), Join: h.JoinInfo()}); err != nil {
 		return errors.Join(fmt.Errorf("say the node's address: %w", err), h.Close())
 	}
 	interrupted := make(chan os.Signal, 1)

@@ -54,7 +54,7 @@ func Stop(t *testing.T, pid int) {
 	if err := syscall.Kill(pid, syscall.SIGSTOP); err != nil {
 		t.Fatalf("stop process %d: %v", pid, err)
 	}
-	Eventually(t, Patience, fmt.Sprintf("process %d is stopped", pid), func() bool {
+	Eventually(t, WaitLimit, fmt.Sprintf("process %d is stopped", pid), func() bool {
 		threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
 		return err == nil && !slices.ContainsFunc(threads, func(path string) bool {
 			b, err := os.ReadFile(path)

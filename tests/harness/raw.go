@@ -8,7 +8,7 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 
-	"github.com/mobula-dev/mobula/head"
+	"github.com/mobula-dev/mobula/agent"
 	"github.com/mobula-dev/mobula/internal/wire"
 )
 
@@ -26,7 +26,7 @@ type Raw struct {
 // Connect connects to a node's socket and says nothing. The connection closes with the test.
 func Connect(t *testing.T, node *Node) *Raw {
 	t.Helper()
-	socket, _, err := head.ReadToken(node.Address)
+	socket, _, err := agent.ReadToken(node.Address)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,7 +34,7 @@ func Connect(t *testing.T, node *Node) *Raw {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := nc.SetReadDeadline(time.Now().Add(Patience)); err != nil {
+	if err := nc.SetReadDeadline(time.Now().Add(WaitLimit)); err != nil {
 		t.Fatal(err)
 	}
 	r := &Raw{Conn: wire.NewConn(nc, 1<<30), t: t, node: node, socket: nc}
@@ -50,7 +50,7 @@ func Connect(t *testing.T, node *Node) *Raw {
 // Hello is what a driver says first, and may change. An executable, which may be nil, goes beside it.
 func (r *Raw) Hello(executable *os.File, change func(*mobulav1.Hello)) {
 	r.t.Helper()
-	_, secret, err := head.ReadToken(r.node.Address)
+	_, secret, err := agent.ReadToken(r.node.Address)
 	if err != nil {
 		r.t.Fatal(err)
 	}
@@ -128,7 +128,7 @@ func (r *Raw) Refused() *mobulav1.ErrorValue {
 		kind, payload, err := r.ReadFrame()
 		if err != nil {
 			if os.IsTimeout(err) {
-				r.t.Fatalf("the node has not ended the connection within %v", Patience)
+				r.t.Fatalf("the node has not ended the connection within %v", WaitLimit)
 			}
 			return reason
 		}

@@ -9,7 +9,7 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 
-	"github.com/mobula-dev/mobula/head"
+	"github.com/mobula-dev/mobula/agent"
 )
 
 // Embedded returns the address of the node that the open session of a test that runs alone has started.
@@ -25,9 +25,9 @@ func Embedded(t *testing.T) string {
 // Status asks a node for its status.
 func Status(t *testing.T, address string) *mobulav1.GetStatusResponse {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), WaitLimit)
 	defer cancel()
-	c, err := head.Dial(ctx, address)
+	c, err := agent.Dial(ctx, address)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -69,7 +69,7 @@ func leftover(s *mobulav1.GetStatusResponse) string {
 func CheckEmpty(t *testing.T, address string, prepare func()) {
 	t.Helper()
 	var left string
-	if !poll(Patience/2, func() bool {
+	if !poll(WaitLimit, func() bool {
 		if prepare != nil {
 			prepare()
 		}

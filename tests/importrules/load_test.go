@@ -4,7 +4,6 @@
 package importrules
 
 import (
-	"bytes"
 	"fmt"
 	"go/ast"
 	"go/build/constraint"
@@ -33,8 +32,7 @@ type file struct {
 	// pkg is the name in the package clause, without "_test".
 	pkg  string
 	test bool
-	// lines is the file's length, generated whether a program wrote it.
-	lines     int
+	// generated says whether a program wrote the file.
 	generated bool
 	// local holds the directories of this module that the file imports, foreign the import paths of all else.
 	local, foreign []string
@@ -136,7 +134,6 @@ func parse(fsys fs.FS, p, moduleName string) (file, error) {
 		test:  strings.HasSuffix(p, "_test.go"),
 		build: buildConstraint(syntax),
 
-		lines:     bytes.Count(src, []byte("\n")),
 		generated: ast.IsGenerated(syntax),
 	}
 	for _, spec := range syntax.Imports {

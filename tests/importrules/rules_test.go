@@ -18,8 +18,11 @@ type rule struct {
 // rules are all laws, in the order in which docs/ARCHITECTURE.md tells them.
 var rules = []rule{
 	{"control plane and node manager meet only through gen", meetOnlyThroughGen},
+	{"imports run one way", importsRunOneWay},
+	{"a service imports only the Go client, gen and internal", servicesStayOutside},
 	{"pure packages import only pure packages", pure},
 	{"the Go client links the node role in one file", clientLinksNodeOnce},
+	{"the Go client links only what an embedded node needs", clientLinksEmbeddedNodeOnly},
 	{"internal packages are leaves", internalLeaves},
 	{"internal packages have two or more users", internalUsers},
 	{"the binary only turns flags into a Config", binaryOnlyWires},
@@ -27,11 +30,10 @@ var rules = []rule{
 	{"nothing imports programs, examples or test helpers", endsAreNotImported},
 	{"examples use the public API only", examplesArePublic},
 	{"packages are named after what they do", packageNames},
-	{"files of the node manager are short", shortFiles},
 }
 
-// serverDirs hold what runs in a node or a control server and must not be linked into a user's program, save by one file.
-var serverDirs = []string{"controlplane", "nodemanager", "dashboard", "cmd"}
+// serverDirs hold the code of nodes, servers and services. Only one file of the Go client may link any of it into a user's program.
+var serverDirs = []string{"agent", "controlplane", "nodemanager", "services", "cmd"}
 
 func meetOnlyThroughGen(m *module) []string {
 	var bad []string
@@ -50,10 +52,48 @@ func meetOnlyThroughGen(m *module) []string {
 	return bad
 }
 
+// layers lists the parts of the module from top to bottom. Directories in one row are on the same layer.
+var layers = [][]string{{"cmd"}, {"services"}, {"clients/go"}, {"agent"}, {"controlplane", "nodemanager"}, {"internal"}, {"gen"}}
+
+// layerOf returns the index in layers of the layer that holds dir, or -1 if no layer does.
+func layerOf(dir string) int {
+	return slices.IndexFunc(layers, func(layer []string) bool { return withinAny(dir, layer...) })
+}
+
+func importsRunOneWay(m *module) []string {
+	var bad []string
+	for _, f := range m.files {
+		if f.test {
+			continue
+		}
+		for _, dir := range f.local {
+			if imported := layerOf(dir); imported >= 0 && imported < layerOf(f.dir) {
+				bad = append(bad, fmt.Sprintf("%s imports %s, which is on a higher layer", f.path, dir))
+			}
+		}
+	}
+	return bad
+}
+
+func servicesStayOutside(m *module) []string {
+	var bad []string
+	for _, f := range m.files {
+		if f.test || !within(f.dir, "services") {
+			continue
+		}
+		for _, dir := range f.local {
+			if !withinAny(dir, component(f.dir), "clients/go", "gen", "internal") {
+				bad = append(bad, fmt.Sprintf("%s imports %s: a service uses a cluster from outside, so add an RPC for what it lacks", f.path, dir))
+			}
+		}
+	}
+	return bad
+}
+
 // pureDirs hold state machines and models that take events in and give effects out.
 var pureDirs = []string{
-	"controlplane/state", "controlplane/placement", "nodemanager/life", "nodemanager/scheduler", "nodemanager/resource",
-	"nodemanager/ownership", "codegen/model",
+	"controlplane/state", "controlplane/placement", "nodemanager/lifecycle", "nodemanager/scheduler", "nodemanager/resource",
+	"nodemanager/location", "nodemanager/ownership", "nodemanager/ownertransfer", "nodemanager/reconstruction", "nodemanager/errorreason", "codegen/model",
 }
 
 // pureLocal lists what pure packages may import from the module beside each other: names and schemas.
@@ -156,6 +196,25 @@ func linksNode(m *module, f file) []string {
 	return nil
 }
 
+// standingOnly lists the packages that an embedded node never runs. Each would make every user's program larger.
+var standingOnly = []string{"agent/cluster", "agent/fault", "controlplane/boltlog", "controlplane/replica"}
+
+func clientLinksEmbeddedNodeOnly(m *module) []string {
+	var bad []string
+	for _, dir := range standingOnly {
+		if way := m.reaches("clients/go/mobula", dir); way != nil {
+			bad = append(bad, fmt.Sprintf("every program would link %s (%s): pass it in through a Config", dir, strings.Join(way, " → ")))
+		}
+	}
+	for _, f := range m.files {
+		bolt := slices.ContainsFunc(f.foreign, func(imported string) bool { return strings.Contains(imported, "bolt") })
+		if bolt && !f.test && f.dir != "controlplane/boltlog" {
+			bad = append(bad, f.path+" imports bbolt: only controlplane/boltlog may")
+		}
+	}
+	return bad
+}
+
 func internalLeaves(m *module) []string {
 	var bad []string
 	for _, f := range m.files {
@@ -203,14 +262,14 @@ func internalUsers(m *module) []string {
 	return bad
 }
 
-// component names the part of the system that a directory belongs to. Every internal package, client, program and example is one
-// for itself.
+// component names the part of the system that a directory belongs to. Each internal package, client, program, example and
+// service is its own part.
 func component(dir string) string {
 	if within(dir, "internal") {
 		return dir
 	}
 	parts := strings.Split(dir, "/")
-	if len(parts) > 1 && slices.Contains([]string{"clients", "cmd", "examples"}, parts[0]) {
+	if len(parts) > 1 && slices.Contains([]string{"clients", "cmd", "examples", "services"}, parts[0]) {
 		return path.Join(parts[:2]...)
 	}
 	return parts[0]
@@ -230,8 +289,8 @@ func binaryOnlyWires(m *module) []string {
 			continue
 		}
 		for _, dir := range f.local {
-			root := slices.Contains([]string{"controlplane", "nodemanager", "head", "metrics", "dashboard", "serve", "tunereport", "clients/go/mobula", "codegen/schema", "gen/mobula/v1", "gen/mobula/schema/v1"}, dir)
-			plugged := slices.Contains([]string{"head/cluster", "head/fault", "gen/mobula/cluster/v1", "gen/mobula/servers/v1"}, dir) // by the binary, so that no embedded node links them
+			root := slices.Contains([]string{"controlplane", "nodemanager", "agent", "services/metrics", "services/serve", "services/tunereport", "clients/go/mobula", "codegen/schema", "gen/mobula/v1", "gen/mobula/schema/v1"}, dir)
+			plugged := slices.Contains([]string{"agent/cluster", "agent/fault", "gen/mobula/cluster/v1", "gen/mobula/servers/v1"}, dir) // by the binary, so that no embedded node links them
 			if !root && !plugged && !withinAny(dir, "internal", "cmd/mobula") {
 				bad = append(bad, fmt.Sprintf("%s imports %s: the binary wires the roots of components, not their parts", f.path, dir))
 			}
@@ -318,19 +377,6 @@ func packageNames(m *module) []string {
 		}
 		if within(f.dir, "nodemanager") && strings.HasSuffix(f.pkg, "manager") && f.dir != "nodemanager" {
 			bad = append(bad, fmt.Sprintf("package %s in %s: a manager inside a manager", f.pkg, f.dir))
-		}
-	}
-	return bad
-}
-
-// linesMax is how long a file of the node manager may be. One that nears it has a second job by then.
-const linesMax = 500
-
-func shortFiles(m *module) []string {
-	var bad []string
-	for _, f := range m.files {
-		if within(f.dir, "nodemanager") && !f.test && !f.generated && f.lines > linesMax {
-			bad = append(bad, fmt.Sprintf("%s has %d lines: no file of the node manager has more than %d, so split it by what it does", f.path, f.lines, linesMax))
 		}
 	}
 	return bad

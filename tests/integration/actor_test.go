@@ -18,11 +18,11 @@ import (
 // ready waits for an actor's constructor.
 func ready(t *testing.T, h mobula.Handle) error {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), harness.Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), harness.WaitLimit)
 	defer cancel()
 	err := h.WaitReady(ctx)
 	if ctx.Err() != nil {
-		t.Fatalf("the actor is not ready within %v: %v", harness.Patience, err)
+		t.Fatalf("the actor is not ready within %v: %v", harness.WaitLimit, err)
 	}
 	return err
 }
@@ -120,6 +120,9 @@ func TestFailedConstructorFailsTheActorAndEveryCall(t *testing.T) {
 					died := harness.Failure(t, call, mobula.ActorDied)
 					if died.Execution != mobula.NotExecuted {
 						t.Errorf("the call says %v, want %v", died.Execution, mobula.NotExecuted)
+					}
+					if died.Reason != mobula.ReasonActorCreationFailed {
+						t.Errorf("the reason is %v, want %v", died.Reason, mobula.ReasonActorCreationFailed)
 					}
 					checkConstructorError(t, died, reason)
 				}
@@ -262,7 +265,7 @@ func drop[T any](h *T) {
 // collect runs the garbage collector until condition holds: handles are given up by it.
 func collect(t *testing.T, what string, condition func() bool) {
 	t.Helper()
-	harness.Eventually(t, harness.Patience, what, func() bool { gc(); return condition() })
+	harness.Eventually(t, harness.WaitLimit, what, func() bool { gc(); return condition() })
 }
 
 func TestHandlesTravelInsideValues(t *testing.T) {

@@ -233,7 +233,7 @@ func TestCancellationsThatRaceResolveEveryRef(t *testing.T) {
 			})
 		}
 		all.Wait()
-		wait, cancel := context.WithTimeout(ctx, harness.Patience)
+		wait, cancel := context.WithTimeout(ctx, harness.WaitLimit)
 		defer cancel()
 		for i, r := range refs {
 			if v, err := r.Get(wait); err != nil {
@@ -251,17 +251,19 @@ func TestCancellationsThatRaceResolveEveryRef(t *testing.T) {
 	})
 }
 
+// arrive is a deadline that lets a task begin on a running worker, also on a busy machine. The tests wait until it expires.
+const arrive = 5 * time.Second
+
 func TestDeadlinesReachTheTask(t *testing.T) {
 	t.Parallel()
-	const arrive = 2 * time.Second // A deadline that lets the task begin, also on a busy machine, and that the test waits for.
 	harness.Alone(t, func() {
 		ctx := harness.Open(t, mobula.WithCPUs(1))
 		g := gate.New(t)
 		t.Run("which sees what is left", func(t *testing.T) {
-			scope, cancel := context.WithTimeout(ctx, 20*time.Second)
+			scope, cancel := context.WithTimeout(ctx, time.Hour)
 			defer cancel()
-			if left := harness.Get(t, work.RemainingRemote(scope)); left <= 0 || left > 20 {
-				t.Errorf("the task has %v s left, want up to 20", left)
+			if left := harness.Get(t, work.RemainingRemote(scope)); left <= 0 || left > 3600 {
+				t.Errorf("the task has %v s left, want up to 3600", left)
 			}
 			if left := harness.Get(t, work.RemainingRemote(ctx)); left != 0 {
 				t.Errorf("a task without a deadline has %v s left", left)
@@ -279,27 +281,23 @@ func TestDeadlinesReachTheTask(t *testing.T) {
 				t.Error("the expired task ran")
 			}
 		})
-		t.Run("which expires while it runs", func(t *testing.T) {
-			scope, cancel := context.WithTimeout(ctx, arrive)
-			defer cancel()
-			running := work.StopRemote(scope, g.Address(), "running")
-			v := g.Await(t, "running")
-			expired(t, running, mobula.MayHaveExecuted)
-			v.AwaitGone(t)
-		})
 		t.Run("and is over before it is submitted", func(t *testing.T) {
 			scope, cancel := context.WithTimeout(ctx, time.Nanosecond)
 			defer cancel()
 			<-scope.Done()
 			expired(t, work.StopRemote(scope, g.Address(), "late"), mobula.NotExecuted)
 		})
-		t.Run("and the tasks that it submits", func(t *testing.T) {
+		t.Run("which expires while it runs, as do the tasks that it submits", func(t *testing.T) {
 			scope, cancel := context.WithTimeout(ctx, arrive)
 			defer cancel()
+			running := work.StopRemote(scope, g.Address(), "running", mobula.CPU(0))
 			parent := work.ParentRemote(scope, g.Address(), "parent")
+			r := g.Await(t, "running")
 			g.Await(t, "parent").Release("")
 			v := g.Await(t, "parent child")
+			expired(t, running, mobula.MayHaveExecuted)
 			expired(t, parent, mobula.MayHaveExecuted)
+			r.AwaitGone(t)
 			v.AwaitGone(t)
 		})
 	})
@@ -323,7 +321,7 @@ func TestWaitReturnsWhatIsReady(t *testing.T) {
 		refs := []mobula.Ref[int]{a, mobula.Val(7), b}
 		check := func(k int, timeout time.Duration, wantReady, wantRest []mobula.Ref[int]) {
 			t.Helper()
-			scope, cancel := context.WithTimeout(ctx, harness.Patience)
+			scope, cancel := context.WithTimeout(ctx, harness.WaitLimit)
 			defer cancel()
 			ready, rest, err := mobula.Wait(scope, refs, k, timeout)
 			if err != nil || !slices.Equal(ready, wantReady) || !slices.Equal(rest, wantRest) {
@@ -362,7 +360,7 @@ func TestWaitFindsEachRefAsItBecomesReady(t *testing.T) {
 		}
 		for _, i := range []int{3, 0, 7, 5, 1, 2, 6, 4} {
 			g.Await(t, fmt.Sprint(i)).Release("")
-			ready, others, err := mobula.Wait(ctx, rest, 1, harness.Patience)
+			ready, others, err := mobula.Wait(ctx, rest, 1, harness.WaitLimit)
 			if err != nil || len(ready) != 1 || len(others) != len(rest)-1 {
 				t.Fatalf("after %d: %d ready, %d not, %v", i, len(ready), len(others), err)
 			}

@@ -13,20 +13,20 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/mobula-dev/mobula/agent"
 	"github.com/mobula-dev/mobula/clients/go/mobula"
-	"github.com/mobula-dev/mobula/head"
 	"github.com/mobula-dev/mobula/tests/harness"
 	"github.com/mobula-dev/mobula/tests/harness/gate"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
 
 // shared is a configuration with what the tasks of a test need, at whichever node they are.
-func shared() head.Config { return with("any") }
+func shared() agent.Config { return with("any") }
 
 func TestWorkOfAKilledNodeRunsAgainElsewhere(t *testing.T) {
 	t.Parallel()
 	harness.Alone(t, func() {
-		a := first(t, head.Config{})
+		a := first(t, agent.Config{})
 		b := member(t, a, shared())
 		g := gate.New(t)
 		ctx := harness.Open(t, mobula.WithAddress(a.Address))
@@ -51,11 +51,11 @@ func TestWorkOfAKilledNodeRunsAgainElsewhere(t *testing.T) {
 	})
 }
 
-func TestValuesOfAKilledNodeAreMadeAgainOrLost(t *testing.T) {
+func TestValuesOfAKilledNodeAreReconstructedOrLost(t *testing.T) {
 	t.Parallel()
 	harness.Alone(t, func() {
 		a := first(t, shared())
-		b := member(t, a, head.Config{Resources: map[string]float64{"any": 10, "b": 10}})
+		b := member(t, a, agent.Config{Resources: map[string]float64{"any": 10, "b": 10}})
 		ctx := harness.Open(t, mobula.WithAddress(a.Address))
 		large := work.PatternRemote(ctx, mib, 1, at("b"))
 		second := work.EchoRefs(ctx, large, at("b")) // of a value that is lost with it
@@ -68,33 +68,33 @@ func TestValuesOfAKilledNodeAreMadeAgainOrLost(t *testing.T) {
 		b.Signal(t, syscall.SIGKILL)
 		b.Wait(t)
 		e := harness.Failure(t, put, mobula.ObjectLost)
-		if !strings.Contains(e.Error(), "node") {
-			t.Errorf("a lost value does not say with what: %v", e)
+		if !strings.Contains(e.Error(), "node") || len(e.ObjectID) != 40 || !strings.Contains(e.Message, e.ObjectID) {
+			t.Errorf("the error of the lost object %q does not name the object and the node: %v", e.ObjectID, e)
 		}
-		member(t, a, head.Config{Resources: map[string]float64{"any": 10, "b": 10}})
+		member(t, a, agent.Config{Resources: map[string]float64{"any": 10, "b": 10}})
 		want := work.Sum(work.Pattern(mib, 1))
 		for what, ref := range map[string]mobula.Ref[[]byte]{"a lost result": large, "a result of a lost one": second, "a lost result of an actor": called} {
 			if got := work.Sum(harness.Get(t, ref)); got != want {
-				t.Errorf("%s has the checksum %x when it was made again, want %x", what, got, want)
+				t.Errorf("%s has the checksum %x after reconstruction, want %x", what, got, want)
 			}
 		}
 		runtime.KeepAlive(solo)
 	})
 }
 
-func TestStoppedNodeIsGivenUpAndEndsWhenItGoesOn(t *testing.T) {
+func TestPausedNodeIsDeclaredDeadAndStopsWhenItResumes(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("a lease takes five seconds")
 	}
 	harness.Alone(t, func() {
-		a := first(t, head.Config{})
+		a := first(t, agent.Config{})
 		b := member(t, a, shared())
 		g := gate.New(t)
 		ctx := harness.Open(t, mobula.WithAddress(a.Address))
 		again := work.StopRemote(ctx, g.Address(), "again", at("any"))
 		old := g.Await(t, "again")
-		harness.Eventually(t, harness.Patience, "the node has a guard", func() bool { // which ends the workers of a node that is stopped
+		harness.Eventually(t, harness.WaitLimit, "the node has a guard", func() bool { // which ends the workers of a node that is stopped
 			return slices.ContainsFunc(harness.Children(b.PID()), func(pid int) bool {
 				name, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid))
 				return err == nil && string(name) == "mobula:guard\n"
@@ -112,7 +112,7 @@ func TestStoppedNodeIsGivenUpAndEndsWhenItGoesOn(t *testing.T) {
 		}
 		b.Signal(t, syscall.SIGCONT)
 		if state := b.Wait(t); state.Success() {
-			t.Error("a node that was given up ends as if nothing were wrong")
+			t.Error("a node that was declared dead exits without an error")
 		}
 		b.Said(t, "cut off")
 	})
@@ -171,7 +171,7 @@ func TestMemberEndsWithItsHead(t *testing.T) {
 		t.Skip("a lease takes five seconds")
 	}
 	harness.Alone(t, func() {
-		a := first(t, head.Config{})
+		a := first(t, agent.Config{})
 		b := member(t, a, with("b"))
 		ctx, stop := harness.OpenUntil(t, mobula.WithAddress(b.Address))
 		defer stop()

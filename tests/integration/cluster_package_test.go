@@ -31,6 +31,13 @@ func TestProgramStartsAClusterAndLosesANode(t *testing.T) {
 	if sum, err := ledger.AddRemote(ctx, 3).Get(ctx); err != nil || sum != 3 {
 		t.Fatalf("sum = %d, %v", sum, err)
 	}
+	group, err := mobula.NewPlacementGroup(ctx, mobula.StrategyPack, []mobula.Bundle{{"CPU": 1000}}, mobula.Name("huge"))
+	if groups, listErr := mobula.ListPlacementGroups(ctx); errors.Join(err, listErr) != nil || len(groups) != 1 || groups[0].Group != group || groups[0].State != "PENDING" {
+		t.Errorf("the groups are %v: %v, %v", groups, err, listErr)
+	}
+	if total, free, err := mobula.ClusterResources(ctx); err != nil || total["CPU"] != 2 || total["object_store_memory"] != 300<<20 || total["far"] != 1 || free["far"] != 0 {
+		t.Errorf("the cluster has %v, and %v free: %v", total, free, err)
+	}
 	lost := nodes.Members()[1]
 	if err := lost.Kill(); err != nil {
 		t.Fatal(err)

@@ -13,19 +13,19 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mobula-dev/mobula/agent"
 	"github.com/mobula-dev/mobula/clients/go/mobula"
-	"github.com/mobula-dev/mobula/head"
 	"github.com/mobula-dev/mobula/tests/harness"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
 
 // Nodes are killed and stopped at random moments while they work. Nothing hangs, each ref has the right value or an error that says what was lost, an
-// actor never has two lives at the same time, and in the end nothing is left at the nodes.
+// actor never has two incarnations at the same time, and in the end nothing is left at the nodes.
 func TestNodesAreKilledAndStoppedUnderLoad(t *testing.T) {
 	t.Parallel()
 	seeds, most := 20, (rounds+1)*roundMost
 	if testing.Short() {
-		seeds, most = 1, 90*time.Second
+		seeds = 1
 	}
 	for seed := range seeds {
 		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) {
@@ -42,13 +42,13 @@ const (
 	roundMost = time.Minute
 )
 
-// givenUp is after how long a cluster has given up a node that is stopped.
-const givenUp = 7 * time.Second
+// declaredDead is the time after which a cluster has declared a paused node dead.
+const declaredDead = 7 * time.Second
 
 // storm is a cluster of a head and three members, and what works there.
 type storm struct {
 	t       *testing.T
-	luck    *rand.Rand
+	random  *rand.Rand
 	ctx     context.Context //nolint:containedctx // that of the session
 	head    *harness.Node
 	members []*storming
@@ -64,7 +64,7 @@ type storming struct {
 	stopped time.Time // since when it is stopped, so that the cluster gives it up; zero if it is not
 }
 
-// bulk is a large value, which can be made again.
+// bulk is a large value, which can be reconstructed.
 type bulk struct {
 	ref  mobula.Ref[[]byte]
 	size int
@@ -73,7 +73,7 @@ type bulk struct {
 
 func (b bulk) sum() uint32 { return work.Sum(work.Pattern(b.size, b.seed)) }
 
-// solo is an actor that notes its lives in a file.
+// solo is an actor that notes its incarnations in a file.
 type solo struct {
 	work.SoloHandle
 	file string
@@ -106,11 +106,11 @@ func promised[T any](what string, ref mobula.Ref[T], right func(T) bool, errs ..
 
 func newStorm(t *testing.T, seed uint64) *storm {
 	t.Helper()
-	s := &storm{t: t, luck: rand.New(rand.NewPCG(seed, seed)), head: first(t, head.Config{})}
+	s := &storm{t: t, random: rand.New(rand.NewPCG(seed, seed)), head: first(t, agent.Config{})}
 	s.fill()
 	s.ctx = harness.Open(t, mobula.WithAddress(s.head.Address))
 	for i := range 3 {
-		file := filepath.Join(t.TempDir(), "lives")
+		file := filepath.Join(t.TempDir(), "incarnations")
 		s.solos = append(s.solos, &solo{file: file, SoloHandle: work.NewSoloRemote(s.ctx, file, at("any"), mobula.CPU(0), mobula.MaxRestarts(-1), mobula.MaxTaskRetries(-(i % 2)))})
 	}
 	return s
@@ -122,11 +122,11 @@ func (s *storm) fill() {
 	for live := s.live(); len(live) < 3; live = s.live() {
 		s.joined++
 		name := fmt.Sprint("n", s.joined)
-		s.members = append(s.members, &storming{Node: member(s.t, s.head, head.Config{Resources: map[string]float64{"any": 10, name: 10}}), name: name})
+		s.members = append(s.members, &storming{Node: member(s.t, s.head, agent.Config{Resources: map[string]float64{"any": 10, name: 10}}), name: name})
 	}
 }
 
-// live are the members that have not been given up.
+// live are the members that have not been declared dead.
 func (s *storm) live() []*storming {
 	return slices.DeleteFunc(slices.Clone(s.members), func(m *storming) bool { return !m.stopped.IsZero() })
 }
@@ -136,14 +136,14 @@ func (s *storm) run() {
 	if testing.Short() {
 		faults = []func(){s.kill, s.stop, s.goOn}
 	}
-	s.luck.Shuffle(len(faults)-1, func(i, j int) { faults[i], faults[j] = faults[j], faults[i] }) // goOn is the last one
+	s.random.Shuffle(len(faults)-1, func(i, j int) { faults[i], faults[j] = faults[j], faults[i] }) // goOn is the last one
 	for round, fault := range faults {
 		promises := s.load()
 		refs := make([]mobula.AnyRef, len(promises))
 		for i, p := range promises {
 			refs[i] = p.ref
 		}
-		if _, _, err := mobula.Wait(s.ctx, refs, 1+s.luck.IntN(len(refs)), harness.Patience); err != nil {
+		if _, _, err := mobula.Wait(s.ctx, refs, 1+s.random.IntN(len(refs)), harness.WaitLimit); err != nil {
 			s.t.Fatal(err)
 		}
 		fault()
@@ -201,7 +201,7 @@ func (s *storm) load() (all []promise) {
 	}
 	s.made = nil
 	for range 4 {
-		b := bulk{size: 1 + s.luck.IntN(2*mib), seed: s.luck.Uint64()}
+		b := bulk{size: 1 + s.random.IntN(2*mib), seed: s.random.Uint64()}
 		b.ref = work.PatternRemote(s.ctx, b.size, b.seed, anywhere...)
 		s.made = append(s.made, b)
 		all = append(all,
@@ -224,7 +224,7 @@ func (s *storm) load() (all []promise) {
 		if i%2 == 0 { // its calls run at most once
 			lost = []mobula.ErrorKind{mobula.WorkerCrashed, mobula.NodeLost, mobula.ActorUnavailable, mobula.ObjectLost}
 		}
-		b := bulk{size: 1 + s.luck.IntN(mib), seed: s.luck.Uint64()}
+		b := bulk{size: 1 + s.random.IntN(mib), seed: s.random.Uint64()}
 		b.ref = solo.PatternRemote(s.ctx, b.size, b.seed)
 		all = append(all, promised("a large result of an actor", b.ref, func(v []byte) bool { return work.Sum(v) == b.sum() }, lost...))
 		for range 3 {
@@ -238,7 +238,7 @@ func (s *storm) load() (all []promise) {
 	return all
 }
 
-// working are the members that live and have not been given up.
+// working are the members that are running and have not been declared dead.
 func (s *storm) working() []*storming {
 	return slices.DeleteFunc(s.live(), func(m *storming) bool { return !harness.Alive(m.PID()) })
 }
@@ -249,7 +249,7 @@ func (s *storm) victim() *storming {
 		s.fill()
 	}
 	working := s.working()
-	return working[s.luck.IntN(len(working))]
+	return working[s.random.IntN(len(working))]
 }
 
 func (s *storm) kill() {
@@ -262,7 +262,7 @@ func (s *storm) kill() {
 func (s *storm) nap() {
 	v := s.victim()
 	harness.Stop(s.t, v.PID())
-	<-time.After(time.Duration(s.luck.IntN(3000)) * time.Millisecond)
+	<-time.After(time.Duration(s.random.IntN(3000)) * time.Millisecond)
 	v.Signal(s.t, syscall.SIGCONT)
 }
 
@@ -282,11 +282,11 @@ func (s *storm) stop() {
 	v.stopped = time.Now()
 }
 
-// goOn lets the members go on that were given up: they end.
+// goOn resumes the members that were declared dead, which then exit.
 func (s *storm) goOn() {
 	for _, m := range s.members {
 		if !m.stopped.IsZero() {
-			<-time.After(time.Until(m.stopped.Add(givenUp)))
+			<-time.After(time.Until(m.stopped.Add(declaredDead)))
 			m.Signal(s.t, syscall.SIGCONT)
 			m.Wait(s.t)
 			m.Said(s.t, "cut off")
@@ -304,18 +304,18 @@ func (s *storm) end() {
 		if err := mobula.Kill(solo); err != nil {
 			s.t.Error(err)
 		}
-		checkLives(s.t, solo.file)
+		checkIncarnations(s.t, solo.file)
 	}
 	s.solos, s.made = nil, nil
 	empty(s.ctx, s.t, nodes)
 	harness.CheckEmpty(s.t, s.head.Address, gc)
 }
 
-// checkLives checks that the lives of a Solo came one after the other.
-func checkLives(t *testing.T, file string) {
+// checkIncarnations checks that the incarnations of a Solo did not overlap.
+func checkIncarnations(t *testing.T, file string) {
 	t.Helper()
 	if who, err := os.ReadFile(file + work.SoloTwice); err == nil {
-		t.Errorf("an actor has begun a life while it had another: %s", who)
+		t.Errorf("an actor started an incarnation while another was running: %s", who)
 	}
 	f, err := os.Open(file)
 	if err != nil {
@@ -326,7 +326,7 @@ func checkLives(t *testing.T, file string) {
 	for lines := bufio.NewScanner(f); lines.Scan(); {
 		var incarnation, pid int
 		if _, err := fmt.Sscan(lines.Text(), &incarnation, &pid); err != nil || incarnation <= last {
-			t.Errorf("after life %d of an actor comes %q: %v", last, lines.Text(), err)
+			t.Errorf("after incarnation %d of an actor comes %q: %v", last, lines.Text(), err)
 		}
 		last = incarnation
 	}

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mobula-dev/mobula/agent"
 	"github.com/mobula-dev/mobula/clients/go/mobula"
-	"github.com/mobula-dev/mobula/head"
 	"github.com/mobula-dev/mobula/tests/harness"
 	"github.com/mobula-dev/mobula/tests/harness/gate"
 	"github.com/mobula-dev/mobula/tests/integration/work"
@@ -20,14 +20,14 @@ import (
 const storeBytes = 256 * mib
 
 // first starts the head of a cluster, with one CPU unless cfg says otherwise.
-func first(t *testing.T, cfg head.Config) *harness.Node {
+func first(t *testing.T, cfg agent.Config) *harness.Node {
 	t.Helper()
 	cfg.Listen = "127.0.0.1"
 	return member(t, nil, cfg)
 }
 
 // member starts a node that joins the cluster of a head, with one CPU unless cfg says otherwise. The two are as far apart as on two machines.
-func member(t *testing.T, of *harness.Node, cfg head.Config) *harness.Node {
+func member(t *testing.T, of *harness.Node, cfg agent.Config) *harness.Node {
 	t.Helper()
 	if of != nil {
 		cfg.Join = of.Join
@@ -43,8 +43,8 @@ func member(t *testing.T, of *harness.Node, cfg head.Config) *harness.Node {
 }
 
 // with is a configuration with ten units of a resource, which the tests name after the node that has it.
-func with(resource string) head.Config {
-	return head.Config{Resources: map[string]float64{resource: 10}}
+func with(resource string) agent.Config {
+	return agent.Config{Resources: map[string]float64{resource: 10}}
 }
 
 // at has a task or an actor run at the node with that resource.
@@ -58,8 +58,8 @@ func ranAt(node *harness.Node, pid int) bool {
 func TestTasksThatMeetRunAtTwoNodes(t *testing.T) {
 	t.Parallel()
 	harness.Alone(t, func() {
-		a := first(t, head.Config{})
-		b := member(t, a, head.Config{})
+		a := first(t, agent.Config{})
+		b := member(t, a, agent.Config{})
 		g := gate.New(t)
 		ctx := harness.Open(t, mobula.WithAddress(a.Address))
 		refs := []mobula.Ref[work.Where]{work.StopRemote(ctx, g.Address(), "meet"), work.StopRemote(ctx, g.Address(), "meet")}
@@ -74,11 +74,11 @@ func TestTasksThatMeetRunAtTwoNodes(t *testing.T) {
 	})
 }
 
-func TestValuesGoBetweenNeighbours(t *testing.T) {
+func TestValuesMoveBetweenSameHostPeers(t *testing.T) {
 	t.Parallel()
 	harness.Alone(t, func() {
-		a := harness.StartNode(t, head.Config{Listen: "127.0.0.1", CPUs: 1, StoreBytes: storeBytes})
-		harness.StartNode(t, head.Config{Join: a.Join, CPUs: 1, StoreBytes: storeBytes, Resources: map[string]float64{"b": 1}})
+		a := harness.StartNode(t, agent.Config{Listen: "127.0.0.1", CPUs: 1, StoreBytes: storeBytes})
+		harness.StartNode(t, agent.Config{Join: a.Join, CPUs: 1, StoreBytes: storeBytes, Resources: map[string]float64{"b": 1}})
 		ctx := harness.Open(t, mobula.WithAddress(a.Address))
 		b := work.PatternRemote(ctx, 10*mib, 7, at("b"))
 		if here, there := harness.Get(t, work.SumRefs(ctx, b, at("b"))), harness.Get(t, work.SumRefs(ctx, b)); here != there {
@@ -92,11 +92,11 @@ func TestLargeValueOfAnotherNodeArrivesWhole(t *testing.T) {
 	harness.Alone(t, func() {
 		size := 1 << 30
 		if testing.Short() {
-			size /= 4
+			size = 80 * mib // That is still more than one segment, and more than the longest range of a transfer.
 		}
 		room := uint64(size) + storeBytes
-		a := first(t, head.Config{StoreBytes: room})
-		member(t, a, head.Config{StoreBytes: room, Resources: map[string]float64{"b": 1}})
+		a := first(t, agent.Config{StoreBytes: room})
+		member(t, a, agent.Config{StoreBytes: room, Resources: map[string]float64{"b": 1}})
 		ctx := harness.Open(t, mobula.WithAddress(a.Address))
 		ref := work.PatternRemote(ctx, size, 7, at("b"))
 		sum := work.SumRefs(ctx, ref, at("b")) // where it lies
@@ -120,7 +120,7 @@ func TestTasksWaitForTheNodeThatHasTheirResource(t *testing.T) {
 	t.Parallel()
 	harness.Alone(t, func() {
 		output := make(told, 100)
-		a := first(t, head.Config{})
+		a := first(t, agent.Config{})
 		ctx := harness.Open(t, mobula.WithAddress(a.Address), mobula.WithOutput(output))
 		waiting := work.HereRemote(ctx, at("late"))
 		log := work.NewLogRemote(ctx, "first", at("late"))
@@ -140,7 +140,7 @@ func TestTasksWaitForTheNodeThatHasTheirResource(t *testing.T) {
 func TestAnExplanationGoesOnAtTheNodeThatHasTheTask(t *testing.T) {
 	t.Parallel()
 	harness.Alone(t, func() {
-		a := first(t, head.Config{})
+		a := first(t, agent.Config{})
 		member(t, a, with("b"))
 		g := gate.New(t)
 		ctx := harness.Open(t, mobula.WithAddress(a.Address))

@@ -12,15 +12,15 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/mobula-dev/mobula/agent"
 	"github.com/mobula-dev/mobula/clients/go/mobula"
-	"github.com/mobula-dev/mobula/head"
 	"github.com/mobula-dev/mobula/tests/harness"
 	"github.com/mobula-dev/mobula/tests/harness/gate"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
 
 // goneWithin is how soon everything that a dead process has started must be gone: at once, but for what a busy machine adds.
-const goneWithin = harness.Patience
+const goneWithin = harness.WaitLimit
 
 // busy is the program of a driver that keeps a shared worker, an isolated one and two actors busy at a gate until it is killed. Its
 // input is the gate's address and, if there is one, the node's.
@@ -78,15 +78,15 @@ func TestDriverTakesItsNodeAndWorkersAlong(t *testing.T) {
 			harness.Alone(t, func() {
 				g := gate.New(t)
 				d, visits := startBusy(t, g, "")
-				family := harness.Descendants(d.PID())
-				if len(family) < 4 { // the node and three workers
-					t.Fatalf("the driver has only the descendants %v", family)
+				descendants := harness.Descendants(d.PID())
+				if len(descendants) < 4 { // the node and three workers
+					t.Fatalf("the driver has only the descendants %v", descendants)
 				}
 				for _, s := range signals {
 					d.Signal(t, s)
 				}
 				d.Wait(t)
-				allGone(t, family)
+				allGone(t, descendants)
 				for _, v := range visits {
 					v.AwaitGone(t)
 				}
@@ -109,7 +109,7 @@ func TestNodeOutlivesADriverOfAnotherAndEndsItsJob(t *testing.T) {
 		t.Run(way, func(t *testing.T) {
 			t.Parallel()
 			harness.Alone(t, func() {
-				node := harness.StartNode(t, head.Config{CPUs: 4})
+				node := harness.StartNode(t, agent.Config{CPUs: 4})
 				g := gate.New(t)
 				ctx := harness.Open(t, mobula.WithAddress(node.Address), mobula.WithNamespace("mine"))
 				before := harness.Get(t, work.HereRemote(ctx)).PID
@@ -157,7 +157,7 @@ func nodeDies(t *testing.T, s syscall.Signal, embedded bool) { //nolint:thelper 
 	var options []mobula.InitOption
 	pid := 0
 	if !embedded {
-		node := harness.StartNode(t, head.Config{CPUs: 4})
+		node := harness.StartNode(t, agent.Config{CPUs: 4})
 		options, pid = append(options, mobula.WithAddress(node.Address)), node.PID()
 	}
 	g := gate.New(t)
@@ -175,7 +175,7 @@ func nodeDies(t *testing.T, s syscall.Signal, embedded bool) { //nolint:thelper 
 	if embedded {
 		pid = nodeOf(t, visits[0].PID)
 	}
-	family := harness.Descendants(pid)
+	descendants := harness.Descendants(pid)
 	kill(t, pid, s)
 	for _, ref := range []mobula.Ref[work.Where]{shared, isolated, call} {
 		lost(t, failure(t, ref), mobula.MayHaveExecuted)
@@ -193,7 +193,7 @@ func nodeDies(t *testing.T, s syscall.Signal, embedded bool) { //nolint:thelper 
 	if err == nil {
 		t.Error("a query of a dead node succeeds")
 	}
-	allGone(t, append(family, pid))
+	allGone(t, append(descendants, pid))
 }
 
 // nodeOf returns the node of a worker.
@@ -211,11 +211,11 @@ func nodeOf(t *testing.T, worker int) int {
 // failure waits for a ref that must fail.
 func failure[T any](t *testing.T, ref mobula.Ref[T]) error {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), harness.Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), harness.WaitLimit)
 	defer cancel()
 	_, err := ref.Get(ctx)
 	if ctx.Err() != nil {
-		t.Fatalf("the ref does not resolve within %v", harness.Patience)
+		t.Fatalf("the ref does not resolve within %v", harness.WaitLimit)
 	}
 	return err
 }
@@ -251,9 +251,9 @@ func TestStoppedWorkerEndsWithItsNode(t *testing.T) {
 func TestSecondNodeOfADirectoryIsRefused(t *testing.T) {
 	t.Parallel()
 	harness.Alone(t, func() {
-		node := harness.StartNode(t, head.Config{CPUs: 1})
-		cfg := head.Config{Dir: node.Dir, CPUs: 1}
-		h, err := head.Open(t.Context(), cfg)
+		node := harness.StartNode(t, agent.Config{CPUs: 1})
+		cfg := agent.Config{Dir: node.Dir, CPUs: 1}
+		h, err := agent.Open(t.Context(), cfg)
 		if err == nil {
 			_ = h.Close() // it should not be there
 			t.Fatal("a second node opens the same directory")

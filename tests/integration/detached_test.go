@@ -6,8 +6,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/mobula-dev/mobula/agent"
 	"github.com/mobula-dev/mobula/clients/go/mobula"
-	"github.com/mobula-dev/mobula/head"
 	"github.com/mobula-dev/mobula/tests/harness"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
@@ -26,7 +26,7 @@ func shelf(t *testing.T, node *harness.Node) (context.Context, work.ShelfHandle,
 func TestLargeValuesAndRefsCrossBetweenPrograms(t *testing.T) {
 	t.Parallel()
 	harness.Alone(t, func() {
-		node := harness.StartNode(t, head.Config{StoreBytes: capacity})
+		node := harness.StartNode(t, agent.Config{StoreBytes: capacity})
 		first, end := harness.OpenUntil(t, mobula.WithAddress(node.Address), mobula.WithNamespace("shelves"))
 		made := work.NewShelfRemote(first, mobula.Name("shelf"), mobula.Detached())
 		if err := made.WaitReady(first); err != nil {
@@ -86,11 +86,11 @@ func TestADetachedActorOutlivesOneNodeAfterTheOther(t *testing.T) {
 	}
 	t.Parallel()
 	harness.Alone(t, func() {
-		a := first(t, head.Config{})
+		a := first(t, agent.Config{})
 		b, c := member(t, a, with("shelf")), member(t, a, with("shelf"))
-		maker, end := harness.OpenUntil(t, mobula.WithAddress(b.Address), mobula.WithNamespace("shelves"))
-		made := work.NewShelfRemote(maker, mobula.Name("shelf"), mobula.Detached(), mobula.MaxRestarts(-1), mobula.MaxTaskRetries(-1), at("shelf"))
-		harness.Get(t, made.SizeRemote(maker, nil))
+		creator, end := harness.OpenUntil(t, mobula.WithAddress(b.Address), mobula.WithNamespace("shelves"))
+		made := work.NewShelfRemote(creator, mobula.Name("shelf"), mobula.Detached(), mobula.MaxRestarts(-1), mobula.MaxTaskRetries(-1), at("shelf"))
+		harness.Get(t, made.SizeRemote(creator, nil))
 		end()
 		ctx, s, _ := shelf(t, a)
 		for _, lost := range []*harness.Node{b, c} {

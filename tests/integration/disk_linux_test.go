@@ -13,8 +13,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/mobula-dev/mobula/agent"
 	"github.com/mobula-dev/mobula/clients/go/mobula"
-	"github.com/mobula-dev/mobula/head"
 	"github.com/mobula-dev/mobula/tests/harness"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
@@ -61,7 +61,7 @@ func checkKeys(ctx context.Context, t *testing.T, prefix string, n int) {
 func TestFullDiskLosesNothingThatWasAcknowledged(t *testing.T) {
 	t.Parallel()
 	harness.Alone(t, func() {
-		cfg := head.Config{Durable: true}
+		cfg := agent.Config{Durable: true}
 		node := harness.StartNode(t, cfg)
 		cfg.Dir = node.Dir
 		ctx, stop := harness.OpenUntil(t, mobula.WithAddress(node.Address), mobula.WithNamespace("disk"))
@@ -81,17 +81,15 @@ func TestFullDiskLosesNothingThatWasAcknowledged(t *testing.T) {
 		if got := harness.Get(t, work.AddRemote(ctx, 1, 2)); got != 3 {
 			t.Errorf("a task on a node whose disk is full returns %d", got)
 		}
-		if !strings.Contains(node.Stderr(), "disk is full") {
-			t.Errorf("the node does not say that its disk is full:\n%s", node.Stderr())
-		}
+		harness.Eventually(t, harness.WaitLimit, "the node says that its disk is full", func() bool { return strings.Contains(node.Stderr(), "disk is full") })
 		if err := failure(t, named); !strings.Contains(err.Error(), "disk is full") {
 			t.Errorf("a name that cannot be written down is refused without the reason: %v", err)
 		}
 
 		room()
 		after := 0
-		harness.Eventually(t, harness.Patience, "writes succeed when there is room", func() bool {
-			limited, cancel := context.WithTimeout(ctx, time.Second)
+		harness.Eventually(t, harness.WaitLimit, "writes succeed when there is room", func() bool {
+			limited, cancel := context.WithTimeout(ctx, harness.WaitLimit)
 			defer cancel()
 			after, err = putKeys(limited, t, "after", 5)
 			return err == nil
@@ -112,7 +110,7 @@ func TestFullDiskLosesNothingThatWasAcknowledged(t *testing.T) {
 func TestNodeRefusesADamagedDirectory(t *testing.T) {
 	t.Parallel()
 	harness.Alone(t, func() {
-		cfg := head.Config{Durable: true}
+		cfg := agent.Config{Durable: true}
 		node := harness.StartNode(t, cfg)
 		cfg.Dir = node.Dir
 		ctx, stop := harness.OpenUntil(t, mobula.WithAddress(node.Address), mobula.WithNamespace("disk"))

@@ -9,8 +9,8 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 
+	"github.com/mobula-dev/mobula/agent"
 	"github.com/mobula-dev/mobula/clients/go/mobula"
-	"github.com/mobula-dev/mobula/head"
 	"github.com/mobula-dev/mobula/internal/wire"
 	"github.com/mobula-dev/mobula/tests/harness"
 	"github.com/mobula-dev/mobula/tests/integration/work"
@@ -23,10 +23,10 @@ func header(size uint32, kind mobulav1.FrameKind, reserved uint16) []byte {
 	return binary.LittleEndian.AppendUint16(b, reserved)
 }
 
-func TestStrangersOnTheSocketAreRefusedAndHarmNobody(t *testing.T) {
+func TestUnauthenticatedClientsAreRefusedWithoutHarm(t *testing.T) {
 	t.Parallel()
 	harness.Alone(t, func() {
-		node := harness.StartNode(t, head.Config{})
+		node := harness.StartNode(t, agent.Config{})
 		ctx := harness.Open(t, mobula.WithAddress(node.Address))
 		hello := mobulav1.FrameKind_FRAME_KIND_HELLO
 		write := func(b []byte) func(*harness.Raw) {
@@ -86,10 +86,10 @@ func TestStrangersOnTheSocketAreRefusedAndHarmNobody(t *testing.T) {
 	})
 }
 
-func TestManyStrangersKeepNobodyOut(t *testing.T) {
+func TestManyUnauthenticatedClientsKeepNobodyOut(t *testing.T) {
 	t.Parallel()
 	harness.Alone(t, func() {
-		node := harness.StartNode(t, head.Config{})
+		node := harness.StartNode(t, agent.Config{})
 		for range 300 {
 			harness.Connect(t, node)
 		}
@@ -110,7 +110,7 @@ func template(id uint32, name string) *mobulav1.Template {
 func TestDriverThatBreaksTheProtocolLosesOnlyItsOwnSession(t *testing.T) {
 	t.Parallel()
 	harness.Alone(t, func() {
-		node := harness.StartNode(t, head.Config{})
+		node := harness.StartNode(t, agent.Config{})
 		ctx := harness.Open(t, mobula.WithAddress(node.Address))
 		log := work.NewLogRemote(ctx, "first", mobula.Name("victim"))
 		mustBeReady(t, log.Handle)
@@ -191,7 +191,7 @@ func TestDriverThatBreaksTheProtocolLosesOnlyItsOwnSession(t *testing.T) {
 func TestJobsCannotReachEachOther(t *testing.T) {
 	t.Parallel()
 	harness.Alone(t, func() {
-		node := harness.StartNode(t, head.Config{})
+		node := harness.StartNode(t, agent.Config{})
 		ctx := harness.Open(t, mobula.WithAddress(node.Address))
 		secret, err := mobula.Put(ctx, "the secret")
 		if err != nil {
@@ -307,7 +307,7 @@ func flood(t *testing.T, r *harness.Raw, functions []*mobulav1.FunctionInfo, n, 
 func TestClientThatNeverReadsIsBoundedByItsCredit(t *testing.T) {
 	t.Parallel()
 	harness.Alone(t, func() {
-		node := harness.StartNode(t, head.Config{})
+		node := harness.StartNode(t, agent.Config{})
 		ctx := harness.Open(t, mobula.WithAddress(node.Address))
 		const credit = 256 << 10
 		functions := []*mobulav1.FunctionInfo{{Name: "tests.Blob"}}
@@ -344,7 +344,7 @@ func TestClientThatClaimsToReadAndDoesNotIsCut(t *testing.T) {
 		t.Skip("it fills a node's memory with hundreds of megabytes")
 	}
 	harness.Alone(t, func() {
-		node := harness.StartNode(t, head.Config{})
+		node := harness.StartNode(t, agent.Config{})
 		ctx := harness.Open(t, mobula.WithAddress(node.Address))
 		functions := []*mobulav1.FunctionInfo{{Name: "tests.Blob"}}
 		r := harness.Connect(t, node).Enter(func(h *mobulav1.Hello) { h.ResultCreditBytes, h.Functions = 1<<40, functions })
@@ -366,7 +366,7 @@ func TestClientThatClaimsToReadAndDoesNotIsCut(t *testing.T) {
 				break // cut already
 			}
 		}
-		harness.Eventually(t, 2*harness.Patience, "the client is cut", func() bool { return harness.Status(t, node.Address).GetJobs() == 1 })
+		harness.Eventually(t, 2*harness.WaitLimit, "the client is cut", func() bool { return harness.Status(t, node.Address).GetJobs() == 1 })
 		if got := harness.Get(t, work.AddRemote(ctx, 1, 2)); got != 3 {
 			t.Errorf("another driver got %d", got)
 		}

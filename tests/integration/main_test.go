@@ -8,11 +8,11 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	// This program links stubs of Python and TypeScript, whose modules only the tests of foreign_test.go have.
+	// This program links stubs of Python and TypeScript, whose modules only the tests of crosslanguage_test.go have.
 	if err := os.Setenv("MOBULA_LAZY_STUBS", "1"); err != nil {
 		panic(err)
 	}
 	os.Exit(harness.Main(m, programs))
 }
 
-var programs = map[string]harness.Program{"busy": busy, "neighbour": neighbour, "traced": traced, "traced apart": tracedApart, "exits": exits, "leaver": leaver}
+var programs = map[string]harness.Program{"busy": busy, "neighbour": otherDriver, "traced": traced, "traced apart": tracedApart, "exits": exits, "leaver": leaver}

@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/mobula-dev/mobula/agent"
 	"github.com/mobula-dev/mobula/clients/go/mobula"
-	"github.com/mobula-dev/mobula/head"
 	"github.com/mobula-dev/mobula/tests/harness"
 	"github.com/mobula-dev/mobula/tests/harness/gate"
 	"github.com/mobula-dev/mobula/tests/integration/work"
@@ -30,7 +30,7 @@ func TestWorkerThatDoesNotStartSaysWhy(t *testing.T) {
 			harness.Alone(t, func() {
 				ctx := harness.Open(t, mobula.WithWorkerEnv(work.EnvStart, how))
 				ref := work.AddRemote(ctx, 1, 2)
-				wait, cancel := context.WithTimeout(ctx, 3*harness.Patience)
+				wait, cancel := context.WithTimeout(ctx, 3*harness.WaitLimit)
 				defer cancel()
 				_, err := ref.Get(wait)
 				if wait.Err() != nil {
@@ -71,7 +71,7 @@ func TestOutputOfWorkersReachesTheDriver(t *testing.T) {
 		harness.Get(t, work.PrintRemote(ctx, 3, 10))
 		pid := harness.Get(t, work.HereRemote(ctx)).PID
 		for _, line := range []string{"out 0 xxxxxxxxxx", "err 2 xxxxxxxxxx", fmt.Sprintf("pid=%d", pid)} {
-			harness.Eventually(t, harness.Patience, "the output has "+line, func() bool { return out.has(line) })
+			harness.Eventually(t, harness.WaitLimit, "the output has "+line, func() bool { return out.has(line) })
 		}
 	})
 }
@@ -159,7 +159,7 @@ func TestWorkersHaveTheirOwnSurroundings(t *testing.T) {
 	t.Parallel()
 	harness.Alone(t, func() {
 		ctx := harness.Open(t, mobula.WithWorkerEnv("HARNESS_JOB", "job"))
-		names := []string{"HARNESS_JOB", "HARNESS_TASK", "MOBULA_ROLE", "MOBULA_ROLE_FD", "MOBULA_ROLE_PROOF", "MOBULA_HARNESS_ALONE"}
+		names := []string{"HARNESS_JOB", "HARNESS_TASK", "MOBULA_ROLE", "MOBULA_ROLE_FD", "MOBULA_ROLE_PROOF"}
 		shared := harness.Get(t, work.LookRemote(ctx, names))
 		own := harness.Get(t, work.LookRemote(ctx, names, mobula.Env("HARNESS_TASK", "task"), mobula.Env("HARNESS_JOB", "over")))
 		if shared.Env["HARNESS_JOB"] != "job" || len(shared.Env) != 1 || own.Env["HARNESS_TASK"] != "task" || own.Env["HARNESS_JOB"] != "over" || len(own.Env) != 2 {
@@ -175,9 +175,9 @@ func TestWorkersHaveTheirOwnSurroundings(t *testing.T) {
 	})
 }
 
-// neighbour is the program of a driver that finds an actor of another driver by its name and talks to it. Its input is the node's
+// otherDriver is the program of a driver that finds an actor of another driver by its name and talks to it. Its input is the node's
 // address and the gate's.
-func neighbour(ctx context.Context, input string, out io.Writer) error {
+func otherDriver(ctx context.Context, input string, out io.Writer) error {
 	node, address, _ := strings.Cut(input, " ")
 	ctx, stop, err := mobula.Init(ctx, mobula.WithAddress(node), mobula.WithNamespace("village"))
 	if err != nil {
@@ -207,7 +207,7 @@ func neighbour(ctx context.Context, input string, out io.Writer) error {
 func TestDriversOfANamespaceShareActorsByName(t *testing.T) {
 	t.Parallel()
 	harness.Alone(t, func() {
-		node := harness.StartNode(t, head.Config{})
+		node := harness.StartNode(t, agent.Config{})
 		g := gate.New(t)
 		ctx, stop := harness.OpenUntil(t, mobula.WithAddress(node.Address), mobula.WithNamespace("village"))
 		defer stop()

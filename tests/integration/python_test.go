@@ -227,7 +227,7 @@ func TestPythonTasksEndWithTheirContext(t *testing.T) {
 		ctx := openPython(t)
 		said := func(t *testing.T, path, want string) {
 			t.Helper()
-			harness.Eventually(t, harness.Patience, "the task says "+want, func() bool {
+			harness.Eventually(t, harness.WaitLimit, "the task says "+want, func() bool {
 				b, err := os.ReadFile(path)
 				return err == nil && string(b) == want
 			})
@@ -248,7 +248,7 @@ func TestPythonTasksEndWithTheirContext(t *testing.T) {
 		t.Run("past its deadline", func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "said")
 			harness.Get(t, py[int]("add").Remote(ctx, 1, 1)) // a worker is there
-			short, stop := context.WithTimeout(ctx, 500*time.Millisecond)
+			short, stop := context.WithTimeout(ctx, arrive)
 			defer stop()
 			ref := py[any]("sleep").Remote(short, path)
 			harness.Fails(t, ref, mobula.DeadlineExceeded)

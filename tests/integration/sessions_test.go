@@ -153,7 +153,7 @@ func TestWhatWorkersPrintedIsSeenWhenTheDriverExits(t *testing.T) {
 	t.Parallel()
 	p := harness.StartDriver(t, "exits", "")
 	p.Wait(t)
-	harness.Eventually(t, harness.Patience, "the output of the worker", func() bool { return strings.Contains(p.Stderr(), "line 2") })
+	harness.Eventually(t, harness.WaitLimit, "the output of the worker", func() bool { return strings.Contains(p.Stderr(), "line 2") })
 }
 
 // safeBuilder is a strings.Builder for several goroutines.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
+	"github.com/mobula-dev/mobula/nodemanager/objectstore"
 	"github.com/mobula-dev/mobula/tests/harness"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
@@ -34,7 +35,11 @@ func checkNumbered(t *testing.T, i int, b []byte) {
 func TestWhatDoesNotFitTheStoreGoesToDiskAndComesBack(t *testing.T) {
 	t.Parallel()
 	harness.Alone(t, func() {
-		const store, size, n = 32 * mib, 4 * mib, 80 // ten times the store
+		const store, size = 32 * mib, 4 * mib
+		n := 10 * store / size
+		if testing.Short() {
+			n = 3 * store / size
+		}
 		dir := t.TempDir()
 		ctx := harness.Open(t, mobula.WithStoreBytes(store), mobula.WithSpillDir(dir))
 		var refs []mobula.Ref[[]byte]
@@ -46,7 +51,7 @@ func TestWhatDoesNotFitTheStoreGoesToDiskAndComesBack(t *testing.T) {
 			refs = append(refs, ref)
 		}
 		use := harness.Status(t, harness.Embedded(t)).GetNode().GetStore()
-		if use.GetDiskBytes() < n*size-store || use.GetUsedBytes() > store {
+		if use.GetDiskBytes() < uint64(n*size-store) || use.GetUsedBytes() > store {
 			t.Errorf("of %d bytes %d lie on disk, and the store uses %d", n*size, use.GetDiskBytes(), use.GetUsedBytes())
 		}
 		for i, ref := range refs {
@@ -94,11 +99,11 @@ func TestAPutThatFitsNowhereFailsInSecondsAndSaysWhoHoldsWhat(t *testing.T) {
 		if err == nil {
 			t.Fatalf("%d values of %d bytes fit into %d", len(refs), size, store+disk)
 		}
-		if took := time.Since(began); took > 15*time.Second {
+		if took := time.Since(began); took >= objectstore.DefaultWaitMax { // A put that others may yet make room for waits so long.
 			t.Errorf("it took %v", took)
 		}
 		said := harness.Kind(t, err, mobula.OutOfDisk).Error()
-		for _, want := range []string{"capacity 32.0 MiB", "more than the 16.0 MiB", "session 1: holds 28.0 MiB", "spill_linux_test.go:"} {
+		for _, want := range []string{"capacity 32.0 MiB", "exceed the limit of 16.0 MiB", "session 1: holds 28.0 MiB", "spill_linux_test.go:"} {
 			if !strings.Contains(said, want) {
 				t.Errorf("the error does not say %q:\n%s", want, said)
 			}

@@ -54,7 +54,7 @@ func TestFullStoreMakesPutsWait(t *testing.T) {
 		}
 		t.Run("until their context ends, and says who holds what", func(t *testing.T) {
 			value := make([]byte, 80*mib) // on a busy machine that takes longer than the context lasts
-			short, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
+			short, cancel := context.WithTimeout(ctx, time.Second)
 			defer cancel()
 			_, err := mobula.Put(short, value)
 			if err == nil {
@@ -74,7 +74,7 @@ func TestFullStoreMakesPutsWait(t *testing.T) {
 				held = append(held, ref)
 				waiting <- err
 			}()
-			harness.Eventually(t, harness.Patience, "the put waits", func() bool {
+			harness.Eventually(t, harness.WaitLimit, "the put waits", func() bool {
 				return harness.Status(t, harness.Embedded(t)).GetNode().GetStore().GetWaiting() == 1
 			})
 			held[0].Release()
@@ -83,7 +83,7 @@ func TestFullStoreMakesPutsWait(t *testing.T) {
 				if err != nil {
 					t.Errorf("the put that waited: %v", err)
 				}
-			case <-time.After(harness.Patience):
+			case <-time.After(harness.WaitLimit):
 				t.Fatal("the put still waits although there is room")
 			}
 		})
@@ -125,7 +125,7 @@ func TestObjectsOutliveTheProcessThatMadeThem(t *testing.T) {
 		small, large := work.MakeRemote(ctx, 10), work.MakeRemote(ctx, 8*mib)
 		box := work.PackRemote(ctx, 10)
 		inner := harness.Get(t, box)
-		if _, _, err := mobula.Wait(ctx, []mobula.Ref[[]byte]{small, large}, 2, harness.Patience); err != nil {
+		if _, _, err := mobula.Wait(ctx, []mobula.Ref[[]byte]{small, large}, 2, harness.WaitLimit); err != nil {
 			t.Fatal(err)
 		}
 		kill(t, where.PID, syscall.SIGKILL)

@@ -52,13 +52,13 @@ func TestEveryRefResolvesWhileWorkersAreKilled(t *testing.T) {
 // resolve waits for the refs of a batch, each of which must be its value or a crash, and counts both.
 func resolve(ctx context.Context, t *testing.T, refs []mobula.Ref[int], batch int) (values, crashes int) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(ctx, harness.Patience)
+	ctx, cancel := context.WithTimeout(ctx, harness.WaitLimit)
 	defer cancel()
 	for i, r := range refs {
 		v, err := r.Get(ctx)
 		switch {
 		case ctx.Err() != nil:
-			t.Fatalf("ref %d of batch %d does not resolve within %v", i, batch, harness.Patience)
+			t.Fatalf("ref %d of batch %d does not resolve within %v", i, batch, harness.WaitLimit)
 		case err != nil:
 			harness.HasKind(t, err, mobula.WorkerCrashed)
 			crashes++
@@ -86,7 +86,7 @@ func TestManyGoroutinesUseOneSession(t *testing.T) {
 	t.Parallel()
 	harness.Alone(t, func() {
 		ctx := harness.Open(t)
-		ctx, cancel := context.WithTimeout(ctx, 2*harness.Patience)
+		ctx, cancel := context.WithTimeout(ctx, 2*harness.WaitLimit)
 		defer cancel()
 		log := work.NewLogRemote(ctx, "first")
 		const goroutines, rounds = 32, 30

@@ -61,7 +61,7 @@ func TestOneTraceFollowsATaskThroughTheProcesses(t *testing.T) {
 					"OTEL_EXPORTER_OTLP_PROTOCOL="+protocol, "OTEL_BSP_SCHEDULE_DELAY=10", "OTEL_SERVICE_NAME=")
 				held := g.Await(t, "held")
 				node := harness.Embedded(t)
-				harness.Eventually(t, harness.Patience, "a task queues", func() bool { return harness.Status(t, node).GetTasks().GetQueued() == 1 })
+				harness.Eventually(t, harness.WaitLimit, "a task queues", func() bool { return harness.Status(t, node).GetTasks().GetQueued() == 1 })
 				queuing := time.Now() // From here to there the task queues: nothing else is going on.
 				released := time.Now()
 				held.Release("")
@@ -91,7 +91,7 @@ submit work.Depth
         queue work.Depth
           run work.Depth
 `
-	ctx, cancel := context.WithTimeout(t.Context(), harness.Patience)
+	ctx, cancel := context.WithTimeout(t.Context(), harness.WaitLimit)
 	defer cancel()
 	spans, err := collector.Wait(ctx, func(s otlp.Spans) bool { return len(s) >= 9 })
 	if err != nil {
@@ -183,7 +183,7 @@ func TestATaskQueuesInItsTraceAtBothNodes(t *testing.T) {
 		if line := d.Line(t); line != "3" {
 			t.Errorf("the driver says %q", line)
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), harness.Patience)
+		ctx, cancel := context.WithTimeout(t.Context(), harness.WaitLimit)
 		defer cancel()
 		spans, err := collector.Wait(ctx, func(s otlp.Spans) bool { return len(s) >= 4 })
 		if err != nil {

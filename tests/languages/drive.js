@@ -66,7 +66,7 @@ const things = {
   async crash({ of }) {
     await fails(of("die").options({ maxRetries: 0 }).remote(), "WORKER_CRASHED");
   },
-  async values({ of }) {
+  async values({ name, of }) {
     const echo = (value) => mobula.get(of("echo").remote(value));
     const deep = Array.from({ length: 100 }).reduce((inner) => [inner], "bottom");
     const numbers = [-(2n ** 63n), 2n ** 63n - 1n, 2n ** 64n - 1n, 10n ** 30n, Number.NaN, Infinity, -Infinity, -0, Number.MIN_VALUE];
@@ -77,7 +77,12 @@ const things = {
     assert.equal(await mobula.get((await echo([of("add").remote(1, 2)]))[0]), 3);
     const cycle = [];
     cycle.push(cycle);
-    assert.throws(() => echo(cycle), /args\[0\]\[0\] is a value that lies inside itself/);
+    if (name === "typescript") {
+      const echoed = await echo(cycle);
+      assert.equal(echoed[0], echoed);
+    } else {
+      assert.throws(() => echo(cycle), /args\[0\]\[0\] is a value that lies inside itself/);
+    }
   },
   async misspelt({ of }) {
     await assert.rejects(mobula.get(of("dooble").remote()), /(did you mean|it has) \S*double/i);

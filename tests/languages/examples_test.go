@@ -17,7 +17,7 @@ import (
 // start starts a server and returns the address that stands in its first line. It is told to end with the test, and has to.
 func start(t *testing.T, dir string, env []string, command ...string) (address string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), patience)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), waitLimit)
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
 	cmd.Dir, cmd.Env = dir, env
 	var stderr strings.Builder
@@ -51,13 +51,13 @@ func ask(t *testing.T, url, body string) (status int, answer []byte) {
 	if body != "" {
 		method = http.MethodPost
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
 	defer cancel()
 	r, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
 	if err != nil {
 		t.Fatal(err)
 	}
-	got, err := (&http.Client{Timeout: patience}).Do(r)
+	got, err := (&http.Client{Timeout: waitLimit}).Do(r)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,15 +13,17 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/mobula-dev/mobula/tests/fixture"
 )
 
-// patience is how long a driver may take for all that it tries; under the race detector and beside other tests that is a while.
-const patience = 3 * time.Minute
+// waitLimit is how long a driver may take for all that it tries; under the race detector and beside other tests that is a while.
+const waitLimit = 3 * time.Minute
 
 // things are what each driver tries with each language; drive.go, drive.py and drive.js say how.
 var things = []string{"task", "actor", "ref", "stream", "cancel", "deadline", "error", "crash", "array", "values", "misspelt"}
 
-// built is where mobulaBinary builds.
+// built is the directory for the programs that several tests use.
 var built string
 
 func TestMain(m *testing.M) {
@@ -36,11 +38,29 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// mobulaBinary builds the mobula program, once.
+// mobulaBinary returns the mobula program.
 var mobulaBinary = sync.OnceValues(func() (string, error) {
-	path := filepath.Join(built, "mobula")
-	return path, build(path, "../../cmd/mobula")
+	path, _, err := fixture.Binary(built)
+	return path, err
 })
+
+// toolsBinary builds the Go program of this directory, once.
+var toolsBinary = sync.OnceValues(func() (string, error) {
+	path := filepath.Join(built, "tools")
+	return path, build(path, "./tools")
+})
+
+// addTools puts the Go program into a directory that setUp has made.
+func addTools(t *testing.T, dir string) {
+	t.Helper()
+	path, err := toolsBinary()
+	if err == nil {
+		err = os.Symlink(path, filepath.Join(dir, "tools"))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+}
 
 // build builds a program of Go.
 func build(path, pkg string) error {
@@ -85,7 +105,7 @@ func setUp(t *testing.T) (dir string, env []string, python string) {
 // run runs a program to its end and returns what it prints.
 func run(t *testing.T, dir string, env []string, command ...string) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
 	cmd.Dir, cmd.Env = dir, env
@@ -111,9 +131,7 @@ func drivers(python string) []driver {
 func TestEachLanguageCallsEach(t *testing.T) { //nolint:tparallel // one driver after another: a machine with two cores has enough to do with one
 	t.Parallel()
 	dir, env, python := setUp(t)
-	if err := build(filepath.Join(dir, "tools"), "./tools"); err != nil {
-		t.Fatal(err)
-	}
+	addTools(t, dir)
 	for _, caller := range drivers(python) {
 		t.Run("from "+caller.name, func(t *testing.T) {
 			out := run(t, dir, env, caller.command...)

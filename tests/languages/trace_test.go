@@ -29,9 +29,7 @@ const relayed = `submit tools.relay
 func TestATraceGoesOnInEveryLanguage(t *testing.T) { //nolint:tparallel // one driver after another, as in TestEachLanguageCallsEach
 	t.Parallel()
 	dir, env, python := setUp(t)
-	if err := build(filepath.Join(dir, "tools"), "./tools"); err != nil {
-		t.Fatal(err)
-	}
+	addTools(t, dir)
 	var direct []string
 	for _, f := range []string{"tools.Add", "tools.add", "tools.js#add"} {
 		direct = append(direct, "submit "+f+"\n  queue "+f+"\n    run "+f+"\n")
@@ -59,7 +57,7 @@ func TestATraceGoesOnInEveryLanguage(t *testing.T) { //nolint:tparallel // one d
 func collect(t *testing.T, dir string, env, command []string, count int) otlp.Spans {
 	t.Helper()
 	collector := otlp.Start(t)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, command[0], slices.Concat(command[1:], []string{"trace"})...)
 	cmd.Dir = dir

@@ -236,16 +236,17 @@ func stale(t *testing.T, m *module.Module) {
 func small(t *testing.T, m *module.Module) {
 	t.Helper()
 	m.Replace(t, "main.go", `"farewell, "`, `"so long, "`)
+	// The empty -ldflags restores the debug information, which a user's program has.
 	begun := time.Now()
-	m.Go(t, "build", "-o", "app", ".")
+	m.Go(t, "build", "-ldflags=", "-o", "app", ".")
 	took := time.Since(begun)
 	info, err := os.Stat(filepath.Join(m.Dir, "app"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	const most = 33e6 // of which a node that can be one of a cluster, with TLS and the copying of values and files, has 2.8
+	const most = 33.7e6 // A node that can join a cluster takes 2.8 MB of this, and the exporters of OpenTelemetry take 0.7 MB.
 	if info.Size() > most {
-		t.Errorf("the executable has %.2f MB, want at most %.0f", float64(info.Size())/1e6, most/1e6)
+		t.Errorf("the executable has %.2f MB, want at most %.1f", float64(info.Size())/1e6, most/1e6)
 	}
 	t.Logf("the executable has %.2f MB; a change was rebuilt in %.1f s (the aim is 3 s on two idle cores)", float64(info.Size())/1e6, took.Seconds())
 }

@@ -34,6 +34,7 @@ const requestMax = 64 << 20
 type Collector struct {
 	collectorpb.UnimplementedTraceServiceServer
 	grpcAddress, httpAddress string
+	outage                   outage
 
 	mu sync.Mutex
 	// The rest is guarded by mu.
@@ -49,7 +50,7 @@ type Collector struct {
 func Start(tb testing.TB) *Collector {
 	tb.Helper()
 	c := &Collector{changed: make(chan struct{})}
-	grpcListener, httpListener := listen(tb), listen(tb)
+	grpcListener, httpListener := c.outage.guard(listen(tb)), c.outage.guard(listen(tb))
 	c.grpcAddress, c.httpAddress = grpcListener.Addr().String(), httpListener.Addr().String()
 
 	rpc := grpc.NewServer(grpc.MaxRecvMsgSize(requestMax))
@@ -127,7 +128,7 @@ func (c *Collector) Wait(ctx context.Context, enough func(Spans) bool) (Spans, e
 // Stall makes every request hang until resume is called or the client gives up; no span is taken meanwhile.
 func (c *Collector) Stall() (resume func()) {
 	gate := make(chan struct{})
-	c.answer(func(ctx context.Context) error {
+	c.Answer(func(ctx context.Context) error {
 		select {
 		case <-gate:
 			return nil
@@ -136,22 +137,26 @@ func (c *Collector) Stall() (resume func()) {
 		}
 	})
 	return sync.OnceFunc(func() {
-		c.answer(nil)
+		c.Answer(nil)
 		close(gate)
 	})
 }
 
+// Restart closes all connections, and closes the next attempts connections as soon as they arrive. Clients see a collector that restarts,
+// but the collector keeps its ports, so no other test can take them.
+func (c *Collector) Restart(attempts int) { c.outage.begin(attempts) }
+
 // Refuse makes every request fail with err, over gRPC with its status code; nil takes spans again.
 func (c *Collector) Refuse(err error) {
 	if err == nil {
-		c.answer(nil)
+		c.Answer(nil)
 		return
 	}
-	c.answer(func(context.Context) error { return err })
+	c.Answer(func(context.Context) error { return err })
 }
 
-// answer sets what requests answer.
-func (c *Collector) answer(reply func(context.Context) error) {
+// Answer makes every request call reply first, and fail with its error. A nil reply accepts every request.
+func (c *Collector) Answer(reply func(context.Context) error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.reply = reply

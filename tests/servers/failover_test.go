@@ -22,7 +22,7 @@ import (
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
 
-var rounds = flag.Int("rounds", 50, "how often each fault strikes the leader, without -short")
+var rounds = flag.Int("rounds", 50, "how often each fault is injected into the leader, without -short")
 
 // program is a driver with work that no trouble of the servers may touch: a task that runs and an actor, both at another member, and an object.
 type program struct {
@@ -75,7 +75,7 @@ func (p *program) finish() {
 	harness.Get(p.t, p.task)
 }
 
-// knows waits until a node has learnt of servers, and has written that down for its next life.
+// knows waits until a node has learnt of servers, and has written that down for its next start.
 func (n *node) knows(servers ...*node) {
 	n.t.Helper()
 	eventually(n.t, "the node knows the servers", func() bool {
@@ -105,7 +105,7 @@ func TestClusterOutlivesItsFirstHead(t *testing.T) {
 	first.kill()
 	p.works()
 	put(p.ctx, t, "during")
-	eventually(t, "the first head is given up", func() bool { return second.stateOf(first) == "dead" })
+	eventually(t, "the first head is declared dead", func() bool { return second.stateOf(first) == "dead" })
 	p.finish()
 	third.joiner().start().has("before", "during")
 	p.far.kill()
@@ -134,7 +134,7 @@ func TestWithoutAMajorityCallsSaySoAndWorkGoesOn(t *testing.T) {
 	put(p.ctx, t, "before")
 	all[0].kill()
 	all[1].kill()
-	if _, err := mobula.GetKey(p.ctx, "before"); err == nil || !strings.Contains(err.Error(), "no majority of the 3 servers") || !strings.Contains(err.Error(), "go on") {
+	if _, err := mobula.GetKey(p.ctx, "before"); err == nil || !strings.Contains(err.Error(), "no majority of the 3 servers") || !strings.Contains(err.Error(), "keep working") {
 		t.Errorf("a read: %v", err) // it has taken longer than a lease
 	}
 	refused(t, "majority", "list", "jobs", p.near.at())
@@ -160,7 +160,7 @@ func TestMemberEndsWhenTheServersStayAway(t *testing.T) {
 	put(ctx, t, "it has failed over")
 	all[1].kill()
 	all[2].kill()
-	member.ends("the node has ended: the control plane has not answered")
+	member.ends("the node has stopped: the control plane has not answered")
 }
 
 func TestServerThatIsCutOffEndsItsWorkAndVotesOn(t *testing.T) {
@@ -177,7 +177,7 @@ func TestServerThatIsCutOffEndsItsWorkAndVotesOn(t *testing.T) {
 	for _, other := range all[1:] {
 		other.signal(syscall.SIGCONT)
 	}
-	eventually(t, "the node has its next life", func() bool { return strings.Count(all[0].log(), "node is ready") > 1 })
+	eventually(t, "the node has restarted", func() bool { return strings.Count(all[0].log(), "node is ready") > 1 })
 	healthy(all...)
 	ctx := all[0].open()
 	put(ctx, t, "key")
@@ -235,7 +235,7 @@ func count(ctx context.Context, t *testing.T) (stop func() int) {
 func TestFailoverIsAPause(t *testing.T) {
 	for _, fault := range []struct {
 		name         string
-		strike, heal func(victim)
+		inject, heal func(victim)
 	}{
 		{"killed", victim.kill, func(v victim) { v.start() }},
 		{"paused", func(v victim) { v.signal(syscall.SIGSTOP) }, func(v victim) { v.signal(syscall.SIGCONT) }},
@@ -249,11 +249,11 @@ func TestFailoverIsAPause(t *testing.T) {
 			var pauses []time.Duration
 			for len(pauses) == 0 || len(pauses) < *rounds && !testing.Short() {
 				leader := victims[healthy(all...)]
-				struck := time.Now()
-				fault.strike(leader)
+				injected := time.Now()
+				fault.inject(leader)
 				p.works()
 				put(p.ctx, t, fmt.Sprint("round ", len(pauses)))
-				pauses = append(pauses, time.Since(struck).Round(time.Millisecond))
+				pauses = append(pauses, time.Since(injected).Round(time.Millisecond))
 				fault.heal(leader)
 			}
 			healthy(all...)

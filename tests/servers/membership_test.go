@@ -39,9 +39,9 @@ func TestEveryServerIsReplacedWhileAProgramRuns(t *testing.T) {
 	eventually(t, "there are three shards", func() bool { return poll[serverList](p.near, "controlplane", "servers").Shards == 3 })
 	stop()
 	p.finish()
-	refused(t, "names 0 servers", "controlplane", "remove", "nobody", a.at())
+	refused(t, "matches 0 servers", "controlplane", "remove", "nobody", a.at())
 	refused(t, "cannot remove itself", "controlplane", "remove", a.id(), a.at())
-	refused(t, "no server of a cluster", "controlplane", "remove", a.id(), p.near.at())
+	refused(t, "not a server of a cluster", "controlplane", "remove", a.id(), p.near.at())
 	refused(t, "shards", "controlplane", "shards", "2", a.at())
 }
 
@@ -55,15 +55,15 @@ func TestDirectoriesThatDoNotFitAreRefused(t *testing.T) {
 	second, third := first.joiner("--control").start(), first.joiner("--control").start()
 	healthy(first, second, third)
 
-	twin := first.joiner("--control")
+	copied := first.joiner("--control")
 	third.kill()
-	copyOf(third, twin.dir)
+	copyOf(third, copied.dir)
 	third.start()
-	refused(t, "runs already at", twin.args()...)
+	refused(t, "is already running at", copied.args()...)
 
 	sole.command = joinIn(second.log(), "--control")
 	first.kill()
-	refused(t, "the directory is an old one", sole.args()...)
+	refused(t, "the directory is outdated", sole.args()...)
 	refused(t, "start it with --listen", "up", "--dir", first.dir)
 	refused(t, "join with --control", joinIn(second.log(), "--dir", first.dir)...)
 	refused(t, "another cluster", joinIn(newNode(t, "up").start().log(), "--control", "--dir", first.dir)...)
@@ -112,7 +112,7 @@ func TestDamagedLogIsHealedFromTheOthers(t *testing.T) {
 	for path, text := range logs {
 		check(t, os.WriteFile(path, bytes.ReplaceAll(text, []byte(key), bytes.ToUpper([]byte(key))), 0o600))
 	}
-	all[2].start().says("are set aside")
+	all[2].start().says("control plane data aside")
 	healthy(all...)
 	all[0].kill()
 	all[2].has(key)
@@ -136,11 +136,11 @@ func TestTokensExpireAndAreRevokedAtAllServers(t *testing.T) {
 	for _, token := range tokens {
 		must(t, "token", "revoke", token.ID, third.at())
 	}
-	refused(t, "not the cluster's any more", newNode(t, joinIn(forMembers)...).args()...)
-	refused(t, "not the cluster's any more", all[0].joiner().args()...)
+	refused(t, "not valid for this cluster", newNode(t, joinIn(forMembers)...).args()...)
+	refused(t, "not valid for this cluster", all[0].joiner().args()...)
 	refused(t, "no token has that id", "token", "revoke", "second", third.at())
-	refused(t, "want a time above zero", "token", "create", "--lifetime=0", third.at())
-	refused(t, "no server of a cluster", "token", "create", member.at())
+	refused(t, "want a positive duration", "token", "create", "--lifetime=0", third.at())
+	refused(t, "not a server of a cluster", "token", "create", member.at())
 	third.kill()
 	healthy(all[0], all[1], third.start()) // a server needs no token any more
 	put(member.open(), t, "the member has stayed")

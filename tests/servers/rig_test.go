@@ -17,10 +17,12 @@ import (
 	"time"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
+	"github.com/mobula-dev/mobula/internal/backoff"
+	"github.com/mobula-dev/mobula/tests/fixture"
 )
 
-// patience is far above what anything takes: a test that meets it has found a hang.
-const patience = time.Minute
+// waitLimit is far above what anything takes: a test that meets it has found a hang.
+const waitLimit = time.Minute
 
 // binary is the mobula binary that the tests run.
 var binary string
@@ -29,8 +31,7 @@ func TestMain(m *testing.M) {
 	mobula.Takeover()
 	scratch, err := os.MkdirTemp("", "mobula-servers-")
 	if err == nil {
-		binary = filepath.Join(scratch, "mobula")
-		err = build("../..", binary, "v0.0.0-test")
+		binary, _, err = fixture.Binary(scratch)
 	}
 	code := 0
 	if err == nil {
@@ -41,13 +42,6 @@ func TestMain(m *testing.M) {
 		code = 1
 	}
 	os.Exit(code)
-}
-
-func build(source, to, version string) error {
-	if out, err := exec.Command("go", "build", "-C", source, "-ldflags", "-s -w -X main.version="+version, "-o", to, "./cmd/mobula").CombinedOutput(); err != nil {
-		return fmt.Errorf("build: %w\n%s", err, out)
-	}
-	return nil
 }
 
 func check(t *testing.T, err error) {
@@ -67,9 +61,9 @@ func long(t *testing.T, why string) {
 // eventually asks less often than the harness does: most conditions here start a process.
 func eventually(t *testing.T, what string, condition func() bool) {
 	t.Helper()
-	for tick, end := time.Tick(100*time.Millisecond), time.Now().Add(patience); !condition(); <-tick {
+	for pause, end := backoff.New(20*time.Millisecond, 300*time.Millisecond), time.Now().Add(waitLimit); !condition(); pause.Wait(t.Context()) {
 		if time.Now().After(end) {
-			t.Fatalf("not within %v: %s", patience, what)
+			t.Fatalf("not within %v: %s", waitLimit, what)
 		}
 	}
 }
@@ -77,7 +71,7 @@ func eventually(t *testing.T, what string, condition func() bool) {
 // run runs the binary to its end, and returns all that it has printed.
 func run(t *testing.T, args ...string) (string, error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
 	defer cancel()
 	out, err := exec.CommandContext(ctx, binary, args...).CombinedOutput()
 	if ctx.Err() != nil {
@@ -117,7 +111,7 @@ type node struct {
 // newNode prepares a node without CPUs, unless the command says otherwise.
 func newNode(t *testing.T, command ...string) *node {
 	t.Helper()
-	root, err := os.MkdirTemp("", "mobula-") //nolint:usetesting // Not t.TempDir: the paths of sockets must be short
+	root, err := fixture.NodeDir()
 	check(t, err)
 	n := &node{t: t, binary: binary, dir: filepath.Join(root, "node"), command: command}
 	n.host = fmt.Sprintf("127.%d.%d.%d", 1+rand.N(250), rand.N(250), 1+rand.N(250))
@@ -137,7 +131,7 @@ func (n *node) args() []string {
 	return append([]string{n.command[0], "--dir", n.dir, "--listen", n.host, "--cpus=0", "--gpus=0", "--store-bytes=64MiB"}, n.command[1:]...)
 }
 
-// launch starts the next life of the node.
+// launch starts the next epoch of the node.
 func (n *node) launch() {
 	log, err := os.Create(n.dir + ".log")
 	check(n.t, err)
@@ -161,11 +155,11 @@ func (n *node) start() *node {
 }
 
 func (n *node) log() string {
-	text, _ := os.ReadFile(n.dir + ".log") // none before its first life
+	text, _ := os.ReadFile(n.dir + ".log") // none before its first start
 	return string(text)
 }
 
-// says waits until this life has printed some words.
+// says waits until this epoch has printed some words.
 func (n *node) says(words string) {
 	n.t.Helper()
 	eventually(n.t, "the node says "+words, func() bool { return !n.runs() || strings.Contains(n.log(), words) })

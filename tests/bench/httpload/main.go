@@ -20,8 +20,8 @@ import (
 	"time"
 )
 
-// patience is how long a request may take before it counts as failed.
-const patience = time.Minute
+// waitLimit is how long a request may take before it counts as failed.
+const waitLimit = time.Minute
 
 func main() {
 	connections := flag.Int("connections", 64, "how many requests are under way at a time")
@@ -89,12 +89,12 @@ type client struct {
 
 func (c *client) ask() (err error) {
 	if c.conn == nil {
-		if c.conn, err = net.DialTimeout("tcp", c.address, patience); err != nil {
+		if c.conn, err = net.DialTimeout("tcp", c.address, waitLimit); err != nil {
 			return err
 		}
 		c.in = bufio.NewReader(c.conn)
 	}
-	if err := c.conn.SetDeadline(time.Now().Add(patience)); err != nil {
+	if err := c.conn.SetDeadline(time.Now().Add(waitLimit)); err != nil {
 		return err
 	}
 	if _, err := c.conn.Write(c.request); err != nil {

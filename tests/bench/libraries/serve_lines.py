@@ -6,6 +6,7 @@ import pwd
 import signal
 import socket
 import subprocess
+import sys
 import time
 from http.client import HTTPConnection
 from pathlib import Path
@@ -101,4 +102,65 @@ def serving(peer: bool, quick: bool) -> dict[str, float]:
     return figures
 
 
-MEASUREMENTS = [serving]
+def fastapi_app():
+    """Returns the application of `beside_uvicorn`."""
+    from fastapi import FastAPI
+
+    api = FastAPI()
+
+    @api.get("/")
+    async def double(n: int):
+        return {"n": 2 * n, "pid": os.getpid()}
+
+    return api
+
+
+def measure_server(name: str, generator: str, port: int, workers: int, seconds: int) -> dict[str, float]:
+    """Returns the throughput of a server that this process has started, and the CPU time of all its processes for a request."""
+    import psutil
+
+    def cpu_s() -> float:
+        return sum(sum(process.cpu_times()[:2]) for process in psutil.Process().children(recursive=True))
+
+    pids = set()
+    while len(pids) < workers:
+        try:
+            pids.add(get(port, "/?n=1")["pid"])
+        except ConnectionRefusedError:
+            time.sleep(0.1)
+    command = [generator, "-connections", "64", "-for", f"{seconds}s", f"http://127.0.0.1:{port}/?n=1"]
+    subprocess.check_output(command)  # A node is still starting idle workers at first.
+    before = cpu_s()
+    result = json.loads(subprocess.check_output(command))
+    assert not result["failed"], result
+    return {f"{name}, requests /s": result["per_second"], f"{name}, CPU for 1,000 requests (s)": 1000 * (cpu_s() - before) / result["answered"]}
+
+
+def beside_uvicorn(peer: bool, quick: bool) -> dict[str, float]:
+    """Measures one FastAPI application at 64 connections: under uvicorn with one and two workers, and under Serve with as many replicas."""
+    if peer:
+        return {}
+    import ray
+    from ray import serve
+
+    generator, seconds, figures = build_load(), 2 if quick else 10, {}
+    for workers in (1, 2):
+        with socket.create_server(("127.0.0.1", 0)) as probe:
+            port = probe.getsockname()[1]
+        options = ["--factory", "--port", str(port), "--workers", str(workers), "--no-access-log", "--log-level", "warning"]
+        with subprocess.Popen([sys.executable, "-m", "uvicorn", "serve_lines:fastapi_app", *options]) as server:
+            try:
+                theirs = measure_server(f"serve: uvicorn with --workers {workers}", generator, port, workers, seconds)
+            finally:
+                server.terminate()
+        ray.init(num_cpus=4)
+        serve.start(http_options={"port": port}, **OPTIONS)
+        serve.run(serve.deployment(serve.ingress(fastapi_app)(), num_replicas=workers, max_ongoing_requests=64).bind())
+        ours = measure_server(f"serve: FastAPI with num_replicas={workers}", generator, port, workers, seconds)
+        ray.shutdown()
+        share = 100 * next(iter(ours.values())) / next(iter(theirs.values()))
+        figures |= {**theirs, **ours, f"serve: num_replicas={workers}, % of uvicorn's requests /s": share}
+    return figures
+
+
+MEASUREMENTS = [serving, beside_uvicorn]

@@ -105,7 +105,7 @@ def _on_mobula(rank: int, name: str, rounds: int) -> dict[str, float]:
 
 
 def collectives(peer: bool, quick: bool) -> dict[str, float]:
-    """Ranks of one node share memory. Two nodes of one machine pass values over a Unix socket; gloo uses TCP, and is the same in both lines."""
+    """Ranks of one node share memory. Between two nodes, allreduce and broadcast use plain TCP as gloo does. Gloo is the same in both lines."""
     rounds, places = 5 if quick else 15, {"one node": "aa", "two nodes": "ab"}
     if peer:
         figures = dict.fromkeys(places, _torchrun("_on_gloo", {"rounds": rounds}))

@@ -20,8 +20,8 @@ import (
 // arrivalsMax is how many visits of one name may wait for Await; no test has more.
 const arrivalsMax = 1 << 16
 
-// patience is how long a test waits for a visit.
-const patience = 20 * time.Second
+// waitLimit is how long a test waits for a visit.
+const waitLimit = time.Minute
 
 // Gate is the test's side. Its methods may be called from any goroutine.
 type Gate struct {
@@ -168,13 +168,13 @@ func (g *Gate) Count(name string) int {
 // Await waits for the next visitor of that name that was not seen yet.
 func (g *Gate) Await(t *testing.T, name string) *Visit {
 	t.Helper()
-	timer := time.NewTimer(patience)
+	timer := time.NewTimer(waitLimit)
 	defer timer.Stop()
 	select {
 	case v := <-g.door(name).arrivals:
 		return v
 	case <-timer.C:
-		t.Fatalf("nobody came to the gate as %q within %v", name, patience)
+		t.Fatalf("nobody came to the gate as %q within %v", name, waitLimit)
 		return nil
 	}
 }
@@ -198,18 +198,15 @@ func (v *Visit) Release(answer string) {
 	_, _ = fmt.Fprintln(v.conn, answer) // a visitor that has gone needs none
 }
 
-// Gone is closed when the visitor has gone on, its wait was given up, or its process has ended.
-func (v *Visit) Gone() <-chan struct{} { return v.gone }
-
 // AwaitGone waits until the visitor has gone.
 func (v *Visit) AwaitGone(t *testing.T) {
 	t.Helper()
-	timer := time.NewTimer(patience)
+	timer := time.NewTimer(waitLimit)
 	defer timer.Stop()
 	select {
 	case <-v.gone:
 	case <-timer.C:
-		t.Fatalf("visitor %q of process %d is still at the gate after %v", v.Name, v.PID, patience)
+		t.Fatalf("visitor %q of process %d is still at the gate after %v", v.Name, v.PID, waitLimit)
 	}
 }
 

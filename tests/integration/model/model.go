@@ -265,7 +265,7 @@ type CounterAddArguments struct {
 // Box is a type of the module.
 type Box struct {
 	X     int     `mobula:"x"`
-	Label *string `mobula:"label,omitempty"`
+	Label *string `mobula:"label,omitzero"`
 }
 
 // Judgement is a type of the module.
@@ -274,8 +274,8 @@ type Box struct {
 type Judgement struct {
 	Mood  Mood       `mobula:"mood"`
 	Score float64    `mobula:"score"`
-	Words []string   `mobula:"words,omitempty"`
-	Next  *Judgement `mobula:"next,omitempty"`
+	Words []string   `mobula:"words,omitzero"`
+	Next  *Judgement `mobula:"next,omitzero"`
 }
 
 // Level is a type of the module.

@@ -235,8 +235,8 @@ const (
 type Size struct {
 	Width float64 `mobula:"width"`
 	// As wide as high, if it is not given.
-	Height *float64 `mobula:"height,omitempty"`
-	Inner  *Size    `mobula:"inner,omitempty"`
+	Height *float64 `mobula:"height,omitzero"`
+	Inner  *Size    `mobula:"inner,omitzero"`
 }
 
 // mobulaFuncs holds what the stubs call.

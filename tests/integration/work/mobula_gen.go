@@ -1326,12 +1326,13 @@ func (h ShelfHandle) SizesRemote(ctx context.Context, opts ...mobula.Option) mob
 
 // SoloHandle refers to an actor of type Solo, which lives in a process of the cluster.
 //
-// Solo is an actor of which one life at a time may be led: its process has the lock of a file for as long as it lives.
+// Solo is an actor that may have only one incarnation at a time. Its process holds the lock of a file while it runs.
 type SoloHandle struct{ mobula.Handle }
 
 // NewSoloRemote makes an actor with NewSolo and returns its handle at once.
 //
-// NewSolo takes the lock and adds a line about this life to the file. When another life has the lock, it says so in a file beside it.
+// NewSolo takes the lock and adds a line about this incarnation to the file. If another incarnation holds the lock, it records that in a
+// second file.
 func NewSoloRemote(ctx context.Context, path string, opts ...mobula.Option) SoloHandle {
 	call := stub.NewCall(ctx, mobulaFuncs.NewSolo, 1, opts)
 	stub.Arg(call, path)
@@ -1354,7 +1355,7 @@ func GetSolo(ctx context.Context, name string, opts ...mobula.Option) (SoloHandl
 
 // NextRemote calls Next on the actor and returns at once.
 //
-// Next counts the calls of this life.
+// Next counts the calls of this incarnation.
 func (h SoloHandle) NextRemote(ctx context.Context, opts ...mobula.Option) mobula.Ref[Turn] {
 	call := stub.NewMethodCall(ctx, h.Handle, mobulaFuncs.Solo_Next, 0, opts)
 	return stub.Submit1[Turn](call)
@@ -3181,16 +3182,16 @@ func init() {
 {"name":"Put","id":"github.com/mobula-dev/mobula/tests/integration/work.Shelf.Put","doc":"Put puts so many bytes and returns their ref, beside that of a task which makes as many.","parameters":[{"name":"n","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_LIST","element":{"kind":"KIND_REF","element":{"kind":"KIND_BYTES"}}}}],"errors":["github.com/mobula-dev/mobula/tests/integration/work.ErrEmpty","github.com/mobula-dev/mobula/tests/integration/work.TooSmallError"]},
 {"name":"Size","id":"github.com/mobula-dev/mobula/tests/integration/work.Shelf.Size","doc":"Size returns how many bytes it was given.","parameters":[{"name":"b","type":{"kind":"KIND_BYTES"}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}]},
 {"name":"Sizes","id":"github.com/mobula-dev/mobula/tests/integration/work.Shelf.Sizes","doc":"Sizes returns how long the values are that are kept.","results":[{"type":{"kind":"KIND_TENSOR","element":{"kind":"KIND_INT","bits":64},"rank":1}}],"errors":["github.com/mobula-dev/mobula/tests/integration/work.ErrEmpty","github.com/mobula-dev/mobula/tests/integration/work.TooSmallError"]}]},
-{"name":"Solo","id":"github.com/mobula-dev/mobula/tests/integration/work.Solo","doc":"Solo is an actor of which one life at a time may be led: its process has the lock of a file for as long as it lives.","constructors":[
-{"name":"NewSolo","id":"github.com/mobula-dev/mobula/tests/integration/work.NewSolo","doc":"NewSolo takes the lock and adds a line about this life to the file. When another life has the lock, it says so in a file beside it.","parameters":[{"name":"path","type":{"kind":"KIND_STRING"}}],"errors":["github.com/mobula-dev/mobula/tests/integration/work.ErrEmpty","github.com/mobula-dev/mobula/tests/integration/work.TooSmallError"]}],"methods":[
-{"name":"Next","id":"github.com/mobula-dev/mobula/tests/integration/work.Solo.Next","doc":"Next counts the calls of this life.","results":[{"type":{"kind":"KIND_DECLARED","id":"github.com/mobula-dev/mobula/tests/integration/work.Turn"}}]},
+{"name":"Solo","id":"github.com/mobula-dev/mobula/tests/integration/work.Solo","doc":"Solo is an actor that may have only one incarnation at a time. Its process holds the lock of a file while it runs.","constructors":[
+{"name":"NewSolo","id":"github.com/mobula-dev/mobula/tests/integration/work.NewSolo","doc":"NewSolo takes the lock and adds a line about this incarnation to the file. If another incarnation holds the lock, it records that in a\nsecond file.","parameters":[{"name":"path","type":{"kind":"KIND_STRING"}}],"errors":["github.com/mobula-dev/mobula/tests/integration/work.ErrEmpty","github.com/mobula-dev/mobula/tests/integration/work.TooSmallError"]}],"methods":[
+{"name":"Next","id":"github.com/mobula-dev/mobula/tests/integration/work.Solo.Next","doc":"Next counts the calls of this incarnation.","results":[{"type":{"kind":"KIND_DECLARED","id":"github.com/mobula-dev/mobula/tests/integration/work.Turn"}}]},
 {"name":"Pattern","id":"github.com/mobula-dev/mobula/tests/integration/work.Solo.Pattern","doc":"Pattern returns a Pattern.","parameters":[{"name":"n","type":{"kind":"KIND_INT","bits":64}},{"name":"seed","type":{"kind":"KIND_UINT","bits":64}}],"results":[{"type":{"kind":"KIND_BYTES"}}]}],"options":{"isolation":"process"}}],"definitions":[
 {"id":"github.com/mobula-dev/mobula/tests/integration/work.Box","name":"Box","doc":"Box holds refs in all kinds of places.","form":"FORM_STRUCTURE","fields":[{"name":"One","type":{"kind":"KIND_REF","element":{"kind":"KIND_INT","bits":64}}},{"name":"Many","type":{"kind":"KIND_LIST","element":{"kind":"KIND_REF","element":{"kind":"KIND_INT","bits":64}}}},{"name":"By","type":{"kind":"KIND_MAP","key":{"kind":"KIND_STRING"},"element":{"kind":"KIND_REF","element":{"kind":"KIND_INT","bits":64}}}},{"name":"Deep","type":{"kind":"KIND_OPTIONAL","element":{"kind":"KIND_DECLARED","id":"github.com/mobula-dev/mobula/tests/integration/work.Box"}}}]},
 {"id":"github.com/mobula-dev/mobula/tests/integration/work.Crate","name":"Crate","doc":"Crate is a value with arrays at many places.","form":"FORM_STRUCTURE","fields":[{"name":"Column","type":{"kind":"KIND_TENSOR","element":{"kind":"KIND_FLOAT","bits":64},"rank":1}},{"name":"Named","type":{"kind":"KIND_MAP","key":{"kind":"KIND_STRING"},"element":{"kind":"KIND_TENSOR","element":{"kind":"KIND_INT","bits":32},"rank":1}}},{"name":"Inner","type":{"kind":"KIND_OPTIONAL","element":{"kind":"KIND_DECLARED","id":"github.com/mobula-dev/mobula/tests/integration/work.Crate"}}},{"name":"Loose","type":{"kind":"KIND_ANY"}},{"name":"Raw","type":{"kind":"KIND_BYTES"}},{"name":"Text","type":{"kind":"KIND_STRING"}}]},
 {"id":"github.com/mobula-dev/mobula/tests/integration/work.ErrEmpty","name":"ErrEmpty","doc":"ErrEmpty is a sentinel that crosses processes.","form":"FORM_ERROR","error":"work.ErrEmpty"},
 {"id":"github.com/mobula-dev/mobula/tests/integration/work.Surroundings","name":"Surroundings","doc":"Surroundings is what a worker finds around it.","form":"FORM_STRUCTURE","fields":[{"name":"Args","type":{"kind":"KIND_LIST","element":{"kind":"KIND_STRING"}}},{"name":"Dir","type":{"kind":"KIND_STRING"}},{"name":"Env","type":{"kind":"KIND_MAP","key":{"kind":"KIND_STRING"},"element":{"kind":"KIND_STRING"}}},{"name":"Stdin","type":{"kind":"KIND_INT","bits":64}}]},
 {"id":"github.com/mobula-dev/mobula/tests/integration/work.TooSmallError","name":"TooSmallError","doc":"TooSmallError is an error that crosses processes by value.","form":"FORM_ERROR","fields":[{"name":"Want","type":{"kind":"KIND_INT","bits":64}},{"name":"Have","type":{"kind":"KIND_INT","bits":64}}],"error":"work.TooSmall"},
-{"id":"github.com/mobula-dev/mobula/tests/integration/work.Turn","name":"Turn","doc":"Turn is a call of a Solo: the how manieth of which life.","form":"FORM_STRUCTURE","fields":[{"name":"Incarnation","type":{"kind":"KIND_INT","bits":64}},{"name":"Call","type":{"kind":"KIND_INT","bits":64}}]},
+{"id":"github.com/mobula-dev/mobula/tests/integration/work.Turn","name":"Turn","doc":"Turn identifies a call of a Solo by its incarnation and its number in that incarnation.","form":"FORM_STRUCTURE","fields":[{"name":"Incarnation","type":{"kind":"KIND_INT","bits":64}},{"name":"Call","type":{"kind":"KIND_INT","bits":64}}]},
 {"id":"github.com/mobula-dev/mobula/tests/integration/work.Where","name":"Where","doc":"Where tells the process and the attempt that it runs in.","form":"FORM_STRUCTURE","fields":[{"name":"PID","type":{"kind":"KIND_INT","bits":64}},{"name":"Attempt","type":{"kind":"KIND_INT","bits":64}},{"name":"Function","type":{"kind":"KIND_STRING"}}]}]}
 `)
 }

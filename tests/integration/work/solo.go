@@ -8,9 +8,10 @@ import (
 	"syscall"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
+	"github.com/mobula-dev/mobula/internal/descriptor"
 )
 
-// Solo is an actor of which one life at a time may be led: its process has the lock of a file for as long as it lives.
+// Solo is an actor that may have only one incarnation at a time. Its process holds the lock of a file while it runs.
 //
 //mobula:actor isolation=process
 type Solo struct {
@@ -18,15 +19,16 @@ type Solo struct {
 	lock *os.File
 }
 
-// Turn is a call of a Solo: the how manieth of which life.
+// Turn identifies a call of a Solo by its incarnation and its number in that incarnation.
 type Turn struct {
 	Incarnation, Call int
 }
 
-// SoloTwice is what the name of a Solo's file is extended by when there are two lives at the same time.
+// SoloTwice is the suffix of the file that a Solo creates if two incarnations run at the same time.
 const SoloTwice = ".twice"
 
-// NewSolo takes the lock and adds a line about this life to the file. When another life has the lock, it says so in a file beside it.
+// NewSolo takes the lock and adds a line about this incarnation to the file. If another incarnation holds the lock, it records that in a
+// second file.
 func NewSolo(ctx context.Context, path string) (*Solo, error) {
 	info, _ := mobula.Task(ctx)
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
@@ -34,7 +36,7 @@ func NewSolo(ctx context.Context, path string) (*Solo, error) {
 		return nil, err
 	}
 	line := fmt.Sprintf("%d %d\n", info.Incarnation, os.Getpid())
-	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
+	if err := descriptor.Flock(f, syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
 		return nil, errors.Join(err, os.WriteFile(path+SoloTwice, []byte(line), 0o600), f.Close())
 	}
 	if _, err := f.WriteString(line); err != nil {
@@ -43,7 +45,7 @@ func NewSolo(ctx context.Context, path string) (*Solo, error) {
 	return &Solo{turn: Turn{Incarnation: info.Incarnation}, lock: f}, nil
 }
 
-// Next counts the calls of this life.
+// Next counts the calls of this incarnation.
 func (s *Solo) Next() Turn {
 	s.turn.Call++
 	return s.turn

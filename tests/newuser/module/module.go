@@ -25,7 +25,7 @@ const (
 	// limit is how long one command may take: a cold build, on a slow machine that is busy; less than go test gives the package in `make test`.
 	limit = 6 * time.Minute
 	// goneLimit is how long a process may outlive the command that started it.
-	goneLimit = 2 * time.Second
+	goneLimit = time.Minute
 )
 
 // Module is a user's module.
@@ -83,13 +83,13 @@ func Empty(t testing.TB) *Module {
 	return m
 }
 
-// environment is that of a user who has set nothing.
+// environment is that of a user who has set nothing, except that programs have no debug information. That halves the time to link them.
 func environment(tmp string) []string {
 	env := slices.DeleteFunc(os.Environ(), func(kv string) bool {
 		name, _, _ := strings.Cut(kv, "=")
-		return strings.HasPrefix(name, "MOBULA_") || strings.HasPrefix(name, "OTEL_") || name == "GOOS" || name == "GOARCH"
+		return strings.HasPrefix(name, "MOBULA_") || strings.HasPrefix(name, "OTEL_") || name == "RAY_ADDRESS" || name == "GOOS" || name == "GOARCH"
 	})
-	return append(env, "GOFLAGS=", "GOWORK=off", "GOPROXY=off", "GOTOOLCHAIN=local", "TMPDIR="+tmp, "XDG_RUNTIME_DIR="+tmp)
+	return append(env, "GOFLAGS=-ldflags=-w", "GOWORK=off", "GOPROXY=off", "GOTOOLCHAIN=local", "TMPDIR="+tmp, "XDG_RUNTIME_DIR="+tmp)
 }
 
 // repository finds the root of the repository above the test's folder.
@@ -214,7 +214,7 @@ func (m *Module) Command(ctx context.Context, name string, args ...string) *exec
 	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.Dir, cmd.Env = m.Dir, append(slices.Clone(m.env), "PWD="+m.Dir)
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
-	cmd.WaitDelay = 10 * time.Second // what it left behind may hold its output open
+	cmd.WaitDelay = goneLimit // what it left behind may hold its output open
 	return cmd
 }
 

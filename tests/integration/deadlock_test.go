@@ -13,10 +13,13 @@ import (
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
 
-// namedWithin is how soon a circle must be told of.
+// deadlockWarning is part of the node's warning about a deadlock.
+const deadlockWarning = "wait for each other"
+
+// namedWithin is how soon a deadlock must be reported.
 const namedWithin = 10 * time.Second
 
-func TestCirclesAreNamedAtTheDriver(t *testing.T) {
+func TestDeadlocksAreReportedToTheDriver(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("a get is looked at when it has lasted for some seconds")
@@ -44,9 +47,9 @@ func TestCirclesAreNamedAtTheDriver(t *testing.T) {
 				ctx := harness.Open(t, mobula.WithOutput(&out))
 				ref := ask(ctx)
 				named := func(text string) bool {
-					return strings.Contains(text, "in a circle") && strings.Contains(text, "user.Friend.Ask") && strings.Contains(text, "user/circles.go:")
+					return strings.Contains(text, deadlockWarning) && strings.Contains(text, "user.Friend.Ask") && strings.Contains(text, "user/deadlock.go:")
 				}
-				harness.Eventually(t, namedWithin, "a warning that names the circle", func() bool { return named(out.String()) })
+				harness.Eventually(t, namedWithin, "a warning that names the deadlock", func() bool { return named(out.String()) })
 				if text, err := mobula.Explain(ctx, ref); err != nil || !named(text) {
 					t.Errorf("explained as %s, %v", text, err)
 				}
@@ -58,7 +61,7 @@ func TestCirclesAreNamedAtTheDriver(t *testing.T) {
 	}
 }
 
-func TestAWaitThatEndsLateIsNoCircle(t *testing.T) {
+func TestALongWaitIsNotADeadlock(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("a get is looked at when it has lasted for some seconds")
@@ -75,7 +78,7 @@ func TestAWaitThatEndsLateIsNoCircle(t *testing.T) {
 		time.Sleep(namedWithin) // what must not come has no event
 		visit.Release("")
 		harness.Get(t, ref)
-		if text := out.String(); strings.Contains(text, "circle") {
+		if text := out.String(); strings.Contains(text, deadlockWarning) {
 			t.Errorf("a false alarm: %s", text)
 		}
 	})

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
+	"github.com/mobula-dev/mobula/tests/fixture"
 	"github.com/mobula-dev/mobula/tests/harness"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
@@ -22,7 +23,7 @@ func TestOneServerGoesOnAfterRecover(t *testing.T) {
 	all[0].kill() // so that the one that is left has what is acknowledged
 	put(left.open(), t, "before")
 	all[1].kill()
-	refused(t, "End it first", "controlplane", "recover", "--dir", left.dir)
+	refused(t, "Stop it first", "controlplane", "recover", "--dir", left.dir)
 	must(t, "down", left.at())
 	report := must(t, "controlplane", "recover", "--dir", left.dir)
 	t.Log(report)
@@ -59,7 +60,7 @@ func TestBackupIsRestoredAsANewCluster(t *testing.T) {
 	must(t, "restore", path, "--dir", restored.dir)
 	restored.start().joiner("--control").start().has("before")
 	refused(t, "another cluster", restored.joiner("--token", joinIn(all[0].log())[3]).args()...)
-	refused(t, "End it first", "restore", path, "--dir", restored.dir)
+	refused(t, "Stop it first", "restore", path, "--dir", restored.dir)
 	restored.kill()
 	refused(t, "restore into an empty directory", "restore", path, "--dir", restored.dir)
 }
@@ -104,21 +105,21 @@ func TestClusterIsUpgradedNodeByNode(t *testing.T) {
 	t.Parallel()
 	long(t, "builds another version")
 	next := filepath.Join(t.TempDir(), "mobula")
-	check(t, build("../..", next, "v0.0.1-next"))
+	check(t, fixture.Build("../..", next, "v0.0.1-next"))
 	all := startServers(t, 3, "--shards=2")
 	members := []*node{all[0].joiner("--cpus=1").start(), all[0].joiner("--cpus=1").start()}
-	home := all[0].joiner()
-	home.binary = next
-	ctx := home.start().open()
+	driverNode := all[0].joiner()
+	driverNode.binary = next
+	ctx := driverNode.start().open()
 	stop := count(ctx, t)
 	actor := work.NewLogRemote(ctx, "first", mobula.CPU(0.5), mobula.MaxRestarts(1), mobula.MaxTaskRetries(1))
 	for i, n := range slices.Concat(all, members) {
 		healthy(all...)
-		must(t, "drain", n.id(), home.at())
-		n.ends("node ends")
+		must(t, "drain", n.id(), driverNode.at())
+		n.ends("node is stopping")
 		if i == 0 {
 			eventually(t, "it is missed", func() bool { return strings.Contains(must(t, "controlplane", "servers", all[1].at()), "silent") })
-			refused(t, "no majority", "drain", all[1].id(), home.at())
+			refused(t, "not a majority", "drain", all[1].id(), driverNode.at())
 		}
 		n.binary = next
 		n.start()
@@ -126,7 +127,7 @@ func TestClusterIsUpgradedNodeByNode(t *testing.T) {
 		harness.Get(t, work.AddRemote(ctx, 1, 2))
 	}
 	stop()
-	if got := home.versions(); !slices.Equal(got, []string{"v0.0.1-next"}) {
+	if got := driverNode.versions(); !slices.Equal(got, []string{"v0.0.1-next"}) {
 		t.Errorf("versions: %v", got)
 	}
 }
@@ -146,7 +147,7 @@ func olderBinary(t *testing.T) string {
 		t.Skipf("this checkout lacks the history: %v: %s", err, out)
 	}
 	path := filepath.Join(source, "mobula")
-	check(t, build(source, path, "v0.0.0-old"))
+	check(t, fixture.Build(source, path, "v0.0.0-old"))
 	return path
 }
 
@@ -167,7 +168,7 @@ func TestClusterOfAVersionWithOneServerIsUpgradedWhileItRuns(t *testing.T) {
 	first.start()
 	harness.Get(t, work.AddRemote(p.ctx, 1, 2, mobula.Resource("old", 1)))
 	must(t, "drain", old.id(), first.at())
-	old.ends("node ends")
+	old.ends("node is stopping")
 	old.binary = binary
 	old.start()
 

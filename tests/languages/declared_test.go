@@ -1,0 +1,139 @@
+// The programs that this test builds have no race detector, so a run with it would only repeat the test.
+
+//go:build !race
+
+package languages
+
+import (
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"golang.org/x/tools/txtar"
+)
+
+var (
+	firstSeed = flag.Uint64("seed", 1, "the first seed of TestTheDeclaredTypeArrives")
+	seedCount = flag.Uint64("seeds", 1, "how many seeds TestTheDeclaredTypeArrives tries")
+)
+
+// TestTheDeclaredTypeArrives declares random types in Go, Python and TypeScript, and sends a random value of each through every pair of languages by every
+// route. Whoever receives a value prints it with its runtime types, and the test compares that text with what the receiver's declaration promises.
+// testdata/declared.txtar has the drivers, which explain the routes.
+func TestTheDeclaredTypeArrives(t *testing.T) { //nolint:tparallel // one seed is enough work for a machine with two cores
+	t.Parallel()
+	generator := filepath.Join(t.TempDir(), "mobula-gen")
+	if err := build(generator, "../../codegen/cmd/mobula-gen"); err != nil {
+		t.Fatal(err)
+	}
+	for seed := *firstSeed; seed < *firstSeed+*seedCount; seed++ {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			samples := newSamples(rand.New(rand.NewPCG(seed, 0)))
+			dir, env, python := buildSamples(t, generator, samples)
+			for caller, command := range map[language][]string{golang: {"./program"}, py: {python, "drive.py"}, ts: {"node", "drive.js"}} {
+				compare(t, caller, samples, run(t, dir, env, command...))
+			}
+			if t.Failed() {
+				t.Logf("to repeat: go test ./tests/languages -run TestTheDeclaredTypeArrives -seed %d", seed)
+			}
+		})
+	}
+}
+
+// buildSamples writes a module for each language, generates all stubs, and builds everything.
+func buildSamples(t *testing.T, generator string, samples []sample) (dir string, env []string, python string) {
+	t.Helper()
+	dir, env, python = setUp(t)
+	root := filepath.Dir(filepath.Dir(filepath.Dir(python)))
+	dir = filepath.Join(dir, "declared")
+	env = append(env, "PYTHONPATH="+dir, "MOBULA_GO_PROGRAM="+filepath.Join(dir, "program"))
+	read := func(path string) string {
+		data, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(data)
+	}
+	_, requirements, _ := strings.Cut(read(filepath.Join(root, "go.mod")), "\n")
+	files := map[string]string{
+		"go.mod": "module example.com/gomod\n" + requirements + "\nrequire github.com/mobula-dev/mobula v0.0.0\nreplace github.com/mobula-dev/mobula => " + root + "\n",
+		"go.sum": read(filepath.Join(root, "go.sum")),
+	}
+	for _, f := range txtar.Parse([]byte(read("testdata/declared.txtar"))).Files {
+		files[f.Name] = string(f.Data)
+	}
+	for _, s := range samples {
+		files["main.go"] += s.source(golang)
+		files["pymod.py"] += s.source(py)
+		files["tsmod.ts"] += s.source(ts)
+	}
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	for name, text := range files {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	npm := filepath.Join(root, "clients", "typescript")
+	for _, command := range [][]string{
+		{python, "-m", "mobula.gen", "pymod", "-o", "pymod.json"},
+		{"node", filepath.Join(npm, "dist", "gen-schema", "main.js"), "--beside", "tsmod.ts", "-o", "tsmod.json"},
+		{generator, "-go", "gostubs", "-python", "stubs", "-ts", "stubs", "pymod.json", "tsmod.json"},
+		{generator, "-python", "stubs", "-ts", "stubs", "."},
+		{filepath.Join(npm, "node_modules", ".bin", "tsc"), "--module", "nodenext", "--target", "es2022", "--noCheck", "tsmod.ts", "stubs/gomod.ts", "stubs/pymod.ts", "stubs/tsmod.ts"},
+		{"go", "build", "-ldflags=-s -w", "-o", "program", "."},
+	} {
+		if run(t, dir, env, command...); t.Failed() {
+			t.FailNow()
+		}
+	}
+	return dir, env, python
+}
+
+// compare checks the lines that a driver printed, each of which is "callee sample route: text".
+func compare(t *testing.T, caller language, samples []sample, output string) {
+	t.Helper()
+	got := map[string]string{}
+	for line := range strings.Lines(output) {
+		key, text, _ := strings.Cut(strings.TrimSuffix(line, "\n"), ": ")
+		got[key] = text
+	}
+	wrong := 0
+	for _, callee := range languages {
+		for _, s := range samples {
+			for route, v := range routes(caller, callee) {
+				key := fmt.Sprint(callee, " ", s.name, " ", route)
+				if want := v.show(s.typ, s.value); got[key] != want {
+					t.Errorf("%s calls %s, of type %s:\n got %s\nwant %s", caller, key, s.typ.spell(callee), got[key], want)
+					if wrong++; wrong == 10 {
+						return
+					}
+				}
+			}
+		}
+	}
+}
+
+// routes returns the routes that a driver tries with a callee, and how the value must look at the end of each.
+func routes(caller, callee language) map[string]view {
+	inCaller := view{declaredIn: callee, readIn: caller, throughStub: true, zoneless: callee == ts}
+	sentBack := view{declaredIn: callee, readIn: callee, zoneless: callee == ts || caller == ts}
+	all := map[string]view{"result": inCaller, "stream": inCaller, "direct": sentBack, "put": sentBack, "nested-put": sentBack}
+	for _, maker := range languages {
+		if caller == golang && maker != callee {
+			continue // Go's compiler refuses a ref of another package's type
+		}
+		fromTask := view{declaredIn: callee, readIn: callee, zoneless: maker == ts}
+		all["task-"+string(maker)], all["nested-"+string(maker)] = fromTask, fromTask
+	}
+	if caller != golang {
+		all["own-function"] = view{declaredIn: caller, readIn: caller, zoneless: callee == ts}
+		all["own-untyped"] = inCaller
+	}
+	return all
+}
