@@ -76,8 +76,8 @@ type Config struct {
 	// StoreBytes is the capacity of the object store. 0 means 30 % of the memory of the machine or container.
 	StoreBytes uint64
 	// SpillDir is where objects are spilled when the store is full. If it is empty, the node uses the first of DataDir, Dir and the
-	// system's temporary directories that is on a disk. SpillBytes limits the spilled bytes: 0 turns spilling off, and nil leaves 5 % of
-	// the disk free.
+	// system's temporary directories that is on a disk. SpillBytes limits the spilled bytes: 0 turns spilling off, and nil leaves 1 GiB or
+	// 5 % of the disk free, whichever is less.
 	SpillDir   string
 	SpillBytes *uint64
 	// MetricsPort is the local port on which Metrics serves the metrics of the node and its programs. 0 picks a free port, and nil serves

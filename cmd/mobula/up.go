@@ -111,7 +111,7 @@ func (o *upOptions) flags(cmd *cobra.Command) {
 	f.Var(&o.memory, "memory", "memory that tasks may request, such as 16GiB (default: 70 % of the memory of the machine or container)")
 	f.Var(&o.store, "store-bytes", "capacity of the object store, such as 4GiB (default: 30 % of the memory of the machine or container)")
 	f.StringVar(&o.spillDir, "spill-dir", "", "directory to spill objects to when the object store is full (default: beside the node's logs, or the temporary directory)")
-	f.Var(&o.spill, "spill-bytes", "limit on spilled objects, such as 100GiB; 0 turns spilling off (default: until 5 % of the disk is free)")
+	f.Var(&o.spill, "spill-bytes", "limit on spilled objects, such as 100GiB; 0 turns spilling off (default: until 1 GiB or 5 % of the disk is free, whichever is less)")
 	f.StringArrayVar(&o.resources, "resource", nil, "custom resource, `name=quantity`; may be repeated")
 	f.StringToStringVar(&o.labels, "labels", nil, "node labels that tasks and actors can select, as comma-separated `name=value` pairs")
 	f.Lookup("labels").DefValue = "" // no "default []"

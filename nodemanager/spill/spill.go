@@ -17,8 +17,9 @@ import (
 	"github.com/mobula-dev/mobula/internal/segment"
 )
 
-// reserve is the fraction of a disk that is left free, because a full disk harms every program on the machine.
-const reserve = 0.05
+// reserve returns how much of a disk is left free, because a full disk harms every program on the machine. It is 5 %, but at most 1 GiB,
+// so that a large disk that is mostly full can still be used.
+func reserve(total uint64) uint64 { return min(total/20, 1<<30) }
 
 // ErrFull means that the disk has no space for the values.
 var ErrFull = errors.New("the disk is full")
@@ -26,11 +27,12 @@ var ErrFull = errors.New("the disk is full")
 // Dir is a directory for spill files.
 type Dir struct {
 	path      string
+	space     func(path string) (free, total uint64, err error)
 	writeback sync.Mutex // held while StartWriteback queues a file
 }
 
 // At returns the Dir for a path. The directory is created when it is first needed.
-func At(path string) *Dir { return &Dir{path: path} }
+func At(path string) *Dir { return &Dir{path: path, space: diskSpace} }
 
 // Path returns the directory's path.
 func (d *Dir) Path() string { return d.path }
@@ -85,11 +87,11 @@ func (d *Dir) create(length uint64) (*os.File, error) {
 	if err := os.MkdirAll(d.path, 0o700); err != nil {
 		return nil, err
 	}
-	free, total, err := diskSpace(d.path)
+	free, total, err := d.space(d.path)
 	if err != nil {
 		return nil, err
 	}
-	if least := uint64(reserve * float64(total)); free < length+least {
+	if least := reserve(total); free < length+least {
 		return nil, fmt.Errorf("%w: it has %d bytes free, %d are needed, and %d must stay free", ErrFull, free, length, least)
 	}
 	f, err := createUnnamed(d.path)

@@ -64,3 +64,28 @@ func TestAFullDiskReturnsErrFull(t *testing.T) {
 		t.Errorf("a file in place of the directory: %v", err)
 	}
 }
+
+func TestTheReserveOfALargeDiskIsLimited(t *testing.T) {
+	t.Parallel()
+	const mib, gib = 1 << 20, 1 << 30
+	for _, c := range []struct {
+		free, total uint64
+		want        error
+	}{
+		{free: 4 * gib, total: 250 * gib},
+		{free: gib + mib, total: 250 * gib},
+		{free: gib, total: 250 * gib, want: ErrFull},
+		{free: 101 * mib, total: 2000 * mib},
+		{free: 100 * mib, total: 2000 * mib, want: ErrFull},
+	} {
+		dir := At(t.TempDir())
+		dir.space = func(string) (uint64, uint64, error) { return c.free, c.total, nil }
+		file, _, err := dir.Write(bytes.NewReader(nil), mib, nil)
+		if !errors.Is(err, c.want) {
+			t.Errorf("with %d of %d bytes free, writing 1 MiB gave %v, want %v", c.free, c.total, err, c.want)
+		}
+		if err == nil {
+			_ = file.Close()
+		}
+	}
+}

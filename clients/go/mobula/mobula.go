@@ -108,8 +108,8 @@ func WithStoreBytes(n uint64) InitOption { return func(c *initConfig) { c.storeB
 // system's temporary files.
 func WithSpillDir(dir string) InitOption { return func(c *initConfig) { c.spillDir = dir } }
 
-// WithSpillBytes is how much of such values may lie on disk: 0 keeps all in memory, and puts fail when the store is full. By default 5 % of the disk
-// are left free.
+// WithSpillBytes limits the bytes that are spilled to disk. With 0, all values stay in memory, and puts fail when the store is full. By
+// default, spilling leaves 1 GiB or 5 % of the disk free, whichever is less.
 func WithSpillBytes(n uint64) InitOption { return func(c *initConfig) { c.spillBytes = &n } }
 
 // WithWorkerEnv sets a variable in the environment of the job's workers.
