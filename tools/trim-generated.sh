@@ -3,7 +3,8 @@
 #  - UnmarshalVTUnsafe calls UnmarshalVT, but in the messages that are read in place;
 #  - requests and responses of the control plane, which gRPC decodes by reflection, do that here too;
 #  - errors are made, and unknown fields are kept, by functions that all decoders share;
-#  - varints are read, written and measured by functions that are not inlined, except in the messages that every task sends.
+#  - varints, strings and bytes are read, written and measured by functions that are not inlined, except in the messages that every task sends;
+#  - MarshalVT and MarshalToVT call functions that all messages share, with the same exception.
 set -euo pipefail
 
 for file in gen/mobula/v1/{controlplane,session,task,value}_vtproto.pb.go; do
@@ -13,6 +14,22 @@ for file in gen/mobula/v1/{controlplane,session,task,value}_vtproto.pb.go; do
     /^func \(m \*[A-Za-z_]+\) UnmarshalVTUnsafe/ && !/\*(Submit|RefArg|Value|Release)\)/ { body("m.UnmarshalVT(dAtA)"); next }
     FILENAME ~ /controlplane/ && /^func \(m \*[A-Za-z]+(Request|Response)\) UnmarshalVT/ { body("byReflection(dAtA, m)"); next }
     /^func / { perTask = /\*(Submit|RefArg|Value|Block|Release|Execute|ResolvedArg|Done|Result|Get|Put)\)/ }
+    !perTask && /^func \(m \*[A-Za-z]+\) MarshalVT\(/ {
+      print; print "\tif m == nil {\n\t\treturn nil, nil\n\t}\n\treturn marshal(m)\n}"; skip = 1; next
+    }
+    !perTask && /^func \(m \*[A-Za-z_]+\) MarshalToVT\(/ { body("marshalTo(dAtA, m)"); next }
+    !perTask && /^\t\t\tvar (msglen int|byteLen int|stringLen uint64)$/ {
+      while ((getline) > 0 && $0 != "\t\t\tif postIndex > l {") continue
+      getline; getline
+      print "\t\t\tfrom, postIndex, err := readSpan(dAtA, iNdEx)\n\t\t\tif err != nil {\n\t\t\t\treturn err\n\t\t\t}\n\t\t\tiNdEx = from"
+      next
+    }
+    !perTask && /^\t+i -= len\(m\.[A-Z]/ {
+      tabs = $0; sub(/i -= .*/, "", tabs); field = $3; sub(/^len\(/, "", field); sub(/\)$/, "", field)
+      getline; getline
+      print tabs "i = writeSpan(dAtA, i, " field ")"
+      next
+    }
     !perTask && /^\t+for shift := uint\(0\)/ {
       tabs = $0; sub(/for.*/, "", tabs)
       while ((getline) > 0 && $0 != tabs "}") if (sub(/b&0x7F\) << shift$/, "varint)")) store = $0
@@ -31,8 +48,13 @@ for file in gen/mobula/v1/{controlplane,session,task,value}_vtproto.pb.go; do
     /^\tfmt "fmt"$/ { next }
     { sub(/fmt\.Errorf\("proto: wrong wireType = %d for field /, "wrongWireType(\""); print }
   ' "$file" >"$file.new"
-  if grep -q 'unsafe\.' "$file.new"; then cat "$file.new"; else grep -v 'unsafe "unsafe"' "$file.new"; fi >"$file"
-  rm "$file.new"
+  mv "$file.new" "$file"
+  for package in unsafe protohelpers; do
+    if ! grep -q "$package\." "$file"; then
+      grep -v "^.$package \"" "$file" >"$file.new"
+      mv "$file.new" "$file"
+    fi
+  done
 done
 
 cat >gen/mobula/v1/trimmed.pb.go <<'GO'
@@ -85,6 +107,20 @@ func readVarint(data []byte, i int) (value uint64, next int, err error) {
 	return 0, 0, protohelpers.ErrIntOverflow
 }
 
+// readSpan returns the bounds of the length-prefixed bytes at data[i:].
+//
+//go:noinline
+func readSpan(data []byte, i int) (from, to int, err error) {
+	length, from, err := readVarint(data, i)
+	switch {
+	case err != nil:
+		return 0, 0, err
+	case length > uint64(len(data)-from):
+		return 0, 0, io.ErrUnexpectedEOF
+	}
+	return from, from + int(length), nil
+}
+
 // keepUnknown appends the field at data[i:] to unknown, and returns the index after it.
 //
 //go:noinline
@@ -104,6 +140,34 @@ func keepUnknown(unknown *[]byte, data []byte, i int) (next int, err error) {
 
 //go:noinline
 func writeVarint(data []byte, end int, v uint64) int { return protohelpers.EncodeVarint(data, end, v) }
+
+// writeSpan writes length-prefixed bytes that end at data[end], and returns where they begin.
+//
+//go:noinline
+func writeSpan[T string | []byte](data []byte, end int, v T) int {
+	copy(data[end-len(v):], v)
+	return protohelpers.EncodeVarint(data, end-len(v), uint64(len(v)))
+}
+
+type sized interface {
+	SizeVT() int
+	MarshalToSizedBufferVT(data []byte) (int, error)
+}
+
+//go:noinline
+func marshal(m sized) ([]byte, error) {
+	data := make([]byte, m.SizeVT())
+	n, err := m.MarshalToSizedBufferVT(data)
+	if err != nil {
+		return nil, err
+	}
+	return data[:n], nil
+}
+
+//go:noinline
+func marshalTo(data []byte, m sized) (int, error) {
+	return m.MarshalToSizedBufferVT(data[:m.SizeVT()])
+}
 
 //go:noinline
 func varintSize(v uint64) int { return protohelpers.SizeOfVarint(v) }

@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"bytes"
 	"math"
 	"testing"
 
@@ -13,9 +14,11 @@ import (
 type fastDecoder interface {
 	proto.Message
 	UnmarshalVT([]byte) error
+	MarshalVT() ([]byte, error)
+	MarshalToVT([]byte) (int, error)
 }
 
-// tools/trim-generated.sh rewrites the generated decoders. They must still agree with the protobuf library, also on truncated input.
+// tools/trim-generated.sh rewrites the generated decoders and encoders. They must still agree with the protobuf library, also on truncated input.
 func TestGeneratedDecodersAgreeWithReflection(t *testing.T) {
 	t.Parallel()
 	checked := 0
@@ -33,12 +36,27 @@ func TestGeneratedDecodersAgreeWithReflection(t *testing.T) {
 				if (err == nil) != (wantErr == nil) || err == nil && !proto.Equal(got, want) {
 					t.Errorf("%s from %x: got {%v}, %v; want {%v}, %v", mt.Descriptor().Name(), data[:end], got, err, want, wantErr)
 				}
+				if err == nil {
+					checkEncoders(t, got)
+				}
 			}
 		}
 		return true
 	})
 	if checked == 0 {
 		t.Error("no message has a generated decoder")
+	}
+}
+
+func checkEncoders(t *testing.T, m fastDecoder) {
+	t.Helper()
+	want, _ := proto.Marshal(m)
+	if got, err := m.MarshalVT(); err != nil || !bytes.Equal(got, want) {
+		t.Errorf("MarshalVT of %T{%v}: got %x, %v; want %x", m, m, got, err, want)
+	}
+	buffer := make([]byte, len(want)+8)
+	if n, err := m.MarshalToVT(buffer); err != nil || !bytes.Equal(buffer[:n], want) {
+		t.Errorf("MarshalToVT of %T{%v}: got %x, %v; want %x", m, m, buffer[:n], err, want)
 	}
 }
 

@@ -5,7 +5,6 @@
 package mobulav1
 
 import (
-	protohelpers "github.com/planetscale/vtprotobuf/protohelpers"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	io "io"
 )
@@ -21,18 +20,11 @@ func (m *RecordKey) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *RecordKey) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *RecordKey) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -48,23 +40,17 @@ func (m *RecordKey) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if len(m.Name) > 0 {
-		i -= len(m.Name)
-		copy(dAtA[i:], m.Name)
-		i = writeVarint(dAtA, i, uint64(len(m.Name)))
+		i = writeSpan(dAtA, i, m.Name)
 		i--
 		dAtA[i] = 0x22
 	}
 	if len(m.Namespace) > 0 {
-		i -= len(m.Namespace)
-		copy(dAtA[i:], m.Namespace)
-		i = writeVarint(dAtA, i, uint64(len(m.Namespace)))
+		i = writeSpan(dAtA, i, m.Namespace)
 		i--
 		dAtA[i] = 0x1a
 	}
 	if len(m.Id) > 0 {
-		i -= len(m.Id)
-		copy(dAtA[i:], m.Id)
-		i = writeVarint(dAtA, i, uint64(len(m.Id)))
+		i = writeSpan(dAtA, i, m.Id)
 		i--
 		dAtA[i] = 0x12
 	}
@@ -80,18 +66,11 @@ func (m *Record) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *Record) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Record) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -119,8 +98,7 @@ func (m *Record) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 }
 
 func (m *Record_Node) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Record_Node) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -142,8 +120,7 @@ func (m *Record_Node) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	return len(dAtA) - i, nil
 }
 func (m *Record_Job) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Record_Job) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -165,8 +142,7 @@ func (m *Record_Job) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	return len(dAtA) - i, nil
 }
 func (m *Record_Actor) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Record_Actor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -188,8 +164,7 @@ func (m *Record_Actor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	return len(dAtA) - i, nil
 }
 func (m *Record_Name) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Record_Name) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -211,8 +186,7 @@ func (m *Record_Name) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	return len(dAtA) - i, nil
 }
 func (m *Record_Function) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Record_Function) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -234,8 +208,7 @@ func (m *Record_Function) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	return len(dAtA) - i, nil
 }
 func (m *Record_Key) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Record_Key) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -257,8 +230,7 @@ func (m *Record_Key) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	return len(dAtA) - i, nil
 }
 func (m *Record_Lineage) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Record_Lineage) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -283,18 +255,11 @@ func (m *NodeRef) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *NodeRef) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *NodeRef) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -315,9 +280,7 @@ func (m *NodeRef) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x10
 	}
 	if len(m.NodeId) > 0 {
-		i -= len(m.NodeId)
-		copy(dAtA[i:], m.NodeId)
-		i = writeVarint(dAtA, i, uint64(len(m.NodeId)))
+		i = writeSpan(dAtA, i, m.NodeId)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -328,18 +291,11 @@ func (m *Cause) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *Cause) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Cause) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -365,9 +321,7 @@ func (m *Cause) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x1a
 	}
 	if len(m.Message) > 0 {
-		i -= len(m.Message)
-		copy(dAtA[i:], m.Message)
-		i = writeVarint(dAtA, i, uint64(len(m.Message)))
+		i = writeSpan(dAtA, i, m.Message)
 		i--
 		dAtA[i] = 0x12
 	}
@@ -383,18 +337,11 @@ func (m *Quantity) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *Quantity) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Quantity) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -415,9 +362,7 @@ func (m *Quantity) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x10
 	}
 	if len(m.Name) > 0 {
-		i -= len(m.Name)
-		copy(dAtA[i:], m.Name)
-		i = writeVarint(dAtA, i, uint64(len(m.Name)))
+		i = writeSpan(dAtA, i, m.Name)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -428,18 +373,11 @@ func (m *NodeLabel) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *NodeLabel) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *NodeLabel) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -455,16 +393,12 @@ func (m *NodeLabel) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if len(m.Value) > 0 {
-		i -= len(m.Value)
-		copy(dAtA[i:], m.Value)
-		i = writeVarint(dAtA, i, uint64(len(m.Value)))
+		i = writeSpan(dAtA, i, m.Value)
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.Name) > 0 {
-		i -= len(m.Name)
-		copy(dAtA[i:], m.Name)
-		i = writeVarint(dAtA, i, uint64(len(m.Name)))
+		i = writeSpan(dAtA, i, m.Name)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -475,18 +409,11 @@ func (m *NodeRecord) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *NodeRecord) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *NodeRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -502,9 +429,7 @@ func (m *NodeRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if len(m.DrainReason) > 0 {
-		i -= len(m.DrainReason)
-		copy(dAtA[i:], m.DrainReason)
-		i = writeVarint(dAtA, i, uint64(len(m.DrainReason)))
+		i = writeSpan(dAtA, i, m.DrainReason)
 		i--
 		dAtA[i] = 0x6a
 	}
@@ -563,23 +488,17 @@ func (m *NodeRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x30
 	}
 	if len(m.Build) > 0 {
-		i -= len(m.Build)
-		copy(dAtA[i:], m.Build)
-		i = writeVarint(dAtA, i, uint64(len(m.Build)))
+		i = writeSpan(dAtA, i, m.Build)
 		i--
 		dAtA[i] = 0x2a
 	}
 	if len(m.Hostname) > 0 {
-		i -= len(m.Hostname)
-		copy(dAtA[i:], m.Hostname)
-		i = writeVarint(dAtA, i, uint64(len(m.Hostname)))
+		i = writeSpan(dAtA, i, m.Hostname)
 		i--
 		dAtA[i] = 0x22
 	}
 	if len(m.Address) > 0 {
-		i -= len(m.Address)
-		copy(dAtA[i:], m.Address)
-		i = writeVarint(dAtA, i, uint64(len(m.Address)))
+		i = writeSpan(dAtA, i, m.Address)
 		i--
 		dAtA[i] = 0x1a
 	}
@@ -605,18 +524,11 @@ func (m *JobRecord) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *JobRecord) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *JobRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -677,16 +589,12 @@ func (m *JobRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x28
 	}
 	if len(m.Program) > 0 {
-		i -= len(m.Program)
-		copy(dAtA[i:], m.Program)
-		i = writeVarint(dAtA, i, uint64(len(m.Program)))
+		i = writeSpan(dAtA, i, m.Program)
 		i--
 		dAtA[i] = 0x22
 	}
 	if len(m.Namespace) > 0 {
-		i -= len(m.Namespace)
-		copy(dAtA[i:], m.Namespace)
-		i = writeVarint(dAtA, i, uint64(len(m.Namespace)))
+		i = writeSpan(dAtA, i, m.Namespace)
 		i--
 		dAtA[i] = 0x1a
 	}
@@ -696,9 +604,7 @@ func (m *JobRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x10
 	}
 	if len(m.JobId) > 0 {
-		i -= len(m.JobId)
-		copy(dAtA[i:], m.JobId)
-		i = writeVarint(dAtA, i, uint64(len(m.JobId)))
+		i = writeSpan(dAtA, i, m.JobId)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -709,18 +615,11 @@ func (m *ActorRecord) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *ActorRecord) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *ActorRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -786,9 +685,7 @@ func (m *ActorRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x78
 	}
 	if len(m.Spec) > 0 {
-		i -= len(m.Spec)
-		copy(dAtA[i:], m.Spec)
-		i = writeVarint(dAtA, i, uint64(len(m.Spec)))
+		i = writeSpan(dAtA, i, m.Spec)
 		i--
 		dAtA[i] = 0x72
 	}
@@ -798,9 +695,7 @@ func (m *ActorRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x68
 	}
 	if len(m.WorkerId) > 0 {
-		i -= len(m.WorkerId)
-		copy(dAtA[i:], m.WorkerId)
-		i = writeVarint(dAtA, i, uint64(len(m.WorkerId)))
+		i = writeSpan(dAtA, i, m.WorkerId)
 		i--
 		dAtA[i] = 0x62
 	}
@@ -840,23 +735,17 @@ func (m *ActorRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x38
 	}
 	if len(m.Namespace) > 0 {
-		i -= len(m.Namespace)
-		copy(dAtA[i:], m.Namespace)
-		i = writeVarint(dAtA, i, uint64(len(m.Namespace)))
+		i = writeSpan(dAtA, i, m.Namespace)
 		i--
 		dAtA[i] = 0x32
 	}
 	if len(m.Name) > 0 {
-		i -= len(m.Name)
-		copy(dAtA[i:], m.Name)
-		i = writeVarint(dAtA, i, uint64(len(m.Name)))
+		i = writeSpan(dAtA, i, m.Name)
 		i--
 		dAtA[i] = 0x2a
 	}
 	if len(m.Class) > 0 {
-		i -= len(m.Class)
-		copy(dAtA[i:], m.Class)
-		i = writeVarint(dAtA, i, uint64(len(m.Class)))
+		i = writeSpan(dAtA, i, m.Class)
 		i--
 		dAtA[i] = 0x22
 	}
@@ -866,16 +755,12 @@ func (m *ActorRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x18
 	}
 	if len(m.JobId) > 0 {
-		i -= len(m.JobId)
-		copy(dAtA[i:], m.JobId)
-		i = writeVarint(dAtA, i, uint64(len(m.JobId)))
+		i = writeSpan(dAtA, i, m.JobId)
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.ActorId) > 0 {
-		i -= len(m.ActorId)
-		copy(dAtA[i:], m.ActorId)
-		i = writeVarint(dAtA, i, uint64(len(m.ActorId)))
+		i = writeSpan(dAtA, i, m.ActorId)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -886,18 +771,11 @@ func (m *NameRecord) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *NameRecord) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *NameRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -923,23 +801,17 @@ func (m *NameRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x22
 	}
 	if len(m.ActorId) > 0 {
-		i -= len(m.ActorId)
-		copy(dAtA[i:], m.ActorId)
-		i = writeVarint(dAtA, i, uint64(len(m.ActorId)))
+		i = writeSpan(dAtA, i, m.ActorId)
 		i--
 		dAtA[i] = 0x1a
 	}
 	if len(m.Name) > 0 {
-		i -= len(m.Name)
-		copy(dAtA[i:], m.Name)
-		i = writeVarint(dAtA, i, uint64(len(m.Name)))
+		i = writeSpan(dAtA, i, m.Name)
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.Namespace) > 0 {
-		i -= len(m.Namespace)
-		copy(dAtA[i:], m.Namespace)
-		i = writeVarint(dAtA, i, uint64(len(m.Namespace)))
+		i = writeSpan(dAtA, i, m.Namespace)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -950,18 +822,11 @@ func (m *FunctionRecord) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *FunctionRecord) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *FunctionRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -977,16 +842,12 @@ func (m *FunctionRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if len(m.Schema) > 0 {
-		i -= len(m.Schema)
-		copy(dAtA[i:], m.Schema)
-		i = writeVarint(dAtA, i, uint64(len(m.Schema)))
+		i = writeSpan(dAtA, i, m.Schema)
 		i--
 		dAtA[i] = 0x32
 	}
 	if len(m.Signature) > 0 {
-		i -= len(m.Signature)
-		copy(dAtA[i:], m.Signature)
-		i = writeVarint(dAtA, i, uint64(len(m.Signature)))
+		i = writeSpan(dAtA, i, m.Signature)
 		i--
 		dAtA[i] = 0x2a
 	}
@@ -1001,16 +862,12 @@ func (m *FunctionRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x18
 	}
 	if len(m.Name) > 0 {
-		i -= len(m.Name)
-		copy(dAtA[i:], m.Name)
-		i = writeVarint(dAtA, i, uint64(len(m.Name)))
+		i = writeSpan(dAtA, i, m.Name)
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.JobId) > 0 {
-		i -= len(m.JobId)
-		copy(dAtA[i:], m.JobId)
-		i = writeVarint(dAtA, i, uint64(len(m.JobId)))
+		i = writeSpan(dAtA, i, m.JobId)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -1021,18 +878,11 @@ func (m *KeyRecord) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *KeyRecord) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *KeyRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1053,23 +903,17 @@ func (m *KeyRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x20
 	}
 	if len(m.Value) > 0 {
-		i -= len(m.Value)
-		copy(dAtA[i:], m.Value)
-		i = writeVarint(dAtA, i, uint64(len(m.Value)))
+		i = writeSpan(dAtA, i, m.Value)
 		i--
 		dAtA[i] = 0x1a
 	}
 	if len(m.Key) > 0 {
-		i -= len(m.Key)
-		copy(dAtA[i:], m.Key)
-		i = writeVarint(dAtA, i, uint64(len(m.Key)))
+		i = writeSpan(dAtA, i, m.Key)
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.Namespace) > 0 {
-		i -= len(m.Namespace)
-		copy(dAtA[i:], m.Namespace)
-		i = writeVarint(dAtA, i, uint64(len(m.Namespace)))
+		i = writeSpan(dAtA, i, m.Namespace)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -1080,18 +924,11 @@ func (m *Will) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *Will) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Will) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1107,30 +944,22 @@ func (m *Will) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if len(m.Needs) > 0 {
-		i -= len(m.Needs)
-		copy(dAtA[i:], m.Needs)
-		i = writeVarint(dAtA, i, uint64(len(m.Needs)))
+		i = writeSpan(dAtA, i, m.Needs)
 		i--
 		dAtA[i] = 0x22
 	}
 	if len(m.Template) > 0 {
-		i -= len(m.Template)
-		copy(dAtA[i:], m.Template)
-		i = writeVarint(dAtA, i, uint64(len(m.Template)))
+		i = writeSpan(dAtA, i, m.Template)
 		i--
 		dAtA[i] = 0x1a
 	}
 	if len(m.Submit) > 0 {
-		i -= len(m.Submit)
-		copy(dAtA[i:], m.Submit)
-		i = writeVarint(dAtA, i, uint64(len(m.Submit)))
+		i = writeSpan(dAtA, i, m.Submit)
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.Value) > 0 {
-		i -= len(m.Value)
-		copy(dAtA[i:], m.Value)
-		i = writeVarint(dAtA, i, uint64(len(m.Value)))
+		i = writeSpan(dAtA, i, m.Value)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -1141,18 +970,11 @@ func (m *DetachedActor) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *DetachedActor) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *DetachedActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1168,39 +990,29 @@ func (m *DetachedActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if len(m.Borrowed) > 0 {
-		i -= len(m.Borrowed)
-		copy(dAtA[i:], m.Borrowed)
-		i = writeVarint(dAtA, i, uint64(len(m.Borrowed)))
+		i = writeSpan(dAtA, i, m.Borrowed)
 		i--
 		dAtA[i] = 0x2a
 	}
 	if len(m.Puts) > 0 {
 		for iNdEx := len(m.Puts) - 1; iNdEx >= 0; iNdEx-- {
-			i -= len(m.Puts[iNdEx])
-			copy(dAtA[i:], m.Puts[iNdEx])
-			i = writeVarint(dAtA, i, uint64(len(m.Puts[iNdEx])))
+			i = writeSpan(dAtA, i, m.Puts[iNdEx])
 			i--
 			dAtA[i] = 0x22
 		}
 	}
 	if len(m.Submit) > 0 {
-		i -= len(m.Submit)
-		copy(dAtA[i:], m.Submit)
-		i = writeVarint(dAtA, i, uint64(len(m.Submit)))
+		i = writeSpan(dAtA, i, m.Submit)
 		i--
 		dAtA[i] = 0x1a
 	}
 	if len(m.Template) > 0 {
-		i -= len(m.Template)
-		copy(dAtA[i:], m.Template)
-		i = writeVarint(dAtA, i, uint64(len(m.Template)))
+		i = writeSpan(dAtA, i, m.Template)
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.Hello) > 0 {
-		i -= len(m.Hello)
-		copy(dAtA[i:], m.Hello)
-		i = writeVarint(dAtA, i, uint64(len(m.Hello)))
+		i = writeSpan(dAtA, i, m.Hello)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -1211,18 +1023,11 @@ func (m *DetachedGroup) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *DetachedGroup) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *DetachedGroup) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1239,9 +1044,7 @@ func (m *DetachedGroup) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	if len(m.BundleNodes) > 0 {
 		for iNdEx := len(m.BundleNodes) - 1; iNdEx >= 0; iNdEx-- {
-			i -= len(m.BundleNodes[iNdEx])
-			copy(dAtA[i:], m.BundleNodes[iNdEx])
-			i = writeVarint(dAtA, i, uint64(len(m.BundleNodes[iNdEx])))
+			i = writeSpan(dAtA, i, m.BundleNodes[iNdEx])
 			i--
 			dAtA[i] = 0x22
 		}
@@ -1257,9 +1060,7 @@ func (m *DetachedGroup) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x1a
 	}
 	if len(m.Namespace) > 0 {
-		i -= len(m.Namespace)
-		copy(dAtA[i:], m.Namespace)
-		i = writeVarint(dAtA, i, uint64(len(m.Namespace)))
+		i = writeSpan(dAtA, i, m.Namespace)
 		i--
 		dAtA[i] = 0x12
 	}
@@ -1280,18 +1081,11 @@ func (m *LineageRecord) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *LineageRecord) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *LineageRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1307,23 +1101,17 @@ func (m *LineageRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if len(m.Spec) > 0 {
-		i -= len(m.Spec)
-		copy(dAtA[i:], m.Spec)
-		i = writeVarint(dAtA, i, uint64(len(m.Spec)))
+		i = writeSpan(dAtA, i, m.Spec)
 		i--
 		dAtA[i] = 0x1a
 	}
 	if len(m.JobId) > 0 {
-		i -= len(m.JobId)
-		copy(dAtA[i:], m.JobId)
-		i = writeVarint(dAtA, i, uint64(len(m.JobId)))
+		i = writeSpan(dAtA, i, m.JobId)
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.TaskId) > 0 {
-		i -= len(m.TaskId)
-		copy(dAtA[i:], m.TaskId)
-		i = writeVarint(dAtA, i, uint64(len(m.TaskId)))
+		i = writeSpan(dAtA, i, m.TaskId)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -1334,18 +1122,11 @@ func (m *Command) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *Command) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Command) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1378,8 +1159,7 @@ func (m *Command) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 }
 
 func (m *Command_RegisterNode) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Command_RegisterNode) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1401,8 +1181,7 @@ func (m *Command_RegisterNode) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 	return len(dAtA) - i, nil
 }
 func (m *Command_DrainNode) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Command_DrainNode) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1424,8 +1203,7 @@ func (m *Command_DrainNode) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	return len(dAtA) - i, nil
 }
 func (m *Command_MarkNodeDead) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Command_MarkNodeDead) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1447,8 +1225,7 @@ func (m *Command_MarkNodeDead) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 	return len(dAtA) - i, nil
 }
 func (m *Command_StartJob) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Command_StartJob) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1470,8 +1247,7 @@ func (m *Command_StartJob) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	return len(dAtA) - i, nil
 }
 func (m *Command_FinishJob) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Command_FinishJob) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1493,8 +1269,7 @@ func (m *Command_FinishJob) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	return len(dAtA) - i, nil
 }
 func (m *Command_CreateActor) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Command_CreateActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1516,8 +1291,7 @@ func (m *Command_CreateActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	return len(dAtA) - i, nil
 }
 func (m *Command_MarkActorAlive) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Command_MarkActorAlive) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1539,8 +1313,7 @@ func (m *Command_MarkActorAlive) MarshalToSizedBufferVT(dAtA []byte) (int, error
 	return len(dAtA) - i, nil
 }
 func (m *Command_MarkActorDead) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Command_MarkActorDead) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1562,8 +1335,7 @@ func (m *Command_MarkActorDead) MarshalToSizedBufferVT(dAtA []byte) (int, error)
 	return len(dAtA) - i, nil
 }
 func (m *Command_EndActor) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Command_EndActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1585,8 +1357,7 @@ func (m *Command_EndActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	return len(dAtA) - i, nil
 }
 func (m *Command_PutFunctions) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Command_PutFunctions) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1608,8 +1379,7 @@ func (m *Command_PutFunctions) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 	return len(dAtA) - i, nil
 }
 func (m *Command_PutKey) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Command_PutKey) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1631,8 +1401,7 @@ func (m *Command_PutKey) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	return len(dAtA) - i, nil
 }
 func (m *Command_DeleteKey) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Command_DeleteKey) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1654,8 +1423,7 @@ func (m *Command_DeleteKey) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	return len(dAtA) - i, nil
 }
 func (m *Command_PutLineage) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Command_PutLineage) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1677,8 +1445,7 @@ func (m *Command_PutLineage) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	return len(dAtA) - i, nil
 }
 func (m *Command_DeleteLineage) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Command_DeleteLineage) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1700,8 +1467,7 @@ func (m *Command_DeleteLineage) MarshalToSizedBufferVT(dAtA []byte) (int, error)
 	return len(dAtA) - i, nil
 }
 func (m *Command_AckEffects) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Command_AckEffects) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1727,8 +1493,7 @@ func (m *Command_AckEffects) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	return len(dAtA) - i, nil
 }
 func (m *Command_SetLimits) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Command_SetLimits) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1754,8 +1519,7 @@ func (m *Command_SetLimits) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	return len(dAtA) - i, nil
 }
 func (m *Command_SetLayout) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Command_SetLayout) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1781,8 +1545,7 @@ func (m *Command_SetLayout) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	return len(dAtA) - i, nil
 }
 func (m *Command_Split) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Command_Split) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1808,8 +1571,7 @@ func (m *Command_Split) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	return len(dAtA) - i, nil
 }
 func (m *Command_Adopt) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Command_Adopt) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1835,8 +1597,7 @@ func (m *Command_Adopt) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	return len(dAtA) - i, nil
 }
 func (m *Command_Mirror) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Command_Mirror) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1862,8 +1623,7 @@ func (m *Command_Mirror) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	return len(dAtA) - i, nil
 }
 func (m *Command_InheritActor) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Command_InheritActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1892,18 +1652,11 @@ func (m *RegisterNode) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *RegisterNode) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *RegisterNode) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1948,23 +1701,17 @@ func (m *RegisterNode) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x28
 	}
 	if len(m.Build) > 0 {
-		i -= len(m.Build)
-		copy(dAtA[i:], m.Build)
-		i = writeVarint(dAtA, i, uint64(len(m.Build)))
+		i = writeSpan(dAtA, i, m.Build)
 		i--
 		dAtA[i] = 0x22
 	}
 	if len(m.Hostname) > 0 {
-		i -= len(m.Hostname)
-		copy(dAtA[i:], m.Hostname)
-		i = writeVarint(dAtA, i, uint64(len(m.Hostname)))
+		i = writeSpan(dAtA, i, m.Hostname)
 		i--
 		dAtA[i] = 0x1a
 	}
 	if len(m.Address) > 0 {
-		i -= len(m.Address)
-		copy(dAtA[i:], m.Address)
-		i = writeVarint(dAtA, i, uint64(len(m.Address)))
+		i = writeSpan(dAtA, i, m.Address)
 		i--
 		dAtA[i] = 0x12
 	}
@@ -1985,18 +1732,11 @@ func (m *DrainNode) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *DrainNode) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *DrainNode) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -2012,9 +1752,7 @@ func (m *DrainNode) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if len(m.Reason) > 0 {
-		i -= len(m.Reason)
-		copy(dAtA[i:], m.Reason)
-		i = writeVarint(dAtA, i, uint64(len(m.Reason)))
+		i = writeSpan(dAtA, i, m.Reason)
 		i--
 		dAtA[i] = 0x12
 	}
@@ -2035,18 +1773,11 @@ func (m *MarkNodeDead) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *MarkNodeDead) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *MarkNodeDead) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -2088,18 +1819,11 @@ func (m *StartJob) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *StartJob) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *StartJob) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -2135,23 +1859,17 @@ func (m *StartJob) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x20
 	}
 	if len(m.Program) > 0 {
-		i -= len(m.Program)
-		copy(dAtA[i:], m.Program)
-		i = writeVarint(dAtA, i, uint64(len(m.Program)))
+		i = writeSpan(dAtA, i, m.Program)
 		i--
 		dAtA[i] = 0x1a
 	}
 	if len(m.Namespace) > 0 {
-		i -= len(m.Namespace)
-		copy(dAtA[i:], m.Namespace)
-		i = writeVarint(dAtA, i, uint64(len(m.Namespace)))
+		i = writeSpan(dAtA, i, m.Namespace)
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.JobId) > 0 {
-		i -= len(m.JobId)
-		copy(dAtA[i:], m.JobId)
-		i = writeVarint(dAtA, i, uint64(len(m.JobId)))
+		i = writeSpan(dAtA, i, m.JobId)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -2162,18 +1880,11 @@ func (m *FinishJob) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *FinishJob) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *FinishJob) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -2204,9 +1915,7 @@ func (m *FinishJob) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x10
 	}
 	if len(m.JobId) > 0 {
-		i -= len(m.JobId)
-		copy(dAtA[i:], m.JobId)
-		i = writeVarint(dAtA, i, uint64(len(m.JobId)))
+		i = writeSpan(dAtA, i, m.JobId)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -2217,18 +1926,11 @@ func (m *CreateActor) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *CreateActor) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *CreateActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -2254,9 +1956,7 @@ func (m *CreateActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x50
 	}
 	if len(m.Spec) > 0 {
-		i -= len(m.Spec)
-		copy(dAtA[i:], m.Spec)
-		i = writeVarint(dAtA, i, uint64(len(m.Spec)))
+		i = writeSpan(dAtA, i, m.Spec)
 		i--
 		dAtA[i] = 0x4a
 	}
@@ -2286,37 +1986,27 @@ func (m *CreateActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x30
 	}
 	if len(m.Namespace) > 0 {
-		i -= len(m.Namespace)
-		copy(dAtA[i:], m.Namespace)
-		i = writeVarint(dAtA, i, uint64(len(m.Namespace)))
+		i = writeSpan(dAtA, i, m.Namespace)
 		i--
 		dAtA[i] = 0x2a
 	}
 	if len(m.Name) > 0 {
-		i -= len(m.Name)
-		copy(dAtA[i:], m.Name)
-		i = writeVarint(dAtA, i, uint64(len(m.Name)))
+		i = writeSpan(dAtA, i, m.Name)
 		i--
 		dAtA[i] = 0x22
 	}
 	if len(m.Class) > 0 {
-		i -= len(m.Class)
-		copy(dAtA[i:], m.Class)
-		i = writeVarint(dAtA, i, uint64(len(m.Class)))
+		i = writeSpan(dAtA, i, m.Class)
 		i--
 		dAtA[i] = 0x1a
 	}
 	if len(m.JobId) > 0 {
-		i -= len(m.JobId)
-		copy(dAtA[i:], m.JobId)
-		i = writeVarint(dAtA, i, uint64(len(m.JobId)))
+		i = writeSpan(dAtA, i, m.JobId)
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.ActorId) > 0 {
-		i -= len(m.ActorId)
-		copy(dAtA[i:], m.ActorId)
-		i = writeVarint(dAtA, i, uint64(len(m.ActorId)))
+		i = writeSpan(dAtA, i, m.ActorId)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -2327,18 +2017,11 @@ func (m *MarkActorAlive) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *MarkActorAlive) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *MarkActorAlive) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -2359,9 +2042,7 @@ func (m *MarkActorAlive) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x28
 	}
 	if len(m.WorkerId) > 0 {
-		i -= len(m.WorkerId)
-		copy(dAtA[i:], m.WorkerId)
-		i = writeVarint(dAtA, i, uint64(len(m.WorkerId)))
+		i = writeSpan(dAtA, i, m.WorkerId)
 		i--
 		dAtA[i] = 0x22
 	}
@@ -2381,9 +2062,7 @@ func (m *MarkActorAlive) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x10
 	}
 	if len(m.ActorId) > 0 {
-		i -= len(m.ActorId)
-		copy(dAtA[i:], m.ActorId)
-		i = writeVarint(dAtA, i, uint64(len(m.ActorId)))
+		i = writeSpan(dAtA, i, m.ActorId)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -2394,18 +2073,11 @@ func (m *MarkActorDead) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *MarkActorDead) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *MarkActorDead) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -2446,9 +2118,7 @@ func (m *MarkActorDead) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x10
 	}
 	if len(m.ActorId) > 0 {
-		i -= len(m.ActorId)
-		copy(dAtA[i:], m.ActorId)
-		i = writeVarint(dAtA, i, uint64(len(m.ActorId)))
+		i = writeSpan(dAtA, i, m.ActorId)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -2459,18 +2129,11 @@ func (m *EndActor) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *EndActor) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *EndActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -2486,9 +2149,7 @@ func (m *EndActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if len(m.Reason) > 0 {
-		i -= len(m.Reason)
-		copy(dAtA[i:], m.Reason)
-		i = writeVarint(dAtA, i, uint64(len(m.Reason)))
+		i = writeSpan(dAtA, i, m.Reason)
 		i--
 		dAtA[i] = 0x1a
 	}
@@ -2503,9 +2164,7 @@ func (m *EndActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x10
 	}
 	if len(m.ActorId) > 0 {
-		i -= len(m.ActorId)
-		copy(dAtA[i:], m.ActorId)
-		i = writeVarint(dAtA, i, uint64(len(m.ActorId)))
+		i = writeSpan(dAtA, i, m.ActorId)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -2516,18 +2175,11 @@ func (m *PutFunctions) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *PutFunctions) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *PutFunctions) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -2561,18 +2213,11 @@ func (m *PutKey) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *PutKey) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *PutKey) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -2598,23 +2243,17 @@ func (m *PutKey) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x20
 	}
 	if len(m.Value) > 0 {
-		i -= len(m.Value)
-		copy(dAtA[i:], m.Value)
-		i = writeVarint(dAtA, i, uint64(len(m.Value)))
+		i = writeSpan(dAtA, i, m.Value)
 		i--
 		dAtA[i] = 0x1a
 	}
 	if len(m.Key) > 0 {
-		i -= len(m.Key)
-		copy(dAtA[i:], m.Key)
-		i = writeVarint(dAtA, i, uint64(len(m.Key)))
+		i = writeSpan(dAtA, i, m.Key)
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.Namespace) > 0 {
-		i -= len(m.Namespace)
-		copy(dAtA[i:], m.Namespace)
-		i = writeVarint(dAtA, i, uint64(len(m.Namespace)))
+		i = writeSpan(dAtA, i, m.Namespace)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -2625,18 +2264,11 @@ func (m *DeleteKey) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *DeleteKey) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *DeleteKey) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -2657,16 +2289,12 @@ func (m *DeleteKey) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x18
 	}
 	if len(m.Key) > 0 {
-		i -= len(m.Key)
-		copy(dAtA[i:], m.Key)
-		i = writeVarint(dAtA, i, uint64(len(m.Key)))
+		i = writeSpan(dAtA, i, m.Key)
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.Namespace) > 0 {
-		i -= len(m.Namespace)
-		copy(dAtA[i:], m.Namespace)
-		i = writeVarint(dAtA, i, uint64(len(m.Namespace)))
+		i = writeSpan(dAtA, i, m.Namespace)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -2677,18 +2305,11 @@ func (m *InheritActor) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *InheritActor) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *InheritActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -2714,9 +2335,7 @@ func (m *InheritActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x28
 	}
 	if len(m.JobId) > 0 {
-		i -= len(m.JobId)
-		copy(dAtA[i:], m.JobId)
-		i = writeVarint(dAtA, i, uint64(len(m.JobId)))
+		i = writeSpan(dAtA, i, m.JobId)
 		i--
 		dAtA[i] = 0x22
 	}
@@ -2731,16 +2350,12 @@ func (m *InheritActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x1a
 	}
 	if len(m.From) > 0 {
-		i -= len(m.From)
-		copy(dAtA[i:], m.From)
-		i = writeVarint(dAtA, i, uint64(len(m.From)))
+		i = writeSpan(dAtA, i, m.From)
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.ActorId) > 0 {
-		i -= len(m.ActorId)
-		copy(dAtA[i:], m.ActorId)
-		i = writeVarint(dAtA, i, uint64(len(m.ActorId)))
+		i = writeSpan(dAtA, i, m.ActorId)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -2751,18 +2366,11 @@ func (m *PutLineage) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *PutLineage) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *PutLineage) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -2796,18 +2404,11 @@ func (m *DeleteLineage) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *DeleteLineage) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *DeleteLineage) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -2823,9 +2424,7 @@ func (m *DeleteLineage) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if len(m.TaskIds) > 0 {
-		i -= len(m.TaskIds)
-		copy(dAtA[i:], m.TaskIds)
-		i = writeVarint(dAtA, i, uint64(len(m.TaskIds)))
+		i = writeSpan(dAtA, i, m.TaskIds)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -2836,18 +2435,11 @@ func (m *AckEffects) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *AckEffects) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *AckEffects) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -2884,18 +2476,11 @@ func (m *StateLimits) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *StateLimits) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *StateLimits) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -2972,18 +2557,11 @@ func (m *SetLimits) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *SetLimits) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *SetLimits) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -3015,18 +2593,11 @@ func (m *ServerRecord) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *ServerRecord) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *ServerRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -3047,23 +2618,17 @@ func (m *ServerRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x20
 	}
 	if len(m.Address) > 0 {
-		i -= len(m.Address)
-		copy(dAtA[i:], m.Address)
-		i = writeVarint(dAtA, i, uint64(len(m.Address)))
+		i = writeSpan(dAtA, i, m.Address)
 		i--
 		dAtA[i] = 0x1a
 	}
 	if len(m.Name) > 0 {
-		i -= len(m.Name)
-		copy(dAtA[i:], m.Name)
-		i = writeVarint(dAtA, i, uint64(len(m.Name)))
+		i = writeSpan(dAtA, i, m.Name)
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.Id) > 0 {
-		i -= len(m.Id)
-		copy(dAtA[i:], m.Id)
-		i = writeVarint(dAtA, i, uint64(len(m.Id)))
+		i = writeSpan(dAtA, i, m.Id)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -3074,18 +2639,11 @@ func (m *Layout) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *Layout) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Layout) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -3114,9 +2672,7 @@ func (m *Layout) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	if len(m.Removed) > 0 {
 		for iNdEx := len(m.Removed) - 1; iNdEx >= 0; iNdEx-- {
-			i -= len(m.Removed[iNdEx])
-			copy(dAtA[i:], m.Removed[iNdEx])
-			i = writeVarint(dAtA, i, uint64(len(m.Removed[iNdEx])))
+			i = writeSpan(dAtA, i, m.Removed[iNdEx])
 			i--
 			dAtA[i] = 0x1a
 		}
@@ -3145,18 +2701,11 @@ func (m *ShardRecord) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *ShardRecord) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *ShardRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -3183,9 +2732,7 @@ func (m *ShardRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	if len(m.Founders) > 0 {
 		for iNdEx := len(m.Founders) - 1; iNdEx >= 0; iNdEx-- {
-			i -= len(m.Founders[iNdEx])
-			copy(dAtA[i:], m.Founders[iNdEx])
-			i = writeVarint(dAtA, i, uint64(len(m.Founders[iNdEx])))
+			i = writeSpan(dAtA, i, m.Founders[iNdEx])
 			i--
 			dAtA[i] = 0xa
 		}
@@ -3197,18 +2744,11 @@ func (m *SetLayout) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *SetLayout) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *SetLayout) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -3240,18 +2780,11 @@ func (m *Split) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *Split) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Split) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -3288,18 +2821,11 @@ func (m *Adopt) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *Adopt) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Adopt) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -3343,18 +2869,11 @@ func (m *Mirror) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *Mirror) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Mirror) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -3413,18 +2932,11 @@ func (m *CommandResult) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *CommandResult) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *CommandResult) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -3465,9 +2977,7 @@ func (m *CommandResult) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x30
 	}
 	if len(m.ActorId) > 0 {
-		i -= len(m.ActorId)
-		copy(dAtA[i:], m.ActorId)
-		i = writeVarint(dAtA, i, uint64(len(m.ActorId)))
+		i = writeSpan(dAtA, i, m.ActorId)
 		i--
 		dAtA[i] = 0x2a
 	}
@@ -3482,9 +2992,7 @@ func (m *CommandResult) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x18
 	}
 	if len(m.Message) > 0 {
-		i -= len(m.Message)
-		copy(dAtA[i:], m.Message)
-		i = writeVarint(dAtA, i, uint64(len(m.Message)))
+		i = writeSpan(dAtA, i, m.Message)
 		i--
 		dAtA[i] = 0x12
 	}
@@ -3500,18 +3008,11 @@ func (m *Batch) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *Batch) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Batch) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -3544,9 +3045,7 @@ func (m *Batch) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x10
 	}
 	if len(m.ClientId) > 0 {
-		i -= len(m.ClientId)
-		copy(dAtA[i:], m.ClientId)
-		i = writeVarint(dAtA, i, uint64(len(m.ClientId)))
+		i = writeSpan(dAtA, i, m.ClientId)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -3557,18 +3056,11 @@ func (m *BatchResult) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *BatchResult) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *BatchResult) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -3602,18 +3094,11 @@ func (m *LogEntry) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *LogEntry) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *LogEntry) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -3657,18 +3142,11 @@ func (m *Effect) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *Effect) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Effect) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -3711,8 +3189,7 @@ func (m *Effect) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 }
 
 func (m *Effect_Drain) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Effect_Drain) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -3734,8 +3211,7 @@ func (m *Effect_Drain) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	return len(dAtA) - i, nil
 }
 func (m *Effect_EndActor) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Effect_EndActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -3757,8 +3233,7 @@ func (m *Effect_EndActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	return len(dAtA) - i, nil
 }
 func (m *Effect_EndJob) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Effect_EndJob) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -3783,18 +3258,11 @@ func (m *DrainEffect) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *DrainEffect) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *DrainEffect) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -3810,9 +3278,7 @@ func (m *DrainEffect) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if len(m.Reason) > 0 {
-		i -= len(m.Reason)
-		copy(dAtA[i:], m.Reason)
-		i = writeVarint(dAtA, i, uint64(len(m.Reason)))
+		i = writeSpan(dAtA, i, m.Reason)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -3823,18 +3289,11 @@ func (m *EndActorEffect) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *EndActorEffect) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *EndActorEffect) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -3850,9 +3309,7 @@ func (m *EndActorEffect) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if len(m.Reason) > 0 {
-		i -= len(m.Reason)
-		copy(dAtA[i:], m.Reason)
-		i = writeVarint(dAtA, i, uint64(len(m.Reason)))
+		i = writeSpan(dAtA, i, m.Reason)
 		i--
 		dAtA[i] = 0x1a
 	}
@@ -3862,9 +3319,7 @@ func (m *EndActorEffect) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x10
 	}
 	if len(m.ActorId) > 0 {
-		i -= len(m.ActorId)
-		copy(dAtA[i:], m.ActorId)
-		i = writeVarint(dAtA, i, uint64(len(m.ActorId)))
+		i = writeSpan(dAtA, i, m.ActorId)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -3875,18 +3330,11 @@ func (m *EndJobEffect) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *EndJobEffect) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *EndJobEffect) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -3902,9 +3350,7 @@ func (m *EndJobEffect) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if len(m.JobId) > 0 {
-		i -= len(m.JobId)
-		copy(dAtA[i:], m.JobId)
-		i = writeVarint(dAtA, i, uint64(len(m.JobId)))
+		i = writeSpan(dAtA, i, m.JobId)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -3915,18 +3361,11 @@ func (m *ClientRecord) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *ClientRecord) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *ClientRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -3957,9 +3396,7 @@ func (m *ClientRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x10
 	}
 	if len(m.ClientId) > 0 {
-		i -= len(m.ClientId)
-		copy(dAtA[i:], m.ClientId)
-		i = writeVarint(dAtA, i, uint64(len(m.ClientId)))
+		i = writeSpan(dAtA, i, m.ClientId)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -3970,18 +3407,11 @@ func (m *ResultRecord) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *ResultRecord) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *ResultRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -4012,9 +3442,7 @@ func (m *ResultRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x10
 	}
 	if len(m.ClientId) > 0 {
-		i -= len(m.ClientId)
-		copy(dAtA[i:], m.ClientId)
-		i = writeVarint(dAtA, i, uint64(len(m.ClientId)))
+		i = writeSpan(dAtA, i, m.ClientId)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -4025,18 +3453,11 @@ func (m *StateHeader) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *StateHeader) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *StateHeader) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -4077,9 +3498,7 @@ func (m *StateHeader) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x42
 	}
 	if len(m.SweepingJobs) > 0 {
-		i -= len(m.SweepingJobs)
-		copy(dAtA[i:], m.SweepingJobs)
-		i = writeVarint(dAtA, i, uint64(len(m.SweepingJobs)))
+		i = writeSpan(dAtA, i, m.SweepingJobs)
 		i--
 		dAtA[i] = 0x3a
 	}
@@ -4109,9 +3528,7 @@ func (m *StateHeader) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x18
 	}
 	if len(m.Slots) > 0 {
-		i -= len(m.Slots)
-		copy(dAtA[i:], m.Slots)
-		i = writeVarint(dAtA, i, uint64(len(m.Slots)))
+		i = writeSpan(dAtA, i, m.Slots)
 		i--
 		dAtA[i] = 0x12
 	}
@@ -4127,18 +3544,11 @@ func (m *SnapshotRecord) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *SnapshotRecord) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *SnapshotRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -4166,8 +3576,7 @@ func (m *SnapshotRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 }
 
 func (m *SnapshotRecord_Header) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *SnapshotRecord_Header) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -4189,8 +3598,7 @@ func (m *SnapshotRecord_Header) MarshalToSizedBufferVT(dAtA []byte) (int, error)
 	return len(dAtA) - i, nil
 }
 func (m *SnapshotRecord_Record) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *SnapshotRecord_Record) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -4212,8 +3620,7 @@ func (m *SnapshotRecord_Record) MarshalToSizedBufferVT(dAtA []byte) (int, error)
 	return len(dAtA) - i, nil
 }
 func (m *SnapshotRecord_Client) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *SnapshotRecord_Client) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -4235,8 +3642,7 @@ func (m *SnapshotRecord_Client) MarshalToSizedBufferVT(dAtA []byte) (int, error)
 	return len(dAtA) - i, nil
 }
 func (m *SnapshotRecord_Result) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *SnapshotRecord_Result) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -4258,8 +3664,7 @@ func (m *SnapshotRecord_Result) MarshalToSizedBufferVT(dAtA []byte) (int, error)
 	return len(dAtA) - i, nil
 }
 func (m *SnapshotRecord_Effect) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *SnapshotRecord_Effect) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -4281,8 +3686,7 @@ func (m *SnapshotRecord_Effect) MarshalToSizedBufferVT(dAtA []byte) (int, error)
 	return len(dAtA) - i, nil
 }
 func (m *SnapshotRecord_Trailer) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *SnapshotRecord_Trailer) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -4304,8 +3708,7 @@ func (m *SnapshotRecord_Trailer) MarshalToSizedBufferVT(dAtA []byte) (int, error
 	return len(dAtA) - i, nil
 }
 func (m *SnapshotRecord_Journal) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *SnapshotRecord_Journal) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -4330,18 +3733,11 @@ func (m *SnapshotTrailer) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *SnapshotTrailer) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *SnapshotTrailer) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -4357,9 +3753,7 @@ func (m *SnapshotTrailer) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if len(m.Hash) > 0 {
-		i -= len(m.Hash)
-		copy(dAtA[i:], m.Hash)
-		i = writeVarint(dAtA, i, uint64(len(m.Hash)))
+		i = writeSpan(dAtA, i, m.Hash)
 		i--
 		dAtA[i] = 0x12
 	}
@@ -4375,18 +3769,11 @@ func (m *ApplyCommandsRequest) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *ApplyCommandsRequest) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *ApplyCommandsRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -4418,18 +3805,11 @@ func (m *ApplyCommandsResponse) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *ApplyCommandsResponse) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *ApplyCommandsResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -4461,18 +3841,11 @@ func (m *GetRecordsRequest) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *GetRecordsRequest) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *GetRecordsRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -4511,18 +3884,11 @@ func (m *GetRecordsResponse) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *GetRecordsResponse) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *GetRecordsResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -4561,18 +3927,11 @@ func (m *ListRecordsRequest) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *ListRecordsRequest) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *ListRecordsRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -4598,9 +3957,7 @@ func (m *ListRecordsRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x38
 	}
 	if len(m.JobId) > 0 {
-		i -= len(m.JobId)
-		copy(dAtA[i:], m.JobId)
-		i = writeVarint(dAtA, i, uint64(len(m.JobId)))
+		i = writeSpan(dAtA, i, m.JobId)
 		i--
 		dAtA[i] = 0x32
 	}
@@ -4615,9 +3972,7 @@ func (m *ListRecordsRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x28
 	}
 	if len(m.PageToken) > 0 {
-		i -= len(m.PageToken)
-		copy(dAtA[i:], m.PageToken)
-		i = writeVarint(dAtA, i, uint64(len(m.PageToken)))
+		i = writeSpan(dAtA, i, m.PageToken)
 		i--
 		dAtA[i] = 0x22
 	}
@@ -4648,18 +4003,11 @@ func (m *ListRecordsResponse) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *ListRecordsResponse) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *ListRecordsResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -4680,9 +4028,7 @@ func (m *ListRecordsResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x18
 	}
 	if len(m.NextPageToken) > 0 {
-		i -= len(m.NextPageToken)
-		copy(dAtA[i:], m.NextPageToken)
-		i = writeVarint(dAtA, i, uint64(len(m.NextPageToken)))
+		i = writeSpan(dAtA, i, m.NextPageToken)
 		i--
 		dAtA[i] = 0x12
 	}
@@ -4705,18 +4051,11 @@ func (m *WatchRecordsRequest) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *WatchRecordsRequest) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *WatchRecordsRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -4768,18 +4107,11 @@ func (m *WatchRecordsResponse) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *WatchRecordsResponse) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *WatchRecordsResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -4838,18 +4170,11 @@ func (m *RecordEvent) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *RecordEvent) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *RecordEvent) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -4901,18 +4226,11 @@ func (m *WatchEffectsRequest) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *WatchEffectsRequest) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *WatchEffectsRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -4944,18 +4262,11 @@ func (m *WatchEffectsResponse) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *WatchEffectsResponse) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *WatchEffectsResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -4989,18 +4300,11 @@ func (m *GetShardRequest) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *GetShardRequest) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *GetShardRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -5037,18 +4341,11 @@ func (m *GetShardResponse) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *GetShardResponse) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *GetShardResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -5094,9 +4391,7 @@ func (m *GetShardResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x42
 	}
 	if len(m.Hash) > 0 {
-		i -= len(m.Hash)
-		copy(dAtA[i:], m.Hash)
-		i = writeVarint(dAtA, i, uint64(len(m.Hash)))
+		i = writeSpan(dAtA, i, m.Hash)
 		i--
 		dAtA[i] = 0x3a
 	}
@@ -5126,9 +4421,7 @@ func (m *GetShardResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x18
 	}
 	if len(m.Slots) > 0 {
-		i -= len(m.Slots)
-		copy(dAtA[i:], m.Slots)
-		i = writeVarint(dAtA, i, uint64(len(m.Slots)))
+		i = writeSpan(dAtA, i, m.Slots)
 		i--
 		dAtA[i] = 0x12
 	}
@@ -5144,18 +4437,11 @@ func (m *BeatRequest) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *BeatRequest) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *BeatRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -5204,18 +4490,11 @@ func (m *BeatResponse) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *BeatResponse) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *BeatResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -5232,9 +4511,7 @@ func (m *BeatResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	if len(m.Servers) > 0 {
 		for iNdEx := len(m.Servers) - 1; iNdEx >= 0; iNdEx-- {
-			i -= len(m.Servers[iNdEx])
-			copy(dAtA[i:], m.Servers[iNdEx])
-			i = writeVarint(dAtA, i, uint64(len(m.Servers[iNdEx])))
+			i = writeSpan(dAtA, i, m.Servers[iNdEx])
 			i--
 			dAtA[i] = 0x12
 		}
@@ -5251,18 +4528,11 @@ func (m *FindRoomRequest) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *FindRoomRequest) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *FindRoomRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -5288,17 +4558,13 @@ func (m *FindRoomRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x30
 	}
 	if len(m.NodeId) > 0 {
-		i -= len(m.NodeId)
-		copy(dAtA[i:], m.NodeId)
-		i = writeVarint(dAtA, i, uint64(len(m.NodeId)))
+		i = writeSpan(dAtA, i, m.NodeId)
 		i--
 		dAtA[i] = 0x2a
 	}
 	if len(m.Fallbacks) > 0 {
 		for iNdEx := len(m.Fallbacks) - 1; iNdEx >= 0; iNdEx-- {
-			i -= len(m.Fallbacks[iNdEx])
-			copy(dAtA[i:], m.Fallbacks[iNdEx])
-			i = writeVarint(dAtA, i, uint64(len(m.Fallbacks[iNdEx])))
+			i = writeSpan(dAtA, i, m.Fallbacks[iNdEx])
 			i--
 			dAtA[i] = 0x22
 		}
@@ -5344,18 +4610,11 @@ func (m *FindRoomResponse) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *FindRoomResponse) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *FindRoomResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -5389,18 +4648,11 @@ func (m *Room) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *Room) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Room) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -5421,16 +4673,12 @@ func (m *Room) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x20
 	}
 	if len(m.Hostname) > 0 {
-		i -= len(m.Hostname)
-		copy(dAtA[i:], m.Hostname)
-		i = writeVarint(dAtA, i, uint64(len(m.Hostname)))
+		i = writeSpan(dAtA, i, m.Hostname)
 		i--
 		dAtA[i] = 0x1a
 	}
 	if len(m.Address) > 0 {
-		i -= len(m.Address)
-		copy(dAtA[i:], m.Address)
-		i = writeVarint(dAtA, i, uint64(len(m.Address)))
+		i = writeSpan(dAtA, i, m.Address)
 		i--
 		dAtA[i] = 0x12
 	}
@@ -5451,18 +4699,11 @@ func (m *PlaceBundlesRequest) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *PlaceBundlesRequest) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *PlaceBundlesRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -5479,18 +4720,14 @@ func (m *PlaceBundlesRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	if len(m.Taken) > 0 {
 		for iNdEx := len(m.Taken) - 1; iNdEx >= 0; iNdEx-- {
-			i -= len(m.Taken[iNdEx])
-			copy(dAtA[i:], m.Taken[iNdEx])
-			i = writeVarint(dAtA, i, uint64(len(m.Taken[iNdEx])))
+			i = writeSpan(dAtA, i, m.Taken[iNdEx])
 			i--
 			dAtA[i] = 0x2a
 		}
 	}
 	if len(m.Avoid) > 0 {
 		for iNdEx := len(m.Avoid) - 1; iNdEx >= 0; iNdEx-- {
-			i -= len(m.Avoid[iNdEx])
-			copy(dAtA[i:], m.Avoid[iNdEx])
-			i = writeVarint(dAtA, i, uint64(len(m.Avoid[iNdEx])))
+			i = writeSpan(dAtA, i, m.Avoid[iNdEx])
 			i--
 			dAtA[i] = 0x22
 		}
@@ -5529,18 +4766,11 @@ func (m *BundleDemand) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *BundleDemand) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *BundleDemand) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -5574,18 +4804,11 @@ func (m *PlaceBundlesResponse) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *PlaceBundlesResponse) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *PlaceBundlesResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -5601,9 +4824,7 @@ func (m *PlaceBundlesResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if len(m.Reason) > 0 {
-		i -= len(m.Reason)
-		copy(dAtA[i:], m.Reason)
-		i = writeVarint(dAtA, i, uint64(len(m.Reason)))
+		i = writeSpan(dAtA, i, m.Reason)
 		i--
 		dAtA[i] = 0x1a
 	}
@@ -5636,18 +4857,11 @@ func (m *GetLoadsRequest) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *GetLoadsRequest) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *GetLoadsRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -5669,18 +4883,11 @@ func (m *GetLoadsResponse) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *GetLoadsResponse) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *GetLoadsResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -5714,18 +4921,11 @@ func (m *NodeLoad) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *NodeLoad) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *NodeLoad) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -5779,18 +4979,11 @@ func (m *JoinRequest) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *JoinRequest) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *JoinRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -5806,9 +4999,7 @@ func (m *JoinRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if len(m.Build) > 0 {
-		i -= len(m.Build)
-		copy(dAtA[i:], m.Build)
-		i = writeVarint(dAtA, i, uint64(len(m.Build)))
+		i = writeSpan(dAtA, i, m.Build)
 		i--
 		dAtA[i] = 0x2a
 	}
@@ -5823,16 +5014,12 @@ func (m *JoinRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x22
 	}
 	if len(m.SigningRequest) > 0 {
-		i -= len(m.SigningRequest)
-		copy(dAtA[i:], m.SigningRequest)
-		i = writeVarint(dAtA, i, uint64(len(m.SigningRequest)))
+		i = writeSpan(dAtA, i, m.SigningRequest)
 		i--
 		dAtA[i] = 0x1a
 	}
 	if len(m.Secret) > 0 {
-		i -= len(m.Secret)
-		copy(dAtA[i:], m.Secret)
-		i = writeVarint(dAtA, i, uint64(len(m.Secret)))
+		i = writeSpan(dAtA, i, m.Secret)
 		i--
 		dAtA[i] = 0x12
 	}
@@ -5848,18 +5035,11 @@ func (m *JoinResponse) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *JoinResponse) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *JoinResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -5875,23 +5055,17 @@ func (m *JoinResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if len(m.NodeId) > 0 {
-		i -= len(m.NodeId)
-		copy(dAtA[i:], m.NodeId)
-		i = writeVarint(dAtA, i, uint64(len(m.NodeId)))
+		i = writeSpan(dAtA, i, m.NodeId)
 		i--
 		dAtA[i] = 0x1a
 	}
 	if len(m.Authority) > 0 {
-		i -= len(m.Authority)
-		copy(dAtA[i:], m.Authority)
-		i = writeVarint(dAtA, i, uint64(len(m.Authority)))
+		i = writeSpan(dAtA, i, m.Authority)
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.Certificate) > 0 {
-		i -= len(m.Certificate)
-		copy(dAtA[i:], m.Certificate)
-		i = writeVarint(dAtA, i, uint64(len(m.Certificate)))
+		i = writeSpan(dAtA, i, m.Certificate)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -5902,18 +5076,11 @@ func (m *RenewRequest) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *RenewRequest) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *RenewRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -5929,9 +5096,7 @@ func (m *RenewRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if len(m.SigningRequest) > 0 {
-		i -= len(m.SigningRequest)
-		copy(dAtA[i:], m.SigningRequest)
-		i = writeVarint(dAtA, i, uint64(len(m.SigningRequest)))
+		i = writeSpan(dAtA, i, m.SigningRequest)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -5942,18 +5107,11 @@ func (m *RenewResponse) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *RenewResponse) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *RenewResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -5969,9 +5127,7 @@ func (m *RenewResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if len(m.Certificate) > 0 {
-		i -= len(m.Certificate)
-		copy(dAtA[i:], m.Certificate)
-		i = writeVarint(dAtA, i, uint64(len(m.Certificate)))
+		i = writeSpan(dAtA, i, m.Certificate)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -8559,23 +7715,11 @@ func (m *RecordKey) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Id", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Id = append(m.Id[:0], dAtA[iNdEx:postIndex]...)
 			if m.Id == nil {
 				m.Id = []byte{}
@@ -8585,48 +7729,22 @@ func (m *RecordKey) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Namespace", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Namespace = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
 				return wrongWireType("Name", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Name = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		default:
@@ -8668,23 +7786,11 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Node", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*Record_Node); ok {
 				if err := oneof.Node.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -8701,23 +7807,11 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Job", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*Record_Job); ok {
 				if err := oneof.Job.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -8734,23 +7828,11 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Actor", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*Record_Actor); ok {
 				if err := oneof.Actor.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -8767,23 +7849,11 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Name", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*Record_Name); ok {
 				if err := oneof.Name.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -8800,23 +7870,11 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Function", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*Record_Function); ok {
 				if err := oneof.Function.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -8833,23 +7891,11 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Key", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*Record_Key); ok {
 				if err := oneof.Key.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -8866,23 +7912,11 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Lineage", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*Record_Lineage); ok {
 				if err := oneof.Lineage.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -8934,23 +7968,11 @@ func (m *NodeRef) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("NodeId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.NodeId = append(m.NodeId[:0], dAtA[iNdEx:postIndex]...)
 			if m.NodeId == nil {
 				m.NodeId = []byte{}
@@ -9017,47 +8039,22 @@ func (m *Cause) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Message", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Message = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
 				return wrongWireType("Node", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Node == nil {
 				m.Node = &NodeRef{}
 			}
@@ -9104,24 +8101,11 @@ func (m *Quantity) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Name", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Name = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 2:
@@ -9174,48 +8158,22 @@ func (m *NodeLabel) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Name", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Name = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
 				return wrongWireType("Value", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Value = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		default:
@@ -9257,23 +8215,11 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Ref", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Ref == nil {
 				m.Ref = &NodeRef{}
 			}
@@ -9296,72 +8242,33 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Address", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Address = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
 				return wrongWireType("Hostname", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Hostname = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
 				return wrongWireType("Build", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Build = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 6:
@@ -9379,23 +8286,11 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Resources", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Resources = append(m.Resources, &Quantity{})
 			if err := m.Resources[len(m.Resources)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
@@ -9405,23 +8300,11 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Labels", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Labels = append(m.Labels, &NodeLabel{})
 			if err := m.Labels[len(m.Labels)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
@@ -9464,23 +8347,11 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Cause", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Cause == nil {
 				m.Cause = &Cause{}
 			}
@@ -9492,24 +8363,11 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("DrainReason", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.DrainReason = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		default:
@@ -9551,23 +8409,11 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("JobId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.JobId = append(m.JobId[:0], dAtA[iNdEx:postIndex]...)
 			if m.JobId == nil {
 				m.JobId = []byte{}
@@ -9588,48 +8434,22 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Namespace", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Namespace = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
 				return wrongWireType("Program", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Program = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 5:
@@ -9658,23 +8478,11 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Node", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Node == nil {
 				m.Node = &NodeRef{}
 			}
@@ -9719,23 +8527,11 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Cause", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Cause == nil {
 				m.Cause = &Cause{}
 			}
@@ -9782,23 +8578,11 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("ActorId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.ActorId = append(m.ActorId[:0], dAtA[iNdEx:postIndex]...)
 			if m.ActorId == nil {
 				m.ActorId = []byte{}
@@ -9808,23 +8592,11 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("JobId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.JobId = append(m.JobId[:0], dAtA[iNdEx:postIndex]...)
 			if m.JobId == nil {
 				m.JobId = []byte{}
@@ -9845,72 +8617,33 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Class", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Class = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
 				return wrongWireType("Name", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Name = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 6:
 			if wireType != 2 {
 				return wrongWireType("Namespace", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Namespace = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 7:
@@ -9962,23 +8695,11 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Node", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Node == nil {
 				m.Node = &NodeRef{}
 			}
@@ -9990,23 +8711,11 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("WorkerId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.WorkerId = append(m.WorkerId[:0], dAtA[iNdEx:postIndex]...)
 			if m.WorkerId == nil {
 				m.WorkerId = []byte{}
@@ -10027,23 +8736,11 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Spec", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Spec = append(m.Spec[:0], dAtA[iNdEx:postIndex]...)
 			if m.Spec == nil {
 				m.Spec = []byte{}
@@ -10086,23 +8783,11 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Cause", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Cause == nil {
 				m.Cause = &Cause{}
 			}
@@ -10114,23 +8799,11 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Home", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Home == nil {
 				m.Home = &NodeRef{}
 			}
@@ -10188,71 +8861,33 @@ func (m *NameRecord) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Namespace", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Namespace = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
 				return wrongWireType("Name", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Name = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
 				return wrongWireType("ActorId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.ActorId = append(m.ActorId[:0], dAtA[iNdEx:postIndex]...)
 			if m.ActorId == nil {
 				m.ActorId = []byte{}
@@ -10262,23 +8897,11 @@ func (m *NameRecord) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Actor", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Actor == nil {
 				m.Actor = &ActorRecord{}
 			}
@@ -10325,23 +8948,11 @@ func (m *FunctionRecord) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("JobId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.JobId = append(m.JobId[:0], dAtA[iNdEx:postIndex]...)
 			if m.JobId == nil {
 				m.JobId = []byte{}
@@ -10351,24 +8962,11 @@ func (m *FunctionRecord) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Name", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Name = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 3:
@@ -10397,47 +8995,22 @@ func (m *FunctionRecord) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Signature", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Signature = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 6:
 			if wireType != 2 {
 				return wrongWireType("Schema", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Schema = append(m.Schema[:0], dAtA[iNdEx:postIndex]...)
 			if m.Schema == nil {
 				m.Schema = []byte{}
@@ -10482,71 +9055,33 @@ func (m *KeyRecord) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Namespace", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Namespace = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
 				return wrongWireType("Key", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Key = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
 				return wrongWireType("Value", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Value = append(m.Value[:0], dAtA[iNdEx:postIndex]...)
 			if m.Value == nil {
 				m.Value = []byte{}
@@ -10602,23 +9137,11 @@ func (m *Will) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Value", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Value = append(m.Value[:0], dAtA[iNdEx:postIndex]...)
 			if m.Value == nil {
 				m.Value = []byte{}
@@ -10628,23 +9151,11 @@ func (m *Will) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Submit", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Submit = append(m.Submit[:0], dAtA[iNdEx:postIndex]...)
 			if m.Submit == nil {
 				m.Submit = []byte{}
@@ -10654,23 +9165,11 @@ func (m *Will) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Template", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Template = append(m.Template[:0], dAtA[iNdEx:postIndex]...)
 			if m.Template == nil {
 				m.Template = []byte{}
@@ -10680,23 +9179,11 @@ func (m *Will) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Needs", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Needs = append(m.Needs[:0], dAtA[iNdEx:postIndex]...)
 			if m.Needs == nil {
 				m.Needs = []byte{}
@@ -10741,23 +9228,11 @@ func (m *DetachedActor) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Hello", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Hello = append(m.Hello[:0], dAtA[iNdEx:postIndex]...)
 			if m.Hello == nil {
 				m.Hello = []byte{}
@@ -10767,23 +9242,11 @@ func (m *DetachedActor) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Template", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Template = append(m.Template[:0], dAtA[iNdEx:postIndex]...)
 			if m.Template == nil {
 				m.Template = []byte{}
@@ -10793,23 +9256,11 @@ func (m *DetachedActor) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Submit", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Submit = append(m.Submit[:0], dAtA[iNdEx:postIndex]...)
 			if m.Submit == nil {
 				m.Submit = []byte{}
@@ -10819,23 +9270,11 @@ func (m *DetachedActor) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Puts", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Puts = append(m.Puts, make([]byte, postIndex-iNdEx))
 			copy(m.Puts[len(m.Puts)-1], dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
@@ -10843,23 +9282,11 @@ func (m *DetachedActor) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Borrowed", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Borrowed = append(m.Borrowed[:0], dAtA[iNdEx:postIndex]...)
 			if m.Borrowed == nil {
 				m.Borrowed = []byte{}
@@ -10904,23 +9331,11 @@ func (m *DetachedGroup) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Request", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Request == nil {
 				m.Request = &CreatePlacementGroup{}
 			}
@@ -10932,47 +9347,22 @@ func (m *DetachedGroup) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Namespace", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Namespace = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
 				return wrongWireType("Owner", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Owner == nil {
 				m.Owner = &NodeRef{}
 			}
@@ -10984,23 +9374,11 @@ func (m *DetachedGroup) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("BundleNodes", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.BundleNodes = append(m.BundleNodes, make([]byte, postIndex-iNdEx))
 			copy(m.BundleNodes[len(m.BundleNodes)-1], dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
@@ -11043,23 +9421,11 @@ func (m *LineageRecord) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("TaskId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.TaskId = append(m.TaskId[:0], dAtA[iNdEx:postIndex]...)
 			if m.TaskId == nil {
 				m.TaskId = []byte{}
@@ -11069,23 +9435,11 @@ func (m *LineageRecord) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("JobId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.JobId = append(m.JobId[:0], dAtA[iNdEx:postIndex]...)
 			if m.JobId == nil {
 				m.JobId = []byte{}
@@ -11095,23 +9449,11 @@ func (m *LineageRecord) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Spec", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Spec = append(m.Spec[:0], dAtA[iNdEx:postIndex]...)
 			if m.Spec == nil {
 				m.Spec = []byte{}
@@ -11167,23 +9509,11 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("RegisterNode", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*Command_RegisterNode); ok {
 				if err := oneof.RegisterNode.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -11200,23 +9530,11 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("DrainNode", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*Command_DrainNode); ok {
 				if err := oneof.DrainNode.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -11233,23 +9551,11 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("MarkNodeDead", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*Command_MarkNodeDead); ok {
 				if err := oneof.MarkNodeDead.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -11266,23 +9572,11 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("StartJob", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*Command_StartJob); ok {
 				if err := oneof.StartJob.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -11299,23 +9593,11 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("FinishJob", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*Command_FinishJob); ok {
 				if err := oneof.FinishJob.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -11332,23 +9614,11 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("CreateActor", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*Command_CreateActor); ok {
 				if err := oneof.CreateActor.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -11365,23 +9635,11 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("MarkActorAlive", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*Command_MarkActorAlive); ok {
 				if err := oneof.MarkActorAlive.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -11398,23 +9656,11 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("MarkActorDead", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*Command_MarkActorDead); ok {
 				if err := oneof.MarkActorDead.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -11431,23 +9677,11 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("EndActor", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*Command_EndActor); ok {
 				if err := oneof.EndActor.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -11464,23 +9698,11 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("PutFunctions", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*Command_PutFunctions); ok {
 				if err := oneof.PutFunctions.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -11497,23 +9719,11 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("PutKey", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*Command_PutKey); ok {
 				if err := oneof.PutKey.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -11530,23 +9740,11 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("DeleteKey", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*Command_DeleteKey); ok {
 				if err := oneof.DeleteKey.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -11563,23 +9761,11 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("PutLineage", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*Command_PutLineage); ok {
 				if err := oneof.PutLineage.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -11596,23 +9782,11 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("DeleteLineage", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*Command_DeleteLineage); ok {
 				if err := oneof.DeleteLineage.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -11629,23 +9803,11 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("AckEffects", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*Command_AckEffects); ok {
 				if err := oneof.AckEffects.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -11662,23 +9824,11 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("SetLimits", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*Command_SetLimits); ok {
 				if err := oneof.SetLimits.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -11695,23 +9845,11 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("SetLayout", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*Command_SetLayout); ok {
 				if err := oneof.SetLayout.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -11728,23 +9866,11 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Split", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*Command_Split); ok {
 				if err := oneof.Split.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -11761,23 +9887,11 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Adopt", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*Command_Adopt); ok {
 				if err := oneof.Adopt.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -11794,23 +9908,11 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Mirror", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*Command_Mirror); ok {
 				if err := oneof.Mirror.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -11827,23 +9929,11 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("InheritActor", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*Command_InheritActor); ok {
 				if err := oneof.InheritActor.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -11895,23 +9985,11 @@ func (m *RegisterNode) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Ref", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Ref == nil {
 				m.Ref = &NodeRef{}
 			}
@@ -11923,72 +10001,33 @@ func (m *RegisterNode) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Address", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Address = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
 				return wrongWireType("Hostname", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Hostname = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
 				return wrongWireType("Build", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Build = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 5:
@@ -12006,23 +10045,11 @@ func (m *RegisterNode) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Resources", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Resources = append(m.Resources, &Quantity{})
 			if err := m.Resources[len(m.Resources)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
@@ -12032,23 +10059,11 @@ func (m *RegisterNode) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Labels", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Labels = append(m.Labels, &NodeLabel{})
 			if err := m.Labels[len(m.Labels)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
@@ -12093,23 +10108,11 @@ func (m *DrainNode) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Ref", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Ref == nil {
 				m.Ref = &NodeRef{}
 			}
@@ -12121,24 +10124,11 @@ func (m *DrainNode) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Reason", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Reason = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		default:
@@ -12180,23 +10170,11 @@ func (m *MarkNodeDead) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Ref", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Ref == nil {
 				m.Ref = &NodeRef{}
 			}
@@ -12208,23 +10186,11 @@ func (m *MarkNodeDead) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Cause", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Cause == nil {
 				m.Cause = &Cause{}
 			}
@@ -12271,23 +10237,11 @@ func (m *StartJob) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("JobId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.JobId = append(m.JobId[:0], dAtA[iNdEx:postIndex]...)
 			if m.JobId == nil {
 				m.JobId = []byte{}
@@ -12297,48 +10251,22 @@ func (m *StartJob) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Namespace", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Namespace = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
 				return wrongWireType("Program", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Program = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 4:
@@ -12367,23 +10295,11 @@ func (m *StartJob) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Node", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Node == nil {
 				m.Node = &NodeRef{}
 			}
@@ -12430,23 +10346,11 @@ func (m *FinishJob) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("JobId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.JobId = append(m.JobId[:0], dAtA[iNdEx:postIndex]...)
 			if m.JobId == nil {
 				m.JobId = []byte{}
@@ -12467,23 +10371,11 @@ func (m *FinishJob) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Cause", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Cause == nil {
 				m.Cause = &Cause{}
 			}
@@ -12530,23 +10422,11 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("ActorId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.ActorId = append(m.ActorId[:0], dAtA[iNdEx:postIndex]...)
 			if m.ActorId == nil {
 				m.ActorId = []byte{}
@@ -12556,23 +10436,11 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("JobId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.JobId = append(m.JobId[:0], dAtA[iNdEx:postIndex]...)
 			if m.JobId == nil {
 				m.JobId = []byte{}
@@ -12582,72 +10450,33 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Class", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Class = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
 				return wrongWireType("Name", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Name = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
 				return wrongWireType("Namespace", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Namespace = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 6:
@@ -12677,23 +10506,11 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Node", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Node == nil {
 				m.Node = &NodeRef{}
 			}
@@ -12705,23 +10522,11 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Spec", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Spec = append(m.Spec[:0], dAtA[iNdEx:postIndex]...)
 			if m.Spec == nil {
 				m.Spec = []byte{}
@@ -12778,23 +10583,11 @@ func (m *MarkActorAlive) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("ActorId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.ActorId = append(m.ActorId[:0], dAtA[iNdEx:postIndex]...)
 			if m.ActorId == nil {
 				m.ActorId = []byte{}
@@ -12815,23 +10608,11 @@ func (m *MarkActorAlive) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Node", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Node == nil {
 				m.Node = &NodeRef{}
 			}
@@ -12843,23 +10624,11 @@ func (m *MarkActorAlive) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("WorkerId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.WorkerId = append(m.WorkerId[:0], dAtA[iNdEx:postIndex]...)
 			if m.WorkerId == nil {
 				m.WorkerId = []byte{}
@@ -12915,23 +10684,11 @@ func (m *MarkActorDead) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("ActorId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.ActorId = append(m.ActorId[:0], dAtA[iNdEx:postIndex]...)
 			if m.ActorId == nil {
 				m.ActorId = []byte{}
@@ -12952,23 +10709,11 @@ func (m *MarkActorDead) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Cause", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Cause == nil {
 				m.Cause = &Cause{}
 			}
@@ -13027,23 +10772,11 @@ func (m *EndActor) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("ActorId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.ActorId = append(m.ActorId[:0], dAtA[iNdEx:postIndex]...)
 			if m.ActorId == nil {
 				m.ActorId = []byte{}
@@ -13065,24 +10798,11 @@ func (m *EndActor) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Reason", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Reason = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		default:
@@ -13124,23 +10844,11 @@ func (m *PutFunctions) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Functions", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Functions = append(m.Functions, &FunctionRecord{})
 			if err := m.Functions[len(m.Functions)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
@@ -13185,71 +10893,33 @@ func (m *PutKey) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Namespace", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Namespace = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
 				return wrongWireType("Key", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Key = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
 				return wrongWireType("Value", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Value = append(m.Value[:0], dAtA[iNdEx:postIndex]...)
 			if m.Value == nil {
 				m.Value = []byte{}
@@ -13316,48 +10986,22 @@ func (m *DeleteKey) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Namespace", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Namespace = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
 				return wrongWireType("Key", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Key = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 3:
@@ -13410,23 +11054,11 @@ func (m *InheritActor) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("ActorId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.ActorId = append(m.ActorId[:0], dAtA[iNdEx:postIndex]...)
 			if m.ActorId == nil {
 				m.ActorId = []byte{}
@@ -13436,23 +11068,11 @@ func (m *InheritActor) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("From", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.From = append(m.From[:0], dAtA[iNdEx:postIndex]...)
 			if m.From == nil {
 				m.From = []byte{}
@@ -13462,23 +11082,11 @@ func (m *InheritActor) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Node", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Node == nil {
 				m.Node = &NodeRef{}
 			}
@@ -13490,23 +11098,11 @@ func (m *InheritActor) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("JobId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.JobId = append(m.JobId[:0], dAtA[iNdEx:postIndex]...)
 			if m.JobId == nil {
 				m.JobId = []byte{}
@@ -13563,23 +11159,11 @@ func (m *PutLineage) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Records", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Records = append(m.Records, &LineageRecord{})
 			if err := m.Records[len(m.Records)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
@@ -13624,23 +11208,11 @@ func (m *DeleteLineage) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("TaskIds", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.TaskIds = append(m.TaskIds[:0], dAtA[iNdEx:postIndex]...)
 			if m.TaskIds == nil {
 				m.TaskIds = []byte{}
@@ -13685,23 +11257,11 @@ func (m *AckEffects) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Node", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Node == nil {
 				m.Node = &NodeRef{}
 			}
@@ -13915,23 +11475,11 @@ func (m *SetLimits) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Limits", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Limits == nil {
 				m.Limits = &StateLimits{}
 			}
@@ -13978,72 +11526,33 @@ func (m *ServerRecord) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Id", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Id = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
 				return wrongWireType("Name", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Name = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
 				return wrongWireType("Address", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Address = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 4:
@@ -14107,23 +11616,11 @@ func (m *Layout) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Servers", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Servers = append(m.Servers, &ServerRecord{})
 			if err := m.Servers[len(m.Servers)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
@@ -14133,47 +11630,22 @@ func (m *Layout) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Removed", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Removed = append(m.Removed, string(dAtA[iNdEx:postIndex]))
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
 				return wrongWireType("Shards", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Shards = append(m.Shards, &ShardRecord{})
 			if err := m.Shards[len(m.Shards)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
@@ -14218,24 +11690,11 @@ func (m *ShardRecord) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Founders", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Founders = append(m.Founders, string(dAtA[iNdEx:postIndex]))
 			iNdEx = postIndex
 		case 2:
@@ -14289,23 +11748,11 @@ func (m *SetLayout) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Layout", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Layout == nil {
 				m.Layout = &Layout{}
 			}
@@ -14432,23 +11879,11 @@ func (m *Adopt) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Records", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Records = append(m.Records, &SnapshotRecord{})
 			if err := m.Records[len(m.Records)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
@@ -14504,23 +11939,11 @@ func (m *Mirror) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Records", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Records = append(m.Records, &Record{})
 			if err := m.Records[len(m.Records)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
@@ -14542,23 +11965,11 @@ func (m *Mirror) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Limits", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Limits == nil {
 				m.Limits = &StateLimits{}
 			}
@@ -14616,24 +12027,11 @@ func (m *CommandResult) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Message", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Message = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 3:
@@ -14662,23 +12060,11 @@ func (m *CommandResult) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("ActorId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.ActorId = append(m.ActorId[:0], dAtA[iNdEx:postIndex]...)
 			if m.ActorId == nil {
 				m.ActorId = []byte{}
@@ -14768,23 +12154,11 @@ func (m *Batch) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("ClientId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.ClientId = append(m.ClientId[:0], dAtA[iNdEx:postIndex]...)
 			if m.ClientId == nil {
 				m.ClientId = []byte{}
@@ -14805,23 +12179,11 @@ func (m *Batch) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Commands", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Commands = append(m.Commands, &Command{})
 			if err := m.Commands[len(m.Commands)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
@@ -14866,23 +12228,11 @@ func (m *BatchResult) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Results", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Results = append(m.Results, &CommandResult{})
 			if err := m.Results[len(m.Results)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
@@ -14949,23 +12299,11 @@ func (m *LogEntry) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Batches", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Batches = append(m.Batches, &Batch{})
 			if err := m.Batches[len(m.Batches)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
@@ -15021,23 +12359,11 @@ func (m *Effect) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Node", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Node == nil {
 				m.Node = &NodeRef{}
 			}
@@ -15049,23 +12375,11 @@ func (m *Effect) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Drain", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*Effect_Drain); ok {
 				if err := oneof.Drain.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -15082,23 +12396,11 @@ func (m *Effect) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("EndActor", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*Effect_EndActor); ok {
 				if err := oneof.EndActor.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -15115,23 +12417,11 @@ func (m *Effect) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("EndJob", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*Effect_EndJob); ok {
 				if err := oneof.EndJob.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -15183,24 +12473,11 @@ func (m *DrainEffect) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Reason", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Reason = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		default:
@@ -15242,23 +12519,11 @@ func (m *EndActorEffect) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("ActorId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.ActorId = append(m.ActorId[:0], dAtA[iNdEx:postIndex]...)
 			if m.ActorId == nil {
 				m.ActorId = []byte{}
@@ -15279,24 +12544,11 @@ func (m *EndActorEffect) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Reason", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Reason = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		default:
@@ -15338,23 +12590,11 @@ func (m *EndJobEffect) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("JobId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.JobId = append(m.JobId[:0], dAtA[iNdEx:postIndex]...)
 			if m.JobId == nil {
 				m.JobId = []byte{}
@@ -15399,23 +12639,11 @@ func (m *ClientRecord) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("ClientId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.ClientId = append(m.ClientId[:0], dAtA[iNdEx:postIndex]...)
 			if m.ClientId == nil {
 				m.ClientId = []byte{}
@@ -15493,23 +12721,11 @@ func (m *ResultRecord) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("ClientId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.ClientId = append(m.ClientId[:0], dAtA[iNdEx:postIndex]...)
 			if m.ClientId == nil {
 				m.ClientId = []byte{}
@@ -15530,23 +12746,11 @@ func (m *ResultRecord) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Result", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Result == nil {
 				m.Result = &CommandResult{}
 			}
@@ -15604,23 +12808,11 @@ func (m *StateHeader) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Slots", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Slots = append(m.Slots[:0], dAtA[iNdEx:postIndex]...)
 			if m.Slots == nil {
 				m.Slots = []byte{}
@@ -15663,23 +12855,11 @@ func (m *StateHeader) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Limits", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Limits == nil {
 				m.Limits = &StateLimits{}
 			}
@@ -15691,23 +12871,11 @@ func (m *StateHeader) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("SweepingJobs", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.SweepingJobs = append(m.SweepingJobs[:0], dAtA[iNdEx:postIndex]...)
 			if m.SweepingJobs == nil {
 				m.SweepingJobs = []byte{}
@@ -15717,23 +12885,11 @@ func (m *StateHeader) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Layout", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Layout == nil {
 				m.Layout = &Layout{}
 			}
@@ -15813,23 +12969,11 @@ func (m *SnapshotRecord) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Header", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*SnapshotRecord_Header); ok {
 				if err := oneof.Header.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -15846,23 +12990,11 @@ func (m *SnapshotRecord) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Record", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*SnapshotRecord_Record); ok {
 				if err := oneof.Record.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -15879,23 +13011,11 @@ func (m *SnapshotRecord) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Client", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*SnapshotRecord_Client); ok {
 				if err := oneof.Client.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -15912,23 +13032,11 @@ func (m *SnapshotRecord) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Result", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*SnapshotRecord_Result); ok {
 				if err := oneof.Result.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -15945,23 +13053,11 @@ func (m *SnapshotRecord) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Effect", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*SnapshotRecord_Effect); ok {
 				if err := oneof.Effect.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -15978,23 +13074,11 @@ func (m *SnapshotRecord) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Trailer", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*SnapshotRecord_Trailer); ok {
 				if err := oneof.Trailer.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -16011,23 +13095,11 @@ func (m *SnapshotRecord) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Journal", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*SnapshotRecord_Journal); ok {
 				if err := oneof.Journal.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -16090,23 +13162,11 @@ func (m *SnapshotTrailer) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Hash", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Hash = append(m.Hash[:0], dAtA[iNdEx:postIndex]...)
 			if m.Hash == nil {
 				m.Hash = []byte{}
@@ -16186,23 +13246,11 @@ func (m *RecordEvent) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Key", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Key == nil {
 				m.Key = &RecordKey{}
 			}
@@ -16214,23 +13262,11 @@ func (m *RecordEvent) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Record", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Record == nil {
 				m.Record = &Record{}
 			}
@@ -16312,23 +13348,11 @@ func (m *Room) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Ref", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Ref == nil {
 				m.Ref = &NodeRef{}
 			}
@@ -16340,48 +13364,22 @@ func (m *Room) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Address", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Address = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
 				return wrongWireType("Hostname", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Hostname = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 4:
@@ -16437,23 +13435,11 @@ func (m *BundleDemand) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Demand", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Demand = append(m.Demand, &Quantity{})
 			if err := m.Demand[len(m.Demand)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
@@ -16507,23 +13493,11 @@ func (m *NodeLoad) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Ref", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Ref == nil {
 				m.Ref = &NodeRef{}
 			}
@@ -16535,23 +13509,11 @@ func (m *NodeLoad) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Free", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Free = append(m.Free, &Quantity{})
 			if err := m.Free[len(m.Free)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err

@@ -22,18 +22,11 @@ func (m *FunctionInfo) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *FunctionInfo) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *FunctionInfo) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -49,9 +42,7 @@ func (m *FunctionInfo) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if len(m.Signature) > 0 {
-		i -= len(m.Signature)
-		copy(dAtA[i:], m.Signature)
-		i = writeVarint(dAtA, i, uint64(len(m.Signature)))
+		i = writeSpan(dAtA, i, m.Signature)
 		i--
 		dAtA[i] = 0x1a
 	}
@@ -61,9 +52,7 @@ func (m *FunctionInfo) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x10
 	}
 	if len(m.Name) > 0 {
-		i -= len(m.Name)
-		copy(dAtA[i:], m.Name)
-		i = writeVarint(dAtA, i, uint64(len(m.Name)))
+		i = writeSpan(dAtA, i, m.Name)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -74,18 +63,11 @@ func (m *Hello) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *Hello) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Hello) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -101,9 +83,7 @@ func (m *Hello) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if len(m.LinkId) > 0 {
-		i -= len(m.LinkId)
-		copy(dAtA[i:], m.LinkId)
-		i = writeVarint(dAtA, i, uint64(len(m.LinkId)))
+		i = writeSpan(dAtA, i, m.LinkId)
 		i--
 		dAtA[i] = 0x1
 		i--
@@ -134,27 +114,21 @@ func (m *Hello) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0xd8
 	}
 	if len(m.DriverNodeAddress) > 0 {
-		i -= len(m.DriverNodeAddress)
-		copy(dAtA[i:], m.DriverNodeAddress)
-		i = writeVarint(dAtA, i, uint64(len(m.DriverNodeAddress)))
+		i = writeSpan(dAtA, i, m.DriverNodeAddress)
 		i--
 		dAtA[i] = 0x1
 		i--
 		dAtA[i] = 0xd2
 	}
 	if len(m.DriverNodeId) > 0 {
-		i -= len(m.DriverNodeId)
-		copy(dAtA[i:], m.DriverNodeId)
-		i = writeVarint(dAtA, i, uint64(len(m.DriverNodeId)))
+		i = writeSpan(dAtA, i, m.DriverNodeId)
 		i--
 		dAtA[i] = 0x1
 		i--
 		dAtA[i] = 0xca
 	}
 	if len(m.ExecutableHash) > 0 {
-		i -= len(m.ExecutableHash)
-		copy(dAtA[i:], m.ExecutableHash)
-		i = writeVarint(dAtA, i, uint64(len(m.ExecutableHash)))
+		i = writeSpan(dAtA, i, m.ExecutableHash)
 		i--
 		dAtA[i] = 0x1
 		i--
@@ -173,18 +147,14 @@ func (m *Hello) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0xb8
 	}
 	if len(m.Address) > 0 {
-		i -= len(m.Address)
-		copy(dAtA[i:], m.Address)
-		i = writeVarint(dAtA, i, uint64(len(m.Address)))
+		i = writeSpan(dAtA, i, m.Address)
 		i--
 		dAtA[i] = 0x1
 		i--
 		dAtA[i] = 0xb2
 	}
 	if len(m.JobId) > 0 {
-		i -= len(m.JobId)
-		copy(dAtA[i:], m.JobId)
-		i = writeVarint(dAtA, i, uint64(len(m.JobId)))
+		i = writeSpan(dAtA, i, m.JobId)
 		i--
 		dAtA[i] = 0x1
 		i--
@@ -239,9 +209,7 @@ func (m *Hello) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x88
 	}
 	if len(m.WorkerId) > 0 {
-		i -= len(m.WorkerId)
-		copy(dAtA[i:], m.WorkerId)
-		i = writeVarint(dAtA, i, uint64(len(m.WorkerId)))
+		i = writeSpan(dAtA, i, m.WorkerId)
 		i--
 		dAtA[i] = 0x1
 		i--
@@ -267,17 +235,13 @@ func (m *Hello) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		}
 	}
 	if len(m.WorkingDir) > 0 {
-		i -= len(m.WorkingDir)
-		copy(dAtA[i:], m.WorkingDir)
-		i = writeVarint(dAtA, i, uint64(len(m.WorkingDir)))
+		i = writeSpan(dAtA, i, m.WorkingDir)
 		i--
 		dAtA[i] = 0x72
 	}
 	if len(m.WorkerArgs) > 0 {
 		for iNdEx := len(m.WorkerArgs) - 1; iNdEx >= 0; iNdEx-- {
-			i -= len(m.WorkerArgs[iNdEx])
-			copy(dAtA[i:], m.WorkerArgs[iNdEx])
-			i = writeVarint(dAtA, i, uint64(len(m.WorkerArgs[iNdEx])))
+			i = writeSpan(dAtA, i, m.WorkerArgs[iNdEx])
 			i--
 			dAtA[i] = 0x6a
 		}
@@ -310,23 +274,17 @@ func (m *Hello) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		}
 	}
 	if len(m.Namespace) > 0 {
-		i -= len(m.Namespace)
-		copy(dAtA[i:], m.Namespace)
-		i = writeVarint(dAtA, i, uint64(len(m.Namespace)))
+		i = writeSpan(dAtA, i, m.Namespace)
 		i--
 		dAtA[i] = 0x4a
 	}
 	if len(m.Program) > 0 {
-		i -= len(m.Program)
-		copy(dAtA[i:], m.Program)
-		i = writeVarint(dAtA, i, uint64(len(m.Program)))
+		i = writeSpan(dAtA, i, m.Program)
 		i--
 		dAtA[i] = 0x42
 	}
 	if len(m.LanguageVersion) > 0 {
-		i -= len(m.LanguageVersion)
-		copy(dAtA[i:], m.LanguageVersion)
-		i = writeVarint(dAtA, i, uint64(len(m.LanguageVersion)))
+		i = writeSpan(dAtA, i, m.LanguageVersion)
 		i--
 		dAtA[i] = 0x3a
 	}
@@ -341,9 +299,7 @@ func (m *Hello) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x28
 	}
 	if len(m.Secret) > 0 {
-		i -= len(m.Secret)
-		copy(dAtA[i:], m.Secret)
-		i = writeVarint(dAtA, i, uint64(len(m.Secret)))
+		i = writeSpan(dAtA, i, m.Secret)
 		i--
 		dAtA[i] = 0x22
 	}
@@ -353,9 +309,7 @@ func (m *Hello) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x18
 	}
 	if len(m.Build) > 0 {
-		i -= len(m.Build)
-		copy(dAtA[i:], m.Build)
-		i = writeVarint(dAtA, i, uint64(len(m.Build)))
+		i = writeSpan(dAtA, i, m.Build)
 		i--
 		dAtA[i] = 0x12
 	}
@@ -371,18 +325,11 @@ func (m *Limits) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *Limits) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Limits) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -449,18 +396,11 @@ func (m *Welcome) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *Welcome) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Welcome) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -498,16 +438,12 @@ func (m *Welcome) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x78
 	}
 	if len(m.ClusterId) > 0 {
-		i -= len(m.ClusterId)
-		copy(dAtA[i:], m.ClusterId)
-		i = writeVarint(dAtA, i, uint64(len(m.ClusterId)))
+		i = writeSpan(dAtA, i, m.ClusterId)
 		i--
 		dAtA[i] = 0x72
 	}
 	if len(m.NetworkAddress) > 0 {
-		i -= len(m.NetworkAddress)
-		copy(dAtA[i:], m.NetworkAddress)
-		i = writeVarint(dAtA, i, uint64(len(m.NetworkAddress)))
+		i = writeSpan(dAtA, i, m.NetworkAddress)
 		i--
 		dAtA[i] = 0x6a
 	}
@@ -522,16 +458,12 @@ func (m *Welcome) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x58
 	}
 	if len(m.Address) > 0 {
-		i -= len(m.Address)
-		copy(dAtA[i:], m.Address)
-		i = writeVarint(dAtA, i, uint64(len(m.Address)))
+		i = writeSpan(dAtA, i, m.Address)
 		i--
 		dAtA[i] = 0x52
 	}
 	if len(m.Namespace) > 0 {
-		i -= len(m.Namespace)
-		copy(dAtA[i:], m.Namespace)
-		i = writeVarint(dAtA, i, uint64(len(m.Namespace)))
+		i = writeSpan(dAtA, i, m.Namespace)
 		i--
 		dAtA[i] = 0x4a
 	}
@@ -556,23 +488,17 @@ func (m *Welcome) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x32
 	}
 	if len(m.Build) > 0 {
-		i -= len(m.Build)
-		copy(dAtA[i:], m.Build)
-		i = writeVarint(dAtA, i, uint64(len(m.Build)))
+		i = writeSpan(dAtA, i, m.Build)
 		i--
 		dAtA[i] = 0x2a
 	}
 	if len(m.IdRoot) > 0 {
-		i -= len(m.IdRoot)
-		copy(dAtA[i:], m.IdRoot)
-		i = writeVarint(dAtA, i, uint64(len(m.IdRoot)))
+		i = writeSpan(dAtA, i, m.IdRoot)
 		i--
 		dAtA[i] = 0x22
 	}
 	if len(m.JobId) > 0 {
-		i -= len(m.JobId)
-		copy(dAtA[i:], m.JobId)
-		i = writeVarint(dAtA, i, uint64(len(m.JobId)))
+		i = writeSpan(dAtA, i, m.JobId)
 		i--
 		dAtA[i] = 0x1a
 	}
@@ -582,9 +508,7 @@ func (m *Welcome) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x10
 	}
 	if len(m.NodeId) > 0 {
-		i -= len(m.NodeId)
-		copy(dAtA[i:], m.NodeId)
-		i = writeVarint(dAtA, i, uint64(len(m.NodeId)))
+		i = writeSpan(dAtA, i, m.NodeId)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -595,18 +519,11 @@ func (m *Refused) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *Refused) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Refused) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -638,18 +555,11 @@ func (m *Goodbye) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *Goodbye) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Goodbye) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -665,9 +575,7 @@ func (m *Goodbye) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if len(m.Reason) > 0 {
-		i -= len(m.Reason)
-		copy(dAtA[i:], m.Reason)
-		i = writeVarint(dAtA, i, uint64(len(m.Reason)))
+		i = writeSpan(dAtA, i, m.Reason)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -678,18 +586,11 @@ func (m *CallSite) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *CallSite) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *CallSite) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -705,9 +606,7 @@ func (m *CallSite) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if len(m.Location) > 0 {
-		i -= len(m.Location)
-		copy(dAtA[i:], m.Location)
-		i = writeVarint(dAtA, i, uint64(len(m.Location)))
+		i = writeSpan(dAtA, i, m.Location)
 		i--
 		dAtA[i] = 0x12
 	}
@@ -899,18 +798,11 @@ func (m *Hold) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *Hold) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Hold) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -936,9 +828,7 @@ func (m *Hold) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x10
 	}
 	if len(m.ObjectIds) > 0 {
-		i -= len(m.ObjectIds)
-		copy(dAtA[i:], m.ObjectIds)
-		i = writeVarint(dAtA, i, uint64(len(m.ObjectIds)))
+		i = writeSpan(dAtA, i, m.ObjectIds)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -1039,18 +929,11 @@ func (m *Cancel) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *Cancel) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Cancel) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1086,9 +969,7 @@ func (m *Cancel) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x10
 	}
 	if len(m.ObjectId) > 0 {
-		i -= len(m.ObjectId)
-		copy(dAtA[i:], m.ObjectId)
-		i = writeVarint(dAtA, i, uint64(len(m.ObjectId)))
+		i = writeSpan(dAtA, i, m.ObjectId)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -1099,18 +980,11 @@ func (m *KillActor) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *KillActor) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *KillActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1136,9 +1010,7 @@ func (m *KillActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x10
 	}
 	if len(m.ActorId) > 0 {
-		i -= len(m.ActorId)
-		copy(dAtA[i:], m.ActorId)
-		i = writeVarint(dAtA, i, uint64(len(m.ActorId)))
+		i = writeSpan(dAtA, i, m.ActorId)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -1149,18 +1021,11 @@ func (m *Credit) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *Credit) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Credit) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1202,18 +1067,11 @@ func (m *Vacancy) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *Vacancy) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Vacancy) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1270,18 +1128,11 @@ func (m *Location) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *Location) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Location) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1297,9 +1148,7 @@ func (m *Location) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if len(m.Value) > 0 {
-		i -= len(m.Value)
-		copy(dAtA[i:], m.Value)
-		i = writeVarint(dAtA, i, uint64(len(m.Value)))
+		i = writeSpan(dAtA, i, m.Value)
 		i--
 		dAtA[i] = 0x4a
 	}
@@ -1314,23 +1163,17 @@ func (m *Location) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x40
 	}
 	if len(m.Avoid) > 0 {
-		i -= len(m.Avoid)
-		copy(dAtA[i:], m.Avoid)
-		i = writeVarint(dAtA, i, uint64(len(m.Avoid)))
+		i = writeSpan(dAtA, i, m.Avoid)
 		i--
 		dAtA[i] = 0x3a
 	}
 	if len(m.Address) > 0 {
-		i -= len(m.Address)
-		copy(dAtA[i:], m.Address)
-		i = writeVarint(dAtA, i, uint64(len(m.Address)))
+		i = writeSpan(dAtA, i, m.Address)
 		i--
 		dAtA[i] = 0x32
 	}
 	if len(m.NodeId) > 0 {
-		i -= len(m.NodeId)
-		copy(dAtA[i:], m.NodeId)
-		i = writeVarint(dAtA, i, uint64(len(m.NodeId)))
+		i = writeSpan(dAtA, i, m.NodeId)
 		i--
 		dAtA[i] = 0x2a
 	}
@@ -1345,9 +1188,7 @@ func (m *Location) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x18
 	}
 	if len(m.ObjectId) > 0 {
-		i -= len(m.ObjectId)
-		copy(dAtA[i:], m.ObjectId)
-		i = writeVarint(dAtA, i, uint64(len(m.ObjectId)))
+		i = writeSpan(dAtA, i, m.ObjectId)
 		i--
 		dAtA[i] = 0x12
 	}
@@ -1425,18 +1266,11 @@ func (m *Notice) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *Notice) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Notice) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1453,17 +1287,13 @@ func (m *Notice) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	if len(m.Lines) > 0 {
 		for iNdEx := len(m.Lines) - 1; iNdEx >= 0; iNdEx-- {
-			i -= len(m.Lines[iNdEx])
-			copy(dAtA[i:], m.Lines[iNdEx])
-			i = writeVarint(dAtA, i, uint64(len(m.Lines[iNdEx])))
+			i = writeSpan(dAtA, i, m.Lines[iNdEx])
 			i--
 			dAtA[i] = 0x22
 		}
 	}
 	if len(m.Source) > 0 {
-		i -= len(m.Source)
-		copy(dAtA[i:], m.Source)
-		i = writeVarint(dAtA, i, uint64(len(m.Source)))
+		i = writeSpan(dAtA, i, m.Source)
 		i--
 		dAtA[i] = 0x1a
 	}
@@ -1484,18 +1314,11 @@ func (m *Query) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *Query) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Query) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1528,8 +1351,7 @@ func (m *Query) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 }
 
 func (m *Query_GetActor) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Query_GetActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1551,8 +1373,7 @@ func (m *Query_GetActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	return len(dAtA) - i, nil
 }
 func (m *Query_KeyValue) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Query_KeyValue) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1574,8 +1395,7 @@ func (m *Query_KeyValue) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	return len(dAtA) - i, nil
 }
 func (m *Query_Resources) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Query_Resources) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1597,8 +1417,7 @@ func (m *Query_Resources) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	return len(dAtA) - i, nil
 }
 func (m *Query_Explain) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Query_Explain) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1620,8 +1439,7 @@ func (m *Query_Explain) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	return len(dAtA) - i, nil
 }
 func (m *Query_State) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Query_State) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1643,8 +1461,7 @@ func (m *Query_State) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	return len(dAtA) - i, nil
 }
 func (m *Query_CreatePlacementGroup) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Query_CreatePlacementGroup) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1666,8 +1483,7 @@ func (m *Query_CreatePlacementGroup) MarshalToSizedBufferVT(dAtA []byte) (int, e
 	return len(dAtA) - i, nil
 }
 func (m *Query_RemovePlacementGroup) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Query_RemovePlacementGroup) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1689,8 +1505,7 @@ func (m *Query_RemovePlacementGroup) MarshalToSizedBufferVT(dAtA []byte) (int, e
 	return len(dAtA) - i, nil
 }
 func (m *Query_ListPlacementGroups) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Query_ListPlacementGroups) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1712,8 +1527,7 @@ func (m *Query_ListPlacementGroups) MarshalToSizedBufferVT(dAtA []byte) (int, er
 	return len(dAtA) - i, nil
 }
 func (m *Query_ListNamedActors) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Query_ListNamedActors) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1735,8 +1549,7 @@ func (m *Query_ListNamedActors) MarshalToSizedBufferVT(dAtA []byte) (int, error)
 	return len(dAtA) - i, nil
 }
 func (m *Query_ServedModule) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Query_ServedModule) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1758,8 +1571,7 @@ func (m *Query_ServedModule) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	return len(dAtA) - i, nil
 }
 func (m *Query_OfferCode) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Query_OfferCode) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1788,18 +1600,11 @@ func (m *ServedModule) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *ServedModule) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *ServedModule) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1815,23 +1620,17 @@ func (m *ServedModule) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if len(m.File) > 0 {
-		i -= len(m.File)
-		copy(dAtA[i:], m.File)
-		i = writeVarint(dAtA, i, uint64(len(m.File)))
+		i = writeSpan(dAtA, i, m.File)
 		i--
 		dAtA[i] = 0x1a
 	}
 	if len(m.Contract) > 0 {
-		i -= len(m.Contract)
-		copy(dAtA[i:], m.Contract)
-		i = writeVarint(dAtA, i, uint64(len(m.Contract)))
+		i = writeSpan(dAtA, i, m.Contract)
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.Schema) > 0 {
-		i -= len(m.Schema)
-		copy(dAtA[i:], m.Schema)
-		i = writeVarint(dAtA, i, uint64(len(m.Schema)))
+		i = writeSpan(dAtA, i, m.Schema)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -1842,18 +1641,11 @@ func (m *OfferCode) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *OfferCode) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *OfferCode) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1879,9 +1671,7 @@ func (m *OfferCode) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x10
 	}
 	if len(m.Path) > 0 {
-		i -= len(m.Path)
-		copy(dAtA[i:], m.Path)
-		i = writeVarint(dAtA, i, uint64(len(m.Path)))
+		i = writeSpan(dAtA, i, m.Path)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -1892,18 +1682,11 @@ func (m *StateCall) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *StateCall) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *StateCall) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1919,16 +1702,12 @@ func (m *StateCall) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if len(m.Request) > 0 {
-		i -= len(m.Request)
-		copy(dAtA[i:], m.Request)
-		i = writeVarint(dAtA, i, uint64(len(m.Request)))
+		i = writeSpan(dAtA, i, m.Request)
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.Method) > 0 {
-		i -= len(m.Method)
-		copy(dAtA[i:], m.Method)
-		i = writeVarint(dAtA, i, uint64(len(m.Method)))
+		i = writeSpan(dAtA, i, m.Method)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -1939,18 +1718,11 @@ func (m *CreatePlacementGroup) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *CreatePlacementGroup) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *CreatePlacementGroup) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -1976,9 +1748,7 @@ func (m *CreatePlacementGroup) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 		dAtA[i] = 0x28
 	}
 	if len(m.Name) > 0 {
-		i -= len(m.Name)
-		copy(dAtA[i:], m.Name)
-		i = writeVarint(dAtA, i, uint64(len(m.Name)))
+		i = writeSpan(dAtA, i, m.Name)
 		i--
 		dAtA[i] = 0x22
 	}
@@ -2000,9 +1770,7 @@ func (m *CreatePlacementGroup) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 		}
 	}
 	if len(m.PlacementGroupId) > 0 {
-		i -= len(m.PlacementGroupId)
-		copy(dAtA[i:], m.PlacementGroupId)
-		i = writeVarint(dAtA, i, uint64(len(m.PlacementGroupId)))
+		i = writeSpan(dAtA, i, m.PlacementGroupId)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -2013,18 +1781,11 @@ func (m *Bundle) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *Bundle) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Bundle) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -2063,18 +1824,11 @@ func (m *RemovePlacementGroup) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *RemovePlacementGroup) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *RemovePlacementGroup) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -2090,9 +1844,7 @@ func (m *RemovePlacementGroup) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if len(m.PlacementGroupId) > 0 {
-		i -= len(m.PlacementGroupId)
-		copy(dAtA[i:], m.PlacementGroupId)
-		i = writeVarint(dAtA, i, uint64(len(m.PlacementGroupId)))
+		i = writeSpan(dAtA, i, m.PlacementGroupId)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -2103,18 +1855,11 @@ func (m *ListPlacementGroups) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *ListPlacementGroups) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *ListPlacementGroups) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -2130,16 +1875,12 @@ func (m *ListPlacementGroups) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if len(m.Name) > 0 {
-		i -= len(m.Name)
-		copy(dAtA[i:], m.Name)
-		i = writeVarint(dAtA, i, uint64(len(m.Name)))
+		i = writeSpan(dAtA, i, m.Name)
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.PlacementGroupId) > 0 {
-		i -= len(m.PlacementGroupId)
-		copy(dAtA[i:], m.PlacementGroupId)
-		i = writeVarint(dAtA, i, uint64(len(m.PlacementGroupId)))
+		i = writeSpan(dAtA, i, m.PlacementGroupId)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -2150,18 +1891,11 @@ func (m *PlacementGroupInfo) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *PlacementGroupInfo) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *PlacementGroupInfo) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -2177,17 +1911,13 @@ func (m *PlacementGroupInfo) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if len(m.Reason) > 0 {
-		i -= len(m.Reason)
-		copy(dAtA[i:], m.Reason)
-		i = writeVarint(dAtA, i, uint64(len(m.Reason)))
+		i = writeSpan(dAtA, i, m.Reason)
 		i--
 		dAtA[i] = 0x3a
 	}
 	if len(m.BundleNodes) > 0 {
 		for iNdEx := len(m.BundleNodes) - 1; iNdEx >= 0; iNdEx-- {
-			i -= len(m.BundleNodes[iNdEx])
-			copy(dAtA[i:], m.BundleNodes[iNdEx])
-			i = writeVarint(dAtA, i, uint64(len(m.BundleNodes[iNdEx])))
+			i = writeSpan(dAtA, i, m.BundleNodes[iNdEx])
 			i--
 			dAtA[i] = 0x32
 		}
@@ -2215,16 +1945,12 @@ func (m *PlacementGroupInfo) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x18
 	}
 	if len(m.Name) > 0 {
-		i -= len(m.Name)
-		copy(dAtA[i:], m.Name)
-		i = writeVarint(dAtA, i, uint64(len(m.Name)))
+		i = writeSpan(dAtA, i, m.Name)
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.PlacementGroupId) > 0 {
-		i -= len(m.PlacementGroupId)
-		copy(dAtA[i:], m.PlacementGroupId)
-		i = writeVarint(dAtA, i, uint64(len(m.PlacementGroupId)))
+		i = writeSpan(dAtA, i, m.PlacementGroupId)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -2235,18 +1961,11 @@ func (m *ListNamedActors) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *ListNamedActors) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *ListNamedActors) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -2278,18 +1997,11 @@ func (m *NamedActor) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *NamedActor) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *NamedActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -2305,16 +2017,12 @@ func (m *NamedActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if len(m.Namespace) > 0 {
-		i -= len(m.Namespace)
-		copy(dAtA[i:], m.Namespace)
-		i = writeVarint(dAtA, i, uint64(len(m.Namespace)))
+		i = writeSpan(dAtA, i, m.Namespace)
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.Name) > 0 {
-		i -= len(m.Name)
-		copy(dAtA[i:], m.Name)
-		i = writeVarint(dAtA, i, uint64(len(m.Name)))
+		i = writeSpan(dAtA, i, m.Name)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -2325,18 +2033,11 @@ func (m *GetActor) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *GetActor) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *GetActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -2352,23 +2053,17 @@ func (m *GetActor) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if len(m.ActorId) > 0 {
-		i -= len(m.ActorId)
-		copy(dAtA[i:], m.ActorId)
-		i = writeVarint(dAtA, i, uint64(len(m.ActorId)))
+		i = writeSpan(dAtA, i, m.ActorId)
 		i--
 		dAtA[i] = 0x1a
 	}
 	if len(m.Namespace) > 0 {
-		i -= len(m.Namespace)
-		copy(dAtA[i:], m.Namespace)
-		i = writeVarint(dAtA, i, uint64(len(m.Namespace)))
+		i = writeSpan(dAtA, i, m.Namespace)
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.Name) > 0 {
-		i -= len(m.Name)
-		copy(dAtA[i:], m.Name)
-		i = writeVarint(dAtA, i, uint64(len(m.Name)))
+		i = writeSpan(dAtA, i, m.Name)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -2379,18 +2074,11 @@ func (m *KeyValue) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *KeyValue) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *KeyValue) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -2411,23 +2099,17 @@ func (m *KeyValue) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x28
 	}
 	if len(m.Value) > 0 {
-		i -= len(m.Value)
-		copy(dAtA[i:], m.Value)
-		i = writeVarint(dAtA, i, uint64(len(m.Value)))
+		i = writeSpan(dAtA, i, m.Value)
 		i--
 		dAtA[i] = 0x22
 	}
 	if len(m.Key) > 0 {
-		i -= len(m.Key)
-		copy(dAtA[i:], m.Key)
-		i = writeVarint(dAtA, i, uint64(len(m.Key)))
+		i = writeSpan(dAtA, i, m.Key)
 		i--
 		dAtA[i] = 0x1a
 	}
 	if len(m.Namespace) > 0 {
-		i -= len(m.Namespace)
-		copy(dAtA[i:], m.Namespace)
-		i = writeVarint(dAtA, i, uint64(len(m.Namespace)))
+		i = writeSpan(dAtA, i, m.Namespace)
 		i--
 		dAtA[i] = 0x12
 	}
@@ -2443,18 +2125,11 @@ func (m *ResourcesQuery) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *ResourcesQuery) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *ResourcesQuery) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -2476,18 +2151,11 @@ func (m *ExplainTask) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *ExplainTask) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *ExplainTask) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -2503,9 +2171,7 @@ func (m *ExplainTask) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if len(m.ObjectId) > 0 {
-		i -= len(m.ObjectId)
-		copy(dAtA[i:], m.ObjectId)
-		i = writeVarint(dAtA, i, uint64(len(m.ObjectId)))
+		i = writeSpan(dAtA, i, m.ObjectId)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -2516,18 +2182,11 @@ func (m *Reply) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *Reply) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Reply) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -2567,16 +2226,12 @@ func (m *Reply) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		}
 	}
 	if len(m.State) > 0 {
-		i -= len(m.State)
-		copy(dAtA[i:], m.State)
-		i = writeVarint(dAtA, i, uint64(len(m.State)))
+		i = writeSpan(dAtA, i, m.State)
 		i--
 		dAtA[i] = 0x42
 	}
 	if len(m.Text) > 0 {
-		i -= len(m.Text)
-		copy(dAtA[i:], m.Text)
-		i = writeVarint(dAtA, i, uint64(len(m.Text)))
+		i = writeSpan(dAtA, i, m.Text)
 		i--
 		dAtA[i] = 0x3a
 	}
@@ -2658,18 +2313,11 @@ func (m *ActorFound) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *ActorFound) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *ActorFound) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -2695,16 +2343,12 @@ func (m *ActorFound) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x1a
 	}
 	if len(m.Class) > 0 {
-		i -= len(m.Class)
-		copy(dAtA[i:], m.Class)
-		i = writeVarint(dAtA, i, uint64(len(m.Class)))
+		i = writeSpan(dAtA, i, m.Class)
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.ActorId) > 0 {
-		i -= len(m.ActorId)
-		copy(dAtA[i:], m.ActorId)
-		i = writeVarint(dAtA, i, uint64(len(m.ActorId)))
+		i = writeSpan(dAtA, i, m.ActorId)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -2715,18 +2359,11 @@ func (m *KeyValueEntry) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *KeyValueEntry) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *KeyValueEntry) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -2747,16 +2384,12 @@ func (m *KeyValueEntry) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x18
 	}
 	if len(m.Value) > 0 {
-		i -= len(m.Value)
-		copy(dAtA[i:], m.Value)
-		i = writeVarint(dAtA, i, uint64(len(m.Value)))
+		i = writeSpan(dAtA, i, m.Value)
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.Key) > 0 {
-		i -= len(m.Key)
-		copy(dAtA[i:], m.Key)
-		i = writeVarint(dAtA, i, uint64(len(m.Key)))
+		i = writeSpan(dAtA, i, m.Key)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -2767,18 +2400,11 @@ func (m *Segment) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *Segment) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Segment) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -2825,18 +2451,11 @@ func (m *GrantRequest) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *GrantRequest) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *GrantRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -2898,18 +2517,11 @@ func (m *Grant) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *Grant) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Grant) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -2961,18 +2573,11 @@ func (m *Freed) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *Freed) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Freed) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -3016,18 +2621,11 @@ func (m *Unpin) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *Unpin) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Unpin) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -3043,9 +2641,7 @@ func (m *Unpin) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if len(m.ObjectIds) > 0 {
-		i -= len(m.ObjectIds)
-		copy(dAtA[i:], m.ObjectIds)
-		i = writeVarint(dAtA, i, uint64(len(m.ObjectIds)))
+		i = writeSpan(dAtA, i, m.ObjectIds)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -3056,18 +2652,11 @@ func (m *SegmentGone) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *SegmentGone) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *SegmentGone) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -3094,18 +2683,11 @@ func (m *Collect) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *Collect) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Collect) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -3319,18 +2901,11 @@ func (m *Checkpoint) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *Checkpoint) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Checkpoint) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -3346,23 +2921,17 @@ func (m *Checkpoint) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if len(m.Value) > 0 {
-		i -= len(m.Value)
-		copy(dAtA[i:], m.Value)
-		i = writeVarint(dAtA, i, uint64(len(m.Value)))
+		i = writeSpan(dAtA, i, m.Value)
 		i--
 		dAtA[i] = 0x1a
 	}
 	if len(m.ObjectId) > 0 {
-		i -= len(m.ObjectId)
-		copy(dAtA[i:], m.ObjectId)
-		i = writeVarint(dAtA, i, uint64(len(m.ObjectId)))
+		i = writeSpan(dAtA, i, m.ObjectId)
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.ActorId) > 0 {
-		i -= len(m.ActorId)
-		copy(dAtA[i:], m.ActorId)
-		i = writeVarint(dAtA, i, uint64(len(m.ActorId)))
+		i = writeSpan(dAtA, i, m.ActorId)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -3464,18 +3033,11 @@ func (m *Yield) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *Yield) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Yield) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -3491,9 +3053,7 @@ func (m *Yield) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if len(m.Value) > 0 {
-		i -= len(m.Value)
-		copy(dAtA[i:], m.Value)
-		i = writeVarint(dAtA, i, uint64(len(m.Value)))
+		i = writeSpan(dAtA, i, m.Value)
 		i--
 		dAtA[i] = 0x1a
 	}
@@ -3514,18 +3074,11 @@ func (m *Consumed) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *Consumed) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Consumed) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -3551,9 +3104,7 @@ func (m *Consumed) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x10
 	}
 	if len(m.ObjectId) > 0 {
-		i -= len(m.ObjectId)
-		copy(dAtA[i:], m.ObjectId)
-		i = writeVarint(dAtA, i, uint64(len(m.ObjectId)))
+		i = writeSpan(dAtA, i, m.ObjectId)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -3564,18 +3115,11 @@ func (m *Blocked) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *Blocked) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Blocked) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -3654,18 +3198,11 @@ func (m *Awaited) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *Awaited) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Awaited) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -3686,9 +3223,7 @@ func (m *Awaited) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x10
 	}
 	if len(m.ObjectIds) > 0 {
-		i -= len(m.ObjectIds)
-		copy(dAtA[i:], m.ObjectIds)
-		i = writeVarint(dAtA, i, uint64(len(m.ObjectIds)))
+		i = writeSpan(dAtA, i, m.ObjectIds)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -3699,18 +3234,11 @@ func (m *Unblocked) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *Unblocked) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Unblocked) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -3737,18 +3265,11 @@ func (m *Revoke) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *Revoke) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Revoke) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -3775,18 +3296,11 @@ func (m *Revoked) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *Revoked) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Revoked) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -3833,18 +3347,11 @@ func (m *CancelTask) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *CancelTask) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *CancelTask) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -3860,9 +3367,7 @@ func (m *CancelTask) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if len(m.Reason) > 0 {
-		i -= len(m.Reason)
-		copy(dAtA[i:], m.Reason)
-		i = writeVarint(dAtA, i, uint64(len(m.Reason)))
+		i = writeSpan(dAtA, i, m.Reason)
 		i--
 		dAtA[i] = 0x12
 	}
@@ -3878,18 +3383,11 @@ func (m *ActorGone) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *ActorGone) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *ActorGone) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -3920,9 +3418,7 @@ func (m *ActorGone) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x10
 	}
 	if len(m.ActorId) > 0 {
-		i -= len(m.ActorId)
-		copy(dAtA[i:], m.ActorId)
-		i = writeVarint(dAtA, i, uint64(len(m.ActorId)))
+		i = writeSpan(dAtA, i, m.ActorId)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -3933,18 +3429,11 @@ func (m *Exit) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *Exit) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Exit) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -3960,9 +3449,7 @@ func (m *Exit) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if len(m.Reason) > 0 {
-		i -= len(m.Reason)
-		copy(dAtA[i:], m.Reason)
-		i = writeVarint(dAtA, i, uint64(len(m.Reason)))
+		i = writeSpan(dAtA, i, m.Reason)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -5622,24 +5109,11 @@ func (m *FunctionInfo) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Name", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Name = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 2:
@@ -5657,24 +5131,11 @@ func (m *FunctionInfo) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Signature", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Signature = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		default:
@@ -5727,24 +5188,11 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Build", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Build = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 3:
@@ -5762,23 +5210,11 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Secret", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Secret = append(m.Secret[:0], dAtA[iNdEx:postIndex]...)
 			if m.Secret == nil {
 				m.Secret = []byte{}
@@ -5810,95 +5246,44 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("LanguageVersion", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.LanguageVersion = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 8:
 			if wireType != 2 {
 				return wrongWireType("Program", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Program = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 9:
 			if wireType != 2 {
 				return wrongWireType("Namespace", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Namespace = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 10:
 			if wireType != 2 {
 				return wrongWireType("Functions", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Functions = append(m.Functions, &FunctionInfo{})
 			if err := m.Functions[len(m.Functions)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
@@ -5931,71 +5316,33 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("WorkerArgs", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.WorkerArgs = append(m.WorkerArgs, string(dAtA[iNdEx:postIndex]))
 			iNdEx = postIndex
 		case 14:
 			if wireType != 2 {
 				return wrongWireType("WorkingDir", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.WorkingDir = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 15:
 			if wireType != 2 {
 				return wrongWireType("WorkerEnv", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.WorkerEnv == nil {
 				m.WorkerEnv = make(map[string]string)
 			}
@@ -6074,23 +5421,11 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("WorkerId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.WorkerId = append(m.WorkerId[:0], dAtA[iNdEx:postIndex]...)
 			if m.WorkerId == nil {
 				m.WorkerId = []byte{}
@@ -6148,23 +5483,11 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("JobId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.JobId = append(m.JobId[:0], dAtA[iNdEx:postIndex]...)
 			if m.JobId == nil {
 				m.JobId = []byte{}
@@ -6174,24 +5497,11 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Address", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Address = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 23:
@@ -6210,23 +5520,11 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("ExecutableHash", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.ExecutableHash = append(m.ExecutableHash[:0], dAtA[iNdEx:postIndex]...)
 			if m.ExecutableHash == nil {
 				m.ExecutableHash = []byte{}
@@ -6236,23 +5534,11 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("DriverNodeId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.DriverNodeId = append(m.DriverNodeId[:0], dAtA[iNdEx:postIndex]...)
 			if m.DriverNodeId == nil {
 				m.DriverNodeId = []byte{}
@@ -6262,24 +5548,11 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("DriverNodeAddress", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.DriverNodeAddress = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 27:
@@ -6310,23 +5583,11 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("LinkId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.LinkId = append(m.LinkId[:0], dAtA[iNdEx:postIndex]...)
 			if m.LinkId == nil {
 				m.LinkId = []byte{}
@@ -6505,23 +5766,11 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("NodeId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.NodeId = append(m.NodeId[:0], dAtA[iNdEx:postIndex]...)
 			if m.NodeId == nil {
 				m.NodeId = []byte{}
@@ -6542,23 +5791,11 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("JobId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.JobId = append(m.JobId[:0], dAtA[iNdEx:postIndex]...)
 			if m.JobId == nil {
 				m.JobId = []byte{}
@@ -6568,23 +5805,11 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("IdRoot", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.IdRoot = append(m.IdRoot[:0], dAtA[iNdEx:postIndex]...)
 			if m.IdRoot == nil {
 				m.IdRoot = []byte{}
@@ -6594,47 +5819,22 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Build", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Build = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 6:
 			if wireType != 2 {
 				return wrongWireType("Limits", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Limits == nil {
 				m.Limits = &Limits{}
 			}
@@ -6668,48 +5868,22 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Namespace", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Namespace = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 10:
 			if wireType != 2 {
 				return wrongWireType("Address", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Address = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 11:
@@ -6738,47 +5912,22 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("NetworkAddress", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.NetworkAddress = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 14:
 			if wireType != 2 {
 				return wrongWireType("ClusterId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.ClusterId = append(m.ClusterId[:0], dAtA[iNdEx:postIndex]...)
 			if m.ClusterId == nil {
 				m.ClusterId = []byte{}
@@ -6847,23 +5996,11 @@ func (m *Refused) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Error", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Error == nil {
 				m.Error = &ErrorValue{}
 			}
@@ -6910,24 +6047,11 @@ func (m *Goodbye) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Reason", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Reason = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		default:
@@ -6980,24 +6104,11 @@ func (m *CallSite) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Location", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Location = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		default:
@@ -7577,23 +6688,11 @@ func (m *Hold) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("ObjectIds", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.ObjectIds = append(m.ObjectIds[:0], dAtA[iNdEx:postIndex]...)
 			if m.ObjectIds == nil {
 				m.ObjectIds = []byte{}
@@ -7824,23 +6923,11 @@ func (m *Cancel) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("ObjectId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.ObjectId = append(m.ObjectId[:0], dAtA[iNdEx:postIndex]...)
 			if m.ObjectId == nil {
 				m.ObjectId = []byte{}
@@ -7909,23 +6996,11 @@ func (m *KillActor) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("ActorId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.ActorId = append(m.ActorId[:0], dAtA[iNdEx:postIndex]...)
 			if m.ActorId == nil {
 				m.ActorId = []byte{}
@@ -8106,23 +7181,11 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Refusal", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Refusal == nil {
 				m.Refusal = &ErrorValue{}
 			}
@@ -8180,23 +7243,11 @@ func (m *Location) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("ObjectId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.ObjectId = append(m.ObjectId[:0], dAtA[iNdEx:postIndex]...)
 			if m.ObjectId == nil {
 				m.ObjectId = []byte{}
@@ -8228,23 +7279,11 @@ func (m *Location) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("NodeId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.NodeId = append(m.NodeId[:0], dAtA[iNdEx:postIndex]...)
 			if m.NodeId == nil {
 				m.NodeId = []byte{}
@@ -8254,47 +7293,22 @@ func (m *Location) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Address", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Address = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 7:
 			if wireType != 2 {
 				return wrongWireType("Avoid", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Avoid = append(m.Avoid[:0], dAtA[iNdEx:postIndex]...)
 			if m.Avoid == nil {
 				m.Avoid = []byte{}
@@ -8316,23 +7330,11 @@ func (m *Location) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Value", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Value = append(m.Value[:0], dAtA[iNdEx:postIndex]...)
 			if m.Value == nil {
 				m.Value = []byte{}
@@ -8567,48 +7569,22 @@ func (m *Notice) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Source", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Source = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
 				return wrongWireType("Lines", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Lines = append(m.Lines, string(dAtA[iNdEx:postIndex]))
 			iNdEx = postIndex
 		default:
@@ -8661,23 +7637,11 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("GetActor", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*Query_GetActor); ok {
 				if err := oneof.GetActor.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -8694,23 +7658,11 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("KeyValue", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*Query_KeyValue); ok {
 				if err := oneof.KeyValue.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -8727,23 +7679,11 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Resources", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*Query_Resources); ok {
 				if err := oneof.Resources.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -8760,23 +7700,11 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Explain", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*Query_Explain); ok {
 				if err := oneof.Explain.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -8793,23 +7721,11 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("State", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*Query_State); ok {
 				if err := oneof.State.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -8826,23 +7742,11 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("CreatePlacementGroup", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*Query_CreatePlacementGroup); ok {
 				if err := oneof.CreatePlacementGroup.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -8859,23 +7763,11 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("RemovePlacementGroup", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*Query_RemovePlacementGroup); ok {
 				if err := oneof.RemovePlacementGroup.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -8892,23 +7784,11 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("ListPlacementGroups", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*Query_ListPlacementGroups); ok {
 				if err := oneof.ListPlacementGroups.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -8925,23 +7805,11 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("ListNamedActors", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*Query_ListNamedActors); ok {
 				if err := oneof.ListNamedActors.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -8958,23 +7826,11 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("ServedModule", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*Query_ServedModule); ok {
 				if err := oneof.ServedModule.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -8991,23 +7847,11 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("OfferCode", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*Query_OfferCode); ok {
 				if err := oneof.OfferCode.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -9059,72 +7903,33 @@ func (m *ServedModule) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Schema", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Schema = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
 				return wrongWireType("Contract", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Contract = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
 				return wrongWireType("File", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.File = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		default:
@@ -9166,24 +7971,11 @@ func (m *OfferCode) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Path", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Path = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 2:
@@ -9237,47 +8029,22 @@ func (m *StateCall) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Method", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Method = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
 				return wrongWireType("Request", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Request = append(m.Request[:0], dAtA[iNdEx:postIndex]...)
 			if m.Request == nil {
 				m.Request = []byte{}
@@ -9322,23 +8089,11 @@ func (m *CreatePlacementGroup) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("PlacementGroupId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.PlacementGroupId = append(m.PlacementGroupId[:0], dAtA[iNdEx:postIndex]...)
 			if m.PlacementGroupId == nil {
 				m.PlacementGroupId = []byte{}
@@ -9348,23 +8103,11 @@ func (m *CreatePlacementGroup) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Bundles", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Bundles = append(m.Bundles, &Bundle{})
 			if err := m.Bundles[len(m.Bundles)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
@@ -9385,24 +8128,11 @@ func (m *CreatePlacementGroup) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Name", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Name = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 5:
@@ -9456,23 +8186,11 @@ func (m *Bundle) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Resources", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Resources == nil {
 				m.Resources = make(map[string]int64)
 			}
@@ -9572,23 +8290,11 @@ func (m *RemovePlacementGroup) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("PlacementGroupId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.PlacementGroupId = append(m.PlacementGroupId[:0], dAtA[iNdEx:postIndex]...)
 			if m.PlacementGroupId == nil {
 				m.PlacementGroupId = []byte{}
@@ -9633,23 +8339,11 @@ func (m *ListPlacementGroups) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("PlacementGroupId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.PlacementGroupId = append(m.PlacementGroupId[:0], dAtA[iNdEx:postIndex]...)
 			if m.PlacementGroupId == nil {
 				m.PlacementGroupId = []byte{}
@@ -9659,24 +8353,11 @@ func (m *ListPlacementGroups) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Name", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Name = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		default:
@@ -9718,23 +8399,11 @@ func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("PlacementGroupId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.PlacementGroupId = append(m.PlacementGroupId[:0], dAtA[iNdEx:postIndex]...)
 			if m.PlacementGroupId == nil {
 				m.PlacementGroupId = []byte{}
@@ -9744,24 +8413,11 @@ func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Name", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Name = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 3:
@@ -9790,23 +8446,11 @@ func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Bundles", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Bundles = append(m.Bundles, &Bundle{})
 			if err := m.Bundles[len(m.Bundles)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
@@ -9816,23 +8460,11 @@ func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("BundleNodes", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.BundleNodes = append(m.BundleNodes, make([]byte, postIndex-iNdEx))
 			copy(m.BundleNodes[len(m.BundleNodes)-1], dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
@@ -9840,24 +8472,11 @@ func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Reason", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Reason = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		default:
@@ -9946,48 +8565,22 @@ func (m *NamedActor) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Name", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Name = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
 				return wrongWireType("Namespace", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Namespace = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		default:
@@ -10029,71 +8622,33 @@ func (m *GetActor) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Name", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Name = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
 				return wrongWireType("Namespace", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Namespace = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
 				return wrongWireType("ActorId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.ActorId = append(m.ActorId[:0], dAtA[iNdEx:postIndex]...)
 			if m.ActorId == nil {
 				m.ActorId = []byte{}
@@ -10149,71 +8704,33 @@ func (m *KeyValue) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Namespace", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Namespace = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
 				return wrongWireType("Key", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Key = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
 				return wrongWireType("Value", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Value = append(m.Value[:0], dAtA[iNdEx:postIndex]...)
 			if m.Value == nil {
 				m.Value = []byte{}
@@ -10304,23 +8821,11 @@ func (m *ExplainTask) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("ObjectId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.ObjectId = append(m.ObjectId[:0], dAtA[iNdEx:postIndex]...)
 			if m.ObjectId == nil {
 				m.ObjectId = []byte{}
@@ -10376,23 +8881,11 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Error", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Error == nil {
 				m.Error = &ErrorValue{}
 			}
@@ -10404,23 +8897,11 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Actor", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Actor == nil {
 				m.Actor = &ActorFound{}
 			}
@@ -10432,23 +8913,11 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Entries", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Entries = append(m.Entries, &KeyValueEntry{})
 			if err := m.Entries[len(m.Entries)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
@@ -10458,23 +8927,11 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Total", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Total == nil {
 				m.Total = make(map[string]int64)
 			}
@@ -10539,23 +8996,11 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Available", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Available == nil {
 				m.Available = make(map[string]int64)
 			}
@@ -10620,47 +9065,22 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Text", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Text = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 8:
 			if wireType != 2 {
 				return wrongWireType("State", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.State = append(m.State[:0], dAtA[iNdEx:postIndex]...)
 			if m.State == nil {
 				m.State = []byte{}
@@ -10670,23 +9090,11 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("PlacementGroups", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.PlacementGroups = append(m.PlacementGroups, &PlacementGroupInfo{})
 			if err := m.PlacementGroups[len(m.PlacementGroups)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
@@ -10696,23 +9104,11 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("NamedActors", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.NamedActors = append(m.NamedActors, &NamedActor{})
 			if err := m.NamedActors[len(m.NamedActors)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
@@ -10757,23 +9153,11 @@ func (m *ActorFound) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("ActorId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.ActorId = append(m.ActorId[:0], dAtA[iNdEx:postIndex]...)
 			if m.ActorId == nil {
 				m.ActorId = []byte{}
@@ -10783,47 +9167,22 @@ func (m *ActorFound) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Class", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Class = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
 				return wrongWireType("Template", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Template == nil {
 				m.Template = &Template{}
 			}
@@ -10870,47 +9229,22 @@ func (m *KeyValueEntry) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Key", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Key = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
 				return wrongWireType("Value", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Value = append(m.Value[:0], dAtA[iNdEx:postIndex]...)
 			if m.Value == nil {
 				m.Value = []byte{}
@@ -11182,23 +9516,11 @@ func (m *Grant) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Error", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Error == nil {
 				m.Error = &ErrorValue{}
 			}
@@ -11256,23 +9578,11 @@ func (m *Freed) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Blocks", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Blocks = append(m.Blocks, &Block{})
 			if err := m.Blocks[len(m.Blocks)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
@@ -11329,23 +9639,11 @@ func (m *Unpin) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("ObjectIds", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.ObjectIds = append(m.ObjectIds[:0], dAtA[iNdEx:postIndex]...)
 			if m.ObjectIds == nil {
 				m.ObjectIds = []byte{}
@@ -12135,23 +10433,11 @@ func (m *Checkpoint) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("ActorId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.ActorId = append(m.ActorId[:0], dAtA[iNdEx:postIndex]...)
 			if m.ActorId == nil {
 				m.ActorId = []byte{}
@@ -12161,23 +10447,11 @@ func (m *Checkpoint) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("ObjectId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.ObjectId = append(m.ObjectId[:0], dAtA[iNdEx:postIndex]...)
 			if m.ObjectId == nil {
 				m.ObjectId = []byte{}
@@ -12187,23 +10461,11 @@ func (m *Checkpoint) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Value", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Value = append(m.Value[:0], dAtA[iNdEx:postIndex]...)
 			if m.Value == nil {
 				m.Value = []byte{}
@@ -12475,23 +10737,11 @@ func (m *Yield) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Value", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Value = append(m.Value[:0], dAtA[iNdEx:postIndex]...)
 			if m.Value == nil {
 				m.Value = []byte{}
@@ -12536,23 +10786,11 @@ func (m *Consumed) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("ObjectId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.ObjectId = append(m.ObjectId[:0], dAtA[iNdEx:postIndex]...)
 			if m.ObjectId == nil {
 				m.ObjectId = []byte{}
@@ -12682,23 +10920,11 @@ func (m *Blocked) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Awaited", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Awaited = append(m.Awaited, &Awaited{})
 			if err := m.Awaited[len(m.Awaited)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
@@ -12708,23 +10934,11 @@ func (m *Blocked) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Asked", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Asked == nil {
 				m.Asked = &Awaited{}
 			}
@@ -12783,23 +10997,11 @@ func (m *Awaited) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("ObjectIds", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.ObjectIds = append(m.ObjectIds[:0], dAtA[iNdEx:postIndex]...)
 			if m.ObjectIds == nil {
 				m.ObjectIds = []byte{}
@@ -13056,24 +11258,11 @@ func (m *CancelTask) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Reason", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Reason = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		default:
@@ -13115,23 +11304,11 @@ func (m *ActorGone) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("ActorId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.ActorId = append(m.ActorId[:0], dAtA[iNdEx:postIndex]...)
 			if m.ActorId == nil {
 				m.ActorId = []byte{}
@@ -13152,23 +11329,11 @@ func (m *ActorGone) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Death", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Death == nil {
 				m.Death = &ErrorValue{}
 			}
@@ -13215,24 +11380,11 @@ func (m *Exit) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Reason", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Reason = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		default:

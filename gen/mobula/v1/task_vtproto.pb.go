@@ -31,8 +31,7 @@ func (m *SchedulingStrategy_NodeAffinity) MarshalVT() (dAtA []byte, err error) {
 }
 
 func (m *SchedulingStrategy_NodeAffinity) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *SchedulingStrategy_NodeAffinity) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -58,9 +57,7 @@ func (m *SchedulingStrategy_NodeAffinity) MarshalToSizedBufferVT(dAtA []byte) (i
 		dAtA[i] = 0x10
 	}
 	if len(m.NodeId) > 0 {
-		i -= len(m.NodeId)
-		copy(dAtA[i:], m.NodeId)
-		i = writeVarint(dAtA, i, uint64(len(m.NodeId)))
+		i = writeSpan(dAtA, i, m.NodeId)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -81,8 +78,7 @@ func (m *SchedulingStrategy_PlacementGroup) MarshalVT() (dAtA []byte, err error)
 }
 
 func (m *SchedulingStrategy_PlacementGroup) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *SchedulingStrategy_PlacementGroup) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -113,9 +109,7 @@ func (m *SchedulingStrategy_PlacementGroup) MarshalToSizedBufferVT(dAtA []byte) 
 		dAtA[i] = 0x10
 	}
 	if len(m.PlacementGroupId) > 0 {
-		i -= len(m.PlacementGroupId)
-		copy(dAtA[i:], m.PlacementGroupId)
-		i = writeVarint(dAtA, i, uint64(len(m.PlacementGroupId)))
+		i = writeSpan(dAtA, i, m.PlacementGroupId)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -136,8 +130,7 @@ func (m *SchedulingStrategy_NodeLabels) MarshalVT() (dAtA []byte, err error) {
 }
 
 func (m *SchedulingStrategy_NodeLabels) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *SchedulingStrategy_NodeLabels) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -197,18 +190,11 @@ func (m *SchedulingStrategy) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *SchedulingStrategy) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *SchedulingStrategy) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -236,8 +222,7 @@ func (m *SchedulingStrategy) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 }
 
 func (m *SchedulingStrategy_Spread) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *SchedulingStrategy_Spread) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -253,8 +238,7 @@ func (m *SchedulingStrategy_Spread) MarshalToSizedBufferVT(dAtA []byte) (int, er
 	return len(dAtA) - i, nil
 }
 func (m *SchedulingStrategy_NodeAffinity_) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *SchedulingStrategy_NodeAffinity_) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -276,8 +260,7 @@ func (m *SchedulingStrategy_NodeAffinity_) MarshalToSizedBufferVT(dAtA []byte) (
 	return len(dAtA) - i, nil
 }
 func (m *SchedulingStrategy_PlacementGroup_) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *SchedulingStrategy_PlacementGroup_) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -299,8 +282,7 @@ func (m *SchedulingStrategy_PlacementGroup_) MarshalToSizedBufferVT(dAtA []byte)
 	return len(dAtA) - i, nil
 }
 func (m *SchedulingStrategy_NodeLabels_) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *SchedulingStrategy_NodeLabels_) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -325,18 +307,11 @@ func (m *Options) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *Options) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Options) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -411,9 +386,7 @@ func (m *Options) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0xe8
 	}
 	if len(m.RuntimeEnv) > 0 {
-		i -= len(m.RuntimeEnv)
-		copy(dAtA[i:], m.RuntimeEnv)
-		i = writeVarint(dAtA, i, uint64(len(m.RuntimeEnv)))
+		i = writeSpan(dAtA, i, m.RuntimeEnv)
 		i--
 		dAtA[i] = 0x1
 		i--
@@ -453,18 +426,14 @@ func (m *Options) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0xd0
 	}
 	if len(m.Namespace) > 0 {
-		i -= len(m.Namespace)
-		copy(dAtA[i:], m.Namespace)
-		i = writeVarint(dAtA, i, uint64(len(m.Namespace)))
+		i = writeSpan(dAtA, i, m.Namespace)
 		i--
 		dAtA[i] = 0x1
 		i--
 		dAtA[i] = 0xca
 	}
 	if len(m.Name) > 0 {
-		i -= len(m.Name)
-		copy(dAtA[i:], m.Name)
-		i = writeVarint(dAtA, i, uint64(len(m.Name)))
+		i = writeSpan(dAtA, i, m.Name)
 		i--
 		dAtA[i] = 0x1
 		i--
@@ -490,9 +459,7 @@ func (m *Options) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0xb0
 	}
 	if len(m.ConcurrencyGroup) > 0 {
-		i -= len(m.ConcurrencyGroup)
-		copy(dAtA[i:], m.ConcurrencyGroup)
-		i = writeVarint(dAtA, i, uint64(len(m.ConcurrencyGroup)))
+		i = writeSpan(dAtA, i, m.ConcurrencyGroup)
 		i--
 		dAtA[i] = 0x1
 		i--
@@ -552,9 +519,7 @@ func (m *Options) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	if len(m.RetryExceptionNames) > 0 {
 		for iNdEx := len(m.RetryExceptionNames) - 1; iNdEx >= 0; iNdEx-- {
-			i -= len(m.RetryExceptionNames[iNdEx])
-			copy(dAtA[i:], m.RetryExceptionNames[iNdEx])
-			i = writeVarint(dAtA, i, uint64(len(m.RetryExceptionNames[iNdEx])))
+			i = writeSpan(dAtA, i, m.RetryExceptionNames[iNdEx])
 			i--
 			dAtA[i] = 0x72
 		}
@@ -606,9 +571,7 @@ func (m *Options) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	if len(m.FallbackStrategy) > 0 {
 		for iNdEx := len(m.FallbackStrategy) - 1; iNdEx >= 0; iNdEx-- {
-			i -= len(m.FallbackStrategy[iNdEx])
-			copy(dAtA[i:], m.FallbackStrategy[iNdEx])
-			i = writeVarint(dAtA, i, uint64(len(m.FallbackStrategy[iNdEx])))
+			i = writeSpan(dAtA, i, m.FallbackStrategy[iNdEx])
 			i--
 			dAtA[i] = 0x3a
 		}
@@ -633,9 +596,7 @@ func (m *Options) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		}
 	}
 	if len(m.AcceleratorType) > 0 {
-		i -= len(m.AcceleratorType)
-		copy(dAtA[i:], m.AcceleratorType)
-		i = writeVarint(dAtA, i, uint64(len(m.AcceleratorType)))
+		i = writeSpan(dAtA, i, m.AcceleratorType)
 		i--
 		dAtA[i] = 0x2a
 	}
@@ -678,18 +639,11 @@ func (m *Template) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *Template) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *Template) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -705,23 +659,17 @@ func (m *Template) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if len(m.Contract) > 0 {
-		i -= len(m.Contract)
-		copy(dAtA[i:], m.Contract)
-		i = writeVarint(dAtA, i, uint64(len(m.Contract)))
+		i = writeSpan(dAtA, i, m.Contract)
 		i--
 		dAtA[i] = 0x6a
 	}
 	if len(m.Executable) > 0 {
-		i -= len(m.Executable)
-		copy(dAtA[i:], m.Executable)
-		i = writeVarint(dAtA, i, uint64(len(m.Executable)))
+		i = writeSpan(dAtA, i, m.Executable)
 		i--
 		dAtA[i] = 0x62
 	}
 	if len(m.Description) > 0 {
-		i -= len(m.Description)
-		copy(dAtA[i:], m.Description)
-		i = writeVarint(dAtA, i, uint64(len(m.Description)))
+		i = writeSpan(dAtA, i, m.Description)
 		i--
 		dAtA[i] = 0x5a
 	}
@@ -736,16 +684,12 @@ func (m *Template) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x50
 	}
 	if len(m.Definition) > 0 {
-		i -= len(m.Definition)
-		copy(dAtA[i:], m.Definition)
-		i = writeVarint(dAtA, i, uint64(len(m.Definition)))
+		i = writeSpan(dAtA, i, m.Definition)
 		i--
 		dAtA[i] = 0x4a
 	}
 	if len(m.Class) > 0 {
-		i -= len(m.Class)
-		copy(dAtA[i:], m.Class)
-		i = writeVarint(dAtA, i, uint64(len(m.Class)))
+		i = writeSpan(dAtA, i, m.Class)
 		i--
 		dAtA[i] = 0x42
 	}
@@ -775,9 +719,7 @@ func (m *Template) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x20
 	}
 	if len(m.Name) > 0 {
-		i -= len(m.Name)
-		copy(dAtA[i:], m.Name)
-		i = writeVarint(dAtA, i, uint64(len(m.Name)))
+		i = writeSpan(dAtA, i, m.Name)
 		i--
 		dAtA[i] = 0x1a
 	}
@@ -1296,23 +1238,11 @@ func (m *SchedulingStrategy_NodeAffinity) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("NodeId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.NodeId = append(m.NodeId[:0], dAtA[iNdEx:postIndex]...)
 			if m.NodeId == nil {
 				m.NodeId = []byte{}
@@ -1369,23 +1299,11 @@ func (m *SchedulingStrategy_PlacementGroup) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("PlacementGroupId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.PlacementGroupId = append(m.PlacementGroupId[:0], dAtA[iNdEx:postIndex]...)
 			if m.PlacementGroupId == nil {
 				m.PlacementGroupId = []byte{}
@@ -1453,23 +1371,11 @@ func (m *SchedulingStrategy_NodeLabels) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Hard", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Hard == nil {
 				m.Hard = make(map[string]string)
 			}
@@ -1548,23 +1454,11 @@ func (m *SchedulingStrategy_NodeLabels) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Soft", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Soft == nil {
 				m.Soft = make(map[string]string)
 			}
@@ -1691,23 +1585,11 @@ func (m *SchedulingStrategy) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("NodeAffinity", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*SchedulingStrategy_NodeAffinity_); ok {
 				if err := oneof.NodeAffinity.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -1724,23 +1606,11 @@ func (m *SchedulingStrategy) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("PlacementGroup", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*SchedulingStrategy_PlacementGroup_); ok {
 				if err := oneof.PlacementGroup.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -1757,23 +1627,11 @@ func (m *SchedulingStrategy) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("NodeLabels", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if oneof, ok := m.Kind.(*SchedulingStrategy_NodeLabels_); ok {
 				if err := oneof.NodeLabels.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
@@ -1861,23 +1719,11 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Resources", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Resources == nil {
 				m.Resources = make(map[string]int64)
 			}
@@ -1942,47 +1788,22 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("AcceleratorType", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.AcceleratorType = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 6:
 			if wireType != 2 {
 				return wrongWireType("LabelSelector", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.LabelSelector == nil {
 				m.LabelSelector = make(map[string]string)
 			}
@@ -2061,47 +1882,22 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("FallbackStrategy", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.FallbackStrategy = append(m.FallbackStrategy, string(dAtA[iNdEx:postIndex]))
 			iNdEx = postIndex
 		case 8:
 			if wireType != 2 {
 				return wrongWireType("SchedulingStrategy", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.SchedulingStrategy == nil {
 				m.SchedulingStrategy = &SchedulingStrategy{}
 			}
@@ -2172,24 +1968,11 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("RetryExceptionNames", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.RetryExceptionNames = append(m.RetryExceptionNames, string(dAtA[iNdEx:postIndex]))
 			iNdEx = postIndex
 		case 15:
@@ -2254,23 +2037,11 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("ConcurrencyGroups", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.ConcurrencyGroups == nil {
 				m.ConcurrencyGroups = make(map[string]int32)
 			}
@@ -2335,24 +2106,11 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("ConcurrencyGroup", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.ConcurrencyGroup = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 22:
@@ -2382,48 +2140,22 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Name", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Name = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 25:
 			if wireType != 2 {
 				return wrongWireType("Namespace", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Namespace = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 26:
@@ -2442,23 +2174,11 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Env", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Env == nil {
 				m.Env = make(map[string]string)
 			}
@@ -2537,24 +2257,11 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("RuntimeEnv", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.RuntimeEnv = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 29:
@@ -2572,23 +2279,11 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Labels", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Labels == nil {
 				m.Labels = make(map[string]string)
 			}
@@ -2759,24 +2454,11 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Name", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Name = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 4:
@@ -2816,23 +2498,11 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Options", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Options == nil {
 				m.Options = &Options{}
 			}
@@ -2844,47 +2514,22 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Class", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Class = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 9:
 			if wireType != 2 {
 				return wrongWireType("Definition", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Definition = append(m.Definition[:0], dAtA[iNdEx:postIndex]...)
 			if m.Definition == nil {
 				m.Definition = []byte{}
@@ -2906,23 +2551,11 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Description", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Description = append(m.Description[:0], dAtA[iNdEx:postIndex]...)
 			if m.Description == nil {
 				m.Description = []byte{}
@@ -2932,48 +2565,22 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Executable", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Executable = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 13:
 			if wireType != 2 {
 				return wrongWireType("Contract", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Contract = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		default:

@@ -47,6 +47,20 @@ func readVarint(data []byte, i int) (value uint64, next int, err error) {
 	return 0, 0, protohelpers.ErrIntOverflow
 }
 
+// readSpan returns the bounds of the length-prefixed bytes at data[i:].
+//
+//go:noinline
+func readSpan(data []byte, i int) (from, to int, err error) {
+	length, from, err := readVarint(data, i)
+	switch {
+	case err != nil:
+		return 0, 0, err
+	case length > uint64(len(data)-from):
+		return 0, 0, io.ErrUnexpectedEOF
+	}
+	return from, from + int(length), nil
+}
+
 // keepUnknown appends the field at data[i:] to unknown, and returns the index after it.
 //
 //go:noinline
@@ -66,6 +80,34 @@ func keepUnknown(unknown *[]byte, data []byte, i int) (next int, err error) {
 
 //go:noinline
 func writeVarint(data []byte, end int, v uint64) int { return protohelpers.EncodeVarint(data, end, v) }
+
+// writeSpan writes length-prefixed bytes that end at data[end], and returns where they begin.
+//
+//go:noinline
+func writeSpan[T string | []byte](data []byte, end int, v T) int {
+	copy(data[end-len(v):], v)
+	return protohelpers.EncodeVarint(data, end-len(v), uint64(len(v)))
+}
+
+type sized interface {
+	SizeVT() int
+	MarshalToSizedBufferVT(data []byte) (int, error)
+}
+
+//go:noinline
+func marshal(m sized) ([]byte, error) {
+	data := make([]byte, m.SizeVT())
+	n, err := m.MarshalToSizedBufferVT(data)
+	if err != nil {
+		return nil, err
+	}
+	return data[:n], nil
+}
+
+//go:noinline
+func marshalTo(data []byte, m sized) (int, error) {
+	return m.MarshalToSizedBufferVT(data[:m.SizeVT()])
+}
 
 //go:noinline
 func varintSize(v uint64) int { return protohelpers.SizeOfVarint(v) }

@@ -160,18 +160,11 @@ func (m *ErrorLink) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *ErrorLink) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *ErrorLink) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -192,9 +185,7 @@ func (m *ErrorLink) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x38
 	}
 	if len(m.TypePath) > 0 {
-		i -= len(m.TypePath)
-		copy(dAtA[i:], m.TypePath)
-		i = writeVarint(dAtA, i, uint64(len(m.TypePath)))
+		i = writeSpan(dAtA, i, m.TypePath)
 		i--
 		dAtA[i] = 0x32
 	}
@@ -214,23 +205,17 @@ func (m *ErrorLink) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x22
 	}
 	if len(m.Registered) > 0 {
-		i -= len(m.Registered)
-		copy(dAtA[i:], m.Registered)
-		i = writeVarint(dAtA, i, uint64(len(m.Registered)))
+		i = writeSpan(dAtA, i, m.Registered)
 		i--
 		dAtA[i] = 0x1a
 	}
 	if len(m.TypeName) > 0 {
-		i -= len(m.TypeName)
-		copy(dAtA[i:], m.TypeName)
-		i = writeVarint(dAtA, i, uint64(len(m.TypeName)))
+		i = writeSpan(dAtA, i, m.TypeName)
 		i--
 		dAtA[i] = 0x12
 	}
 	if len(m.Message) > 0 {
-		i -= len(m.Message)
-		copy(dAtA[i:], m.Message)
-		i = writeVarint(dAtA, i, uint64(len(m.Message)))
+		i = writeSpan(dAtA, i, m.Message)
 		i--
 		dAtA[i] = 0xa
 	}
@@ -241,18 +226,11 @@ func (m *ErrorValue) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
+	return marshal(m)
 }
 
 func (m *ErrorValue) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
+	return marshalTo(dAtA, m)
 }
 
 func (m *ErrorValue) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
@@ -268,45 +246,35 @@ func (m *ErrorValue) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		copy(dAtA[i:], m.unknownFields)
 	}
 	if len(m.Detail) > 0 {
-		i -= len(m.Detail)
-		copy(dAtA[i:], m.Detail)
-		i = writeVarint(dAtA, i, uint64(len(m.Detail)))
+		i = writeSpan(dAtA, i, m.Detail)
 		i--
 		dAtA[i] = 0x1
 		i--
 		dAtA[i] = 0x9a
 	}
 	if len(m.ObjectId) > 0 {
-		i -= len(m.ObjectId)
-		copy(dAtA[i:], m.ObjectId)
-		i = writeVarint(dAtA, i, uint64(len(m.ObjectId)))
+		i = writeSpan(dAtA, i, m.ObjectId)
 		i--
 		dAtA[i] = 0x1
 		i--
 		dAtA[i] = 0x92
 	}
 	if len(m.ActorName) > 0 {
-		i -= len(m.ActorName)
-		copy(dAtA[i:], m.ActorName)
-		i = writeVarint(dAtA, i, uint64(len(m.ActorName)))
+		i = writeSpan(dAtA, i, m.ActorName)
 		i--
 		dAtA[i] = 0x1
 		i--
 		dAtA[i] = 0x8a
 	}
 	if len(m.ActorClass) > 0 {
-		i -= len(m.ActorClass)
-		copy(dAtA[i:], m.ActorClass)
-		i = writeVarint(dAtA, i, uint64(len(m.ActorClass)))
+		i = writeSpan(dAtA, i, m.ActorClass)
 		i--
 		dAtA[i] = 0x1
 		i--
 		dAtA[i] = 0x82
 	}
 	if len(m.ActorId) > 0 {
-		i -= len(m.ActorId)
-		copy(dAtA[i:], m.ActorId)
-		i = writeVarint(dAtA, i, uint64(len(m.ActorId)))
+		i = writeSpan(dAtA, i, m.ActorId)
 		i--
 		dAtA[i] = 0x7a
 	}
@@ -326,16 +294,12 @@ func (m *ErrorValue) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x6a
 	}
 	if len(m.CallSite) > 0 {
-		i -= len(m.CallSite)
-		copy(dAtA[i:], m.CallSite)
-		i = writeVarint(dAtA, i, uint64(len(m.CallSite)))
+		i = writeSpan(dAtA, i, m.CallSite)
 		i--
 		dAtA[i] = 0x62
 	}
 	if len(m.Hint) > 0 {
-		i -= len(m.Hint)
-		copy(dAtA[i:], m.Hint)
-		i = writeVarint(dAtA, i, uint64(len(m.Hint)))
+		i = writeSpan(dAtA, i, m.Hint)
 		i--
 		dAtA[i] = 0x5a
 	}
@@ -352,16 +316,12 @@ func (m *ErrorValue) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		}
 	}
 	if len(m.Stack) > 0 {
-		i -= len(m.Stack)
-		copy(dAtA[i:], m.Stack)
-		i = writeVarint(dAtA, i, uint64(len(m.Stack)))
+		i = writeSpan(dAtA, i, m.Stack)
 		i--
 		dAtA[i] = 0x4a
 	}
 	if len(m.Node) > 0 {
-		i -= len(m.Node)
-		copy(dAtA[i:], m.Node)
-		i = writeVarint(dAtA, i, uint64(len(m.Node)))
+		i = writeSpan(dAtA, i, m.Node)
 		i--
 		dAtA[i] = 0x42
 	}
@@ -376,16 +336,12 @@ func (m *ErrorValue) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x30
 	}
 	if len(m.TaskId) > 0 {
-		i -= len(m.TaskId)
-		copy(dAtA[i:], m.TaskId)
-		i = writeVarint(dAtA, i, uint64(len(m.TaskId)))
+		i = writeSpan(dAtA, i, m.TaskId)
 		i--
 		dAtA[i] = 0x2a
 	}
 	if len(m.Function) > 0 {
-		i -= len(m.Function)
-		copy(dAtA[i:], m.Function)
-		i = writeVarint(dAtA, i, uint64(len(m.Function)))
+		i = writeSpan(dAtA, i, m.Function)
 		i--
 		dAtA[i] = 0x22
 	}
@@ -395,9 +351,7 @@ func (m *ErrorValue) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x18
 	}
 	if len(m.Message) > 0 {
-		i -= len(m.Message)
-		copy(dAtA[i:], m.Message)
-		i = writeVarint(dAtA, i, uint64(len(m.Message)))
+		i = writeSpan(dAtA, i, m.Message)
 		i--
 		dAtA[i] = 0x12
 	}
@@ -968,95 +922,44 @@ func (m *ErrorLink) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Message", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Message = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
 				return wrongWireType("TypeName", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.TypeName = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
 				return wrongWireType("Registered", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Registered = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
 				return wrongWireType("Payload", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Payload == nil {
 				m.Payload = &Value{}
 			}
@@ -1079,24 +982,11 @@ func (m *ErrorLink) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("TypePath", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.TypePath = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 7:
@@ -1162,24 +1052,11 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Message", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Message = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 3:
@@ -1197,47 +1074,22 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Function", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Function = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
 				return wrongWireType("TaskId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.TaskId = append(m.TaskId[:0], dAtA[iNdEx:postIndex]...)
 			if m.TaskId == nil {
 				m.TaskId = []byte{}
@@ -1269,71 +1121,33 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Node", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Node = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 9:
 			if wireType != 2 {
 				return wrongWireType("Stack", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Stack = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 10:
 			if wireType != 2 {
 				return wrongWireType("Chain", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Chain = append(m.Chain, &ErrorLink{})
 			if err := m.Chain[len(m.Chain)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
@@ -1343,71 +1157,33 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Hint", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Hint = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 12:
 			if wireType != 2 {
 				return wrongWireType("CallSite", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.CallSite = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 13:
 			if wireType != 2 {
 				return wrongWireType("Cause", wireType)
 			}
-			var msglen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				msglen |= int(varint)
-				iNdEx = next
 			}
-			if msglen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + msglen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			if m.Cause == nil {
 				m.Cause = &ErrorValue{}
 			}
@@ -1430,23 +1206,11 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("ActorId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.ActorId = append(m.ActorId[:0], dAtA[iNdEx:postIndex]...)
 			if m.ActorId == nil {
 				m.ActorId = []byte{}
@@ -1456,71 +1220,33 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("ActorClass", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.ActorClass = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 17:
 			if wireType != 2 {
 				return wrongWireType("ActorName", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.ActorName = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 18:
 			if wireType != 2 {
 				return wrongWireType("ObjectId", wireType)
 			}
-			var byteLen int
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				byteLen |= int(varint)
-				iNdEx = next
 			}
-			if byteLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + byteLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.ObjectId = append(m.ObjectId[:0], dAtA[iNdEx:postIndex]...)
 			if m.ObjectId == nil {
 				m.ObjectId = []byte{}
@@ -1530,24 +1256,11 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 			if wireType != 2 {
 				return wrongWireType("Detail", wireType)
 			}
-			var stringLen uint64
-			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
 				return err
-			} else {
-				stringLen |= uint64(varint)
-				iNdEx = next
 			}
-			intStringLen := int(stringLen)
-			if intStringLen < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			postIndex := iNdEx + intStringLen
-			if postIndex < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if postIndex > l {
-				return io.ErrUnexpectedEOF
-			}
+			iNdEx = from
 			m.Detail = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		default:
