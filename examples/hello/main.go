@@ -1,4 +1,4 @@
-// Hello is the smallest Mobula program: three tasks, of which the third takes the results of the others. README.md shows it.
+// Hello is the smallest Mobula program: two tasks square a number each, and a third task adds their results.
 package main
 
 import (
@@ -28,13 +28,13 @@ func main() {
 }
 
 func run(ctx context.Context) error {
-	ctx, stop, err := mobula.Init(ctx) // starts a node, which ends with this program
+	ctx, stop, err := mobula.Init(ctx) // starts a node, which stops when this program exits
 	if err != nil {
 		return err
 	}
 	defer stop()
-	x, y := SquareRemote(ctx, 3), SquareRemote(ctx, 4) // returns at once: x and y are refs of results to come
-	sum, err := AddRefs(ctx, x, y).Get(ctx)            // Add runs when both are there; Get waits for it
+	x, y := SquareRemote(ctx, 3), SquareRemote(ctx, 4) // returns two refs at once
+	sum, err := AddRefs(ctx, x, y).Get(ctx)            // Add runs when both results are ready, and Get waits for it
 	if err != nil {
 		return err
 	}

@@ -109,7 +109,7 @@ func _() {
 // callers in other languages.
 func init() {
 	stub.Schema("github.com/mobula-dev/mobula/examples/hello", `
-{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/examples/hello","name":"hello","doc":"Hello is the smallest Mobula program: three tasks, of which the third takes the results of the others. README.md shows it.","functions":[
+{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/examples/hello","name":"hello","doc":"Hello is the smallest Mobula program: two tasks square a number each, and a third task adds their results.","functions":[
 {"name":"Add","id":"github.com/mobula-dev/mobula/examples/hello.Add","doc":"Add returns the sum of a and b.","parameters":[{"name":"a","type":{"kind":"KIND_INT","bits":64}},{"name":"b","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}]},
 {"name":"Square","id":"github.com/mobula-dev/mobula/examples/hello.Square","doc":"Square returns x times x.","parameters":[{"name":"x","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}]}]}
 `)

@@ -74,7 +74,7 @@ type play struct {
 // block does what one block says.
 func (p *play) block(t *testing.T, b block) error {
 	t.Helper()
-	if b.mark != "" && b.mark != "setup" && p.module == nil {
+	if b.mark != "" && b.mark != "setup" && b.mark != "follow" && p.module == nil {
 		p.module = module.New(t)
 	}
 	switch {
@@ -186,19 +186,20 @@ func (p *play) compile(t *testing.T, b block) error {
 // generator matches the line that differs between a user's module, which has the generator as a tool, and this repository.
 var generator = regexp.MustCompile(`(?m)^//go:generate .*\n`)
 
-func TestProgramOfTheREADMEIsThatOfTheExamples(t *testing.T) {
+func TestFirstProgramIsTheHelloExample(t *testing.T) {
 	t.Parallel()
-	all, err := blocks(read(t, "README.md"))
+	const page = "docs/start/first-program.md"
+	all, err := blocks(read(t, page))
 	if err != nil {
 		t.Fatal(err)
 	}
 	i := slices.IndexFunc(all, func(b block) bool { return b.mark == "file" && b.name == "main.go" })
 	if i < 0 {
-		t.Fatal("README.md shows no main.go")
+		t.Fatalf("%s shows no main.go", page)
 	}
-	want := strings.Replace(read(t, "examples/hello/main.go"), " README.md shows it.", "", 1)
+	want := read(t, "examples/hello/main.go")
 	if got := generator.ReplaceAllString(all[i].text, ""); got != generator.ReplaceAllString(want, "") {
-		t.Errorf("README.md shows\n%s\nand examples/hello/main.go has\n%s", got, want)
+		t.Errorf("%s shows\n%s\nand examples/hello/main.go has\n%s", page, got, want)
 	}
 }
 

@@ -7,24 +7,26 @@ import (
 	"testing"
 )
 
-// TestTheProgramOfTheGuideIsTheSameInAllLanguages runs the forms in Python and JavaScript; that in Go is run by tests/docs, as in all documents.
-func TestTheProgramOfTheGuideIsTheSameInAllLanguages(t *testing.T) {
+// TestTheProgramOfAPageIsTheSameInAllLanguages runs the Python and JavaScript versions. tests/docs runs the Go version.
+func TestTheProgramOfAPageIsTheSameInAllLanguages(t *testing.T) {
 	t.Parallel()
-	guide, err := os.ReadFile(filepath.Join("..", "..", "docs", "languages.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
 	dir, env, python := setUp(t)
-	for _, form := range []struct{ language, file, runner string }{{"python", "words.py", python}, {"js", "words.js", "node"}} {
-		found := regexp.MustCompile("(?s)```"+form.language+"\n(.*?)```").FindAllSubmatch(guide, -1)
-		if len(found) != 1 {
-			t.Fatalf("there are %d programs in %s", len(found), form.language)
-		}
-		if err := os.WriteFile(filepath.Join(dir, form.file), found[0][1], 0o600); err != nil {
+	for _, page := range []struct{ path, want string }{{"languages.md", "8\n"}, {"start/first-program.md", "25\n"}} {
+		text, err := os.ReadFile(filepath.Join("..", "..", "docs", page.path))
+		if err != nil {
 			t.Fatal(err)
 		}
-		if out := run(t, dir, env, form.runner, form.file); out != "8\n" {
-			t.Errorf("the program in %s prints %q", form.language, out)
+		for _, form := range []struct{ language, file, runner string }{{"python", "words.py", python}, {"js", "words.js", "node"}} {
+			found := regexp.MustCompile("(?s)```"+form.language+"\n(.*?)```").FindAllSubmatch(text, -1)
+			if len(found) != 1 {
+				t.Fatalf("%s has %d programs in %s, want 1", page.path, len(found), form.language)
+			}
+			if err := os.WriteFile(filepath.Join(dir, form.file), found[0][1], 0o600); err != nil {
+				t.Fatal(err)
+			}
+			if out := run(t, dir, env, form.runner, form.file); out != page.want {
+				t.Errorf("%s: the program in %s prints %q, want %q", page.path, form.language, out, page.want)
+			}
 		}
 	}
 }

@@ -254,9 +254,9 @@ func small(t *testing.T, m *module.Module) {
 // unreachable is what the go command says when it wants a network that is not there.
 var unreachable = regexp.MustCompile(`module lookup disabled|dial tcp|no such host|i/o timeout|connection refused|TLS handshake|proxyconnect`)
 
-// TestSetUpOfTheREADMEWorks does what the README says to make a module ready: with what the module cache has, or else from where the
+// TestSetUpOfTheFirstProgramWorks does what the tutorial says to make a module ready: with what the module cache has, or else from where the
 // go command gets modules. It is skipped where neither suffices.
-func TestSetUpOfTheREADMEWorks(t *testing.T) {
+func TestSetUpOfTheFirstProgramWorks(t *testing.T) {
 	t.Parallel()
 	m, r := setUp(t, "GOPROXY=off")
 	if r.Err != nil && unreachable.MatchString(r.Stderr) {
@@ -278,17 +278,17 @@ func TestSetUpOfTheREADMEWorks(t *testing.T) {
 	}
 }
 
-// setUp runs the README's script in an empty folder, and returns the module that it made.
+// setUp runs the tutorial's script in an empty folder, and returns the module that it made.
 func setUp(t *testing.T, variables ...string) (*module.Module, module.Result) {
 	t.Helper()
 	m := module.Empty(t)
-	readme, err := os.ReadFile(filepath.Join(m.Repository, "README.md"))
+	page, err := os.ReadFile(filepath.Join(m.Repository, "docs", "start", "first-program.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	m.Write(t, "hello/main.go", shown(t, string(readme), "file: main.go", "go"))
+	m.Write(t, "hello/main.go", shown(t, string(page), "file: main.go", "go"))
 	const clone = "=../mobula\n"
-	script := shown(t, string(readme), "setup", "sh")
+	script := shown(t, string(page), "setup", "sh")
 	if strings.Count(script, clone) != 1 {
 		t.Fatalf("the script does not name the clone once, as %q:\n%s", clone, script)
 	}

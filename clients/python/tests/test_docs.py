@@ -7,6 +7,7 @@ import os
 import re
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
 
 import pytest
@@ -66,6 +67,29 @@ def run_code(tmp_path: Path, code: str, *options: str) -> str:
     script = tmp_path / "script.py"
     script.write_text(code)
     return run([*options, str(script)])
+
+
+@pytest.mark.parametrize("name", ["ray-program.md", "first-cluster.md"])
+def test_tutorial_can_be_followed(name: str, binary: str, tmp_path: Path) -> None:
+    """Saves the page's files, runs its blocks that are marked "follow" in one shell, and compares the output that stands below them."""
+    page = (ROOT / "docs" / "start" / name).read_text()
+    for file, text in re.findall(r"<!-- file: (\S+) -->\n```\w+\n(.*?)```", page, re.DOTALL):
+        (tmp_path / file).write_text(text)
+    steps = re.findall(r"<!-- follow -->\n```sh\n(.*?)```\n(?:```text\n(.*?)```)?", page, re.DOTALL)
+    assert any(output for _, output in steps)
+    script = "".join(f"{{\n{commands}}} > {i}.out\n" for i, (commands, _) in enumerate(steps))
+    env = {**os.environ, "PATH": os.pathsep.join([os.path.dirname(binary), os.path.dirname(sys.executable), os.environ["PATH"]])}
+    with tempfile.TemporaryDirectory() as nodes:  # The paths of sockets must be shorter than those below tmp_path.
+        try:
+            command = ["bash", "-euo", "pipefail", "-c", script.replace("/tmp/", f"{nodes}/")]
+            done = subprocess.run(command, cwd=tmp_path, env=env, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
+        finally:
+            for node in Path(nodes).iterdir():
+                subprocess.run([binary, "down", "--force", "--address", str(node)], capture_output=True, check=False)
+    assert done.returncode == 0, done.stderr
+    for i, (commands, output) in enumerate(steps):
+        if output:
+            assert (tmp_path / f"{i}.out").read_text() == output, commands
 
 
 EXAMPLES = {

@@ -1,4 +1,4 @@
-// Package module makes modules like those of Mobula's users: outside of the repository, with nothing but what the README tells them
+// Package module makes modules like those of Mobula's users: outside of the repository, with nothing but what the tutorial tells them
 // to write. The tests of the newcomer's way and of the documents' snippets work in them.
 //
 // Nothing of Mobula is linked into the tests themselves, and no network is needed: the module requires what the repository requires.

@@ -14,7 +14,7 @@ pytestmark = [pytest.mark.timeout(360), pytest.mark.usefixtures("binary")]
 
 
 def snippets():
-    for page in sorted((ROOT / "docs" / "libraries").glob("*.md")):
+    for page in [*sorted((ROOT / "docs" / "libraries").glob("*.md")), ROOT / "docs" / "start" / "serve-a-model.md"]:
         text = page.read_text()
         for match in re.finditer(r"^```python\n(.*?)^```$", text, re.MULTILINE | re.DOTALL):
             line = text.count("\n", 0, match.start()) + 2
