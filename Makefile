@@ -163,7 +163,7 @@ python: build .venv/built $(PYTHON_LINTERS) ## Make .venv: the Python client, ed
 	@install -m 755 bin/mobula clients/python/src/mobula/_bin/mobula
 
 # Python that is no part of the package: programs, tools and tests, whose functions need no docstrings.
-PYTHON_OUTSIDE := examples tests/bench tests/languages tools/api
+PYTHON_OUTSIDE := examples tests/bench tests/languages tools/api tools/docs
 
 .PHONY: python-lint
 python-lint: python ## Check the style and types of the Python client.
@@ -209,6 +209,22 @@ api-check: python typescript .venv-libraries/built ## Fail if a public name, par
 	@echo "==> compare the public API with tools/api/records"
 	@.venv-libraries/bin/python tools/api/check.py
 	@cd tools/api && ../../.venv/bin/python -m pytest -q -p no:asyncio
+
+# Every dependency is pinned, so pip has nothing to resolve.
+.venv-docs/dependencies: tools/docs/requirements.txt
+	@echo "==> .venv-docs: install MkDocs (once)"
+	@$(PYTHON) -m venv --clear .venv-docs
+	@.venv-docs/bin/python $(PIP_INSTALL) --no-compile --no-deps -r $<
+	@touch $@
+
+.PHONY: docs
+docs: build .venv/built .venv-docs/dependencies ## Build the manual as a site in .site. A broken link fails the build.
+	@echo "==> mkdocs build"
+	@.venv-docs/bin/mkdocs build --strict
+
+.PHONY: docs-serve
+docs-serve: build .venv/built .venv-docs/dependencies ## Serve the manual on this machine, and build it again when a page in docs/ changes.
+	@.venv-docs/bin/mkdocs serve
 
 .PHONY: typescript
 typescript: clients/typescript/node_modules/.built ## Build the TypeScript client: clients/typescript/dist.
@@ -292,8 +308,8 @@ source-checks:
 # Each step of the first line uses about one core. The steps of the second line use both cores, or rebuild files that the others read.
 .PHONY: check
 check: ## Run the linters, type checkers, generated-code checks, API comparison, race detector, and the tests of the docs and libraries.
-	@$(MAKE) --no-print-directory GO_BUILD='go build' --jobs 2 .venv-libraries/dependencies source-checks
-	@$(MAKE) --no-print-directory GO_BUILD='go build' typescript-lint api-check package-test conda-test race-test libraries-test
+	@$(MAKE) --no-print-directory GO_BUILD='go build' --jobs 2 .venv-libraries/dependencies .venv-docs/dependencies source-checks
+	@$(MAKE) --no-print-directory GO_BUILD='go build' docs typescript-lint api-check package-test conda-test race-test libraries-test
 	@echo "==> all checks passed"
 
 .PHONY: slow
@@ -381,5 +397,5 @@ bench-libraries: python .venv-libraries/built ## Run the benchmark of the librar
 
 .PHONY: clean
 clean: ## Remove everything that was built, the tools too.
-	rm -rf bin .bin .venv .venv-* clients/python/src/mobula/_bin clients/python/src/mobula/_fast.abi3.so tools/python/node_modules
+	rm -rf bin .bin .site .venv .venv-* clients/python/src/mobula/_bin clients/python/src/mobula/_fast.abi3.so tools/python/node_modules
 	rm -rf clients/typescript/build clients/typescript/dist clients/typescript/node_modules

@@ -1,0 +1,148 @@
+# The site of the manual. `make docs` builds it into .site, and `make docs-serve` shows it while you write.
+site_name: Mobula
+site_description: A distributed runtime for Go, Python and TypeScript
+site_dir: .site
+strict: true
+use_directory_urls: false # The pages can also be opened from disk, although the search needs a server.
+
+hooks:
+  - tools/docs/hooks.py
+
+extra:
+  # Links to source files lead below this address.
+  source_url: !ENV [MOBULA_SOURCE_URL, "https://github.com/mobula-dev/mobula/blob/main"]
+  # These pages are stored outside docs/. Each key is a path in the repository, and its value is the page's path in the site.
+  outside_pages:
+    README.md: index.md
+    CHANGELOG.md: changelog.md
+    CONTRIBUTING.md: contributing.md
+    tests/bench/results/README.md: benchmarks/index.md
+    tests/bench/results/two-cores-shared.md: benchmarks/go.md
+    tests/bench/results/python-two-cores-shared.md: benchmarks/python.md
+    tests/bench/results/libraries-two-cores-shared.md: benchmarks/libraries.md
+  # A page that is missing from `nav` is added to the section of its folder, or else to the last of these sections.
+  sections:
+    adr/: Design decisions
+    checklists/: Checklists
+    concepts/: Concepts
+    libraries/: Libraries
+    python/: Python
+    reference/: Reference
+    start/: Get started
+    "": How-to
+
+theme:
+  name: material
+  font: false # The site loads nothing from other hosts.
+  features:
+    - content.code.copy
+    - navigation.footer
+    - navigation.tabs
+    - navigation.top
+    - search.highlight
+  palette:
+    - media: "(prefers-color-scheme: light)"
+      scheme: default
+      toggle: { icon: material/weather-night, name: Switch to dark mode }
+    - media: "(prefers-color-scheme: dark)"
+      scheme: slate
+      toggle: { icon: material/weather-sunny, name: Switch to light mode }
+
+validation:
+  absolute_links: warn
+  anchors: warn
+  omitted_files: warn
+  unrecognized_links: warn
+
+markdown_extensions:
+  - pymdownx.highlight
+  - pymdownx.superfences:
+      relaxed_headers: true # Some blocks begin with "python notest".
+  - toc:
+      permalink: true
+      toc_depth: 3
+      slugify: !!python/object/apply:pymdownx.slugs.slugify { kwds: { case: lower } } # Headings get the same anchors as in the repository.
+
+plugins:
+  - search
+  - mkdocstrings:
+      handlers:
+        python:
+          paths: [clients/python/src]
+          options:
+            allow_inspection: false # The source is read and never imported, so the libraries' dependencies are not needed.
+            filters: ["!^_"]
+            merge_init_into_class: true
+            separate_signature: true
+            show_overloads: false
+            show_root_heading: true
+            show_signature_annotations: true
+            show_source: false
+
+nav:
+  - Get started:
+      - Overview: index.md
+      - start/install.md
+      - start/first-program.md
+      - start/ray-program.md
+      - start/first-cluster.md
+      - start/serve-a-model.md
+  - Concepts:
+      - concepts/tasks-actors-objects.md
+      - concepts/scheduling.md
+      - concepts/ownership-and-memory.md
+      - concepts/fault-tolerance.md
+      - concepts/security.md
+      - concepts/comparison.md
+  - How-to:
+      - Python:
+          - Overview: python/README.md
+          - python/tasks.md
+          - python/actors.md
+          - python/objects.md
+          - python/workers.md
+          - python/clusters.md
+          - python/util.md
+          - python/graphs.md
+          - python/typing.md
+          - python/testing.md
+          - python/interactive.md
+          - python/containers.md
+          - python/tracing.md
+      - Go: go.md
+      - TypeScript: typescript.md
+      - Calls between languages:
+          - languages.md
+          - python/go.md
+      - operations.md
+      - tracing.md
+  - Libraries:
+      - libraries/data.md
+      - libraries/train.md
+      - Tune: libraries/tune.md
+      - libraries/serve.md
+      - libraries/rl.md
+      - libraries/bridge.md
+  - Reference:
+      - reference/python.md
+      - reference/python-libraries.md
+      - Python errors: python/errors.md
+      - typescript-examples.md
+      - cli.md
+      - reference/commands.md
+      - Annotations and typed stubs: codegen.md
+      - python/coming-from-ray.md
+      - Benchmarks:
+          - Overview: benchmarks/index.md
+          - Go: benchmarks/go.md
+          - Python: benchmarks/python.md
+          - Libraries: benchmarks/libraries.md
+      - changelog.md
+  - Internals:
+      - ARCHITECTURE.md
+      - protocol.md
+      - values.md
+      - scenarios.md
+      - Design decisions: []
+      - contributing.md
+      - Checklists: []
