@@ -10,6 +10,7 @@
 //	runtime/       directories and modules that jobs have sent to their workers since the node started
 //	programs/      the Go programs of durable actors; only on a durable node
 //	metrics/       the metrics of programs, while metrics are served; see package metrics
+//	dashboard.json the dashboard's address and tokens, while it is served; see package dashboard
 //	logs/          the node's log (node.log) and worker output; see package logdir
 //	node, control/ the node's id and epoch, and the control plane's data; only on a durable node
 //
@@ -35,6 +36,7 @@ import (
 
 	"github.com/mobula-dev/mobula/controlplane"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/dashboardconfig"
 	"github.com/mobula-dev/mobula/internal/logdir"
 	"github.com/mobula-dev/mobula/internal/machine"
 	"github.com/mobula-dev/mobula/internal/registry"
@@ -85,6 +87,10 @@ type Config struct {
 	MetricsPort *int
 	// Metrics is metrics.Serve. It is passed in so that Go programs that embed a node do not link an HTTP server.
 	Metrics func(port int, dir string, node mobulav1.NodeServiceServer, log *slog.Logger) (io.Closer, error) `json:"-"`
+	// Dashboard says whether the node serves the dashboard and records jobs.
+	Dashboard dashboardconfig.Settings `json:",omitzero"`
+	// OpenDashboard is dashboard.Open. It is passed in so that only the Go programs that want a dashboard link it.
+	OpenDashboard dashboardconfig.Open `json:"-"`
 	// Shards is the minimum number of Raft groups in the control plane. 0 keeps the current number, which is 1 for a new cluster.
 	Shards int
 	// Faults injects faults for tests. It may be nil.
@@ -144,7 +150,9 @@ type Agent struct {
 	closeOnce sync.Once
 	closeErr  error
 
-	registration *registry.Registration // nil unless the node is discoverable
+	registration  *registry.Registration // nil unless the node is discoverable
+	dashboard     io.Closer              // nil unless the node serves the dashboard or records jobs
+	dashboardConn *grpc.ClientConn       // the dashboard's connection to the API
 }
 
 // closeTimeout limits each step of Close that waits for another party.
@@ -217,6 +225,9 @@ func (a *Agent) open(ctx context.Context) error {
 		a.cluster.Serve(a.node, state, hasLeader)
 	}
 	if err := a.openMetrics(state); err != nil {
+		return err
+	}
+	if err := a.openDashboard(); err != nil {
 		return err
 	}
 	if a.listener, err = listen(filepath.Join(a.cfg.Dir, nodeSocketName)); err != nil {
@@ -402,6 +413,7 @@ func (a *Agent) close() error {
 			errs = append(errs, err)
 		}
 	}
+	errs = append(errs, a.closeDashboard())
 	if a.metrics != nil {
 		errs = append(errs, a.metrics.Close())
 	}

@@ -51,6 +51,9 @@ type APIError struct {
 // Error returns the message.
 func (e *APIError) Error() string { return e.Message }
 
+// GRPCStatus lets package status read the code.
+func (e *APIError) GRPCStatus() *status.Status { return status.New(e.Code, e.Message) }
+
 // NotFound reports whether the requested item does not exist on the node.
 func (e *APIError) NotFound() bool { return e.Code == codes.NotFound }
 

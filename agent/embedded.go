@@ -41,6 +41,9 @@ func ServeEmbedded(child *takeover.Child, cfg Config) error {
 	if cfg.Cluster == nil {
 		cfg.Cluster = embeddedCluster
 	}
+	if cfg.OpenDashboard == nil {
+		cfg.OpenDashboard = embeddedDashboard
+	}
 	gone := make(chan struct{})
 	var once sync.Once
 	end := func() { once.Do(func() { close(gone) }) }

@@ -20,6 +20,9 @@ With --control, the node becomes an additional server of the control plane. A cl
 servers survives the loss of one, and a cluster with five survives the loss of two. Put a server's
 directory on a disk. The same command restarts the server, whichever other servers are running.
 
+The dashboard of "mobula up" shows the whole cluster. This node serves one too only if it is given a
+--dashboard flag.
+
   mobula join 10.0.0.1:6380 --token … --detach
   mobula join 127.0.0.1:6380 --token … --dir /var/lib/mobula --cpus 2
   mobula join 10.0.0.1:6380 --token … --dir /var/lib/mobula --control`

@@ -14,6 +14,7 @@ import (
 	"github.com/mobula-dev/mobula/agent"
 	"github.com/mobula-dev/mobula/agent/cluster"
 	"github.com/mobula-dev/mobula/internal/takeover"
+	"github.com/mobula-dev/mobula/services/dashboard"
 	"github.com/mobula-dev/mobula/services/metrics"
 )
 
@@ -40,7 +41,7 @@ func embedded(child *takeover.Child) int {
 	if child.Kind != takeover.KindNode {
 		takeover.Exit(errors.Join(fmt.Errorf("the mobula binary cannot be a %s", child.Kind), child.Refuse("the mobula binary cannot be a "+string(child.Kind))))
 	}
-	if err := agent.ServeEmbedded(child, agent.Config{Metrics: metrics.Serve, Cluster: cluster.Open}); err != nil {
+	if err := agent.ServeEmbedded(child, agent.Config{Metrics: metrics.Serve, Cluster: cluster.Open, OpenDashboard: dashboard.Open}); err != nil {
 		fmt.Fprintln(os.Stderr, "mobula:", err)
 		return exitFailed
 	}
@@ -82,6 +83,7 @@ between programs, to keep its state across runs, or to form a cluster:
   mobula up --detach                 start a node in the background
   export MOBULA_ADDRESS=…            use the printed address in your programs
   mobula status                      show its resources and work
+  mobula dashboard                   open its dashboard in a browser
   mobula list tasks --state running  list the running tasks
   mobula explain ID                  explain why something is not ready
   mobula logs                        show worker output
@@ -114,7 +116,7 @@ func newRoot() *cobra.Command {
 		root.AddCommand(commands...)
 	}
 	add("node", newUp(), newJoin(), newDrain(), newDown(), newAddress())
-	add("state", newStatus(), newList(), newLogs(), newExplain(), newTimeline())
+	add("state", newStatus(), newList(), newLogs(), newExplain(), newTimeline(), newDashboard(), newReport())
 	add("call", newDescribe(), newCall(), newServe())
 	add("care", newControlPlane(), newToken(), newBackup(), newRestore())
 	root.AddCommand(newTune(), newVersion())

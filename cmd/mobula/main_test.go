@@ -252,6 +252,8 @@ var masks = []struct {
 }{
 	{regexp.MustCompile(`\b[0-9a-f]{40}\b`), "OBJECT"},
 	{regexp.MustCompile(`\b[0-9a-f]{32}\b`), "ID"},
+	{regexp.MustCompile(`http://127\.0\.0\.1:\d+`), "URL"},
+	{regexp.MustCompile(`Port 8265 is taken.*\n`), ""}, // by the nodes of other tests
 	{regexp.MustCompile(`anonymous-[0-9a-f]{12}`), "anonymous-ID"},
 	{regexp.MustCompile(`\S+_test\.go:\d+`), "SOURCE"},
 	{regexp.MustCompile(`\b\d+m\d\ds|\b\d+m?s\b`), "AGE"},

@@ -18,6 +18,7 @@ import (
 
 	"github.com/mobula-dev/mobula/agent"
 	"github.com/mobula-dev/mobula/agent/cluster"
+	"github.com/mobula-dev/mobula/services/dashboard"
 	"github.com/mobula-dev/mobula/services/metrics"
 )
 
@@ -29,6 +30,9 @@ DIR/pid.
 
 Only one node can use a directory at a time. A node that restarts in its directory keeps its names,
 keys and job history, and logs the work that was lost.
+
+The node serves a dashboard on this machine, which "mobula dashboard" opens. With --history-dir,
+each job leaves a record that outlasts the cluster.
 
 With --listen, other machines can join. The node prints the join command, which contains a secret
 token.
@@ -44,6 +48,7 @@ type upOptions struct {
 	advertise string
 	join      *agent.Join // set by join
 	cluster   clusterOptions
+	dashboard dashboardOptions
 	cpus      float64
 	gpus      int
 	memory    size
@@ -70,6 +75,7 @@ func newUpFlags(o *upOptions) *cobra.Command {
 	}
 	cmd.Flags().StringVar(&o.listen, "listen", "", "address to listen on for other nodes, `host[:port]` or host:first-last (default: no node can join)")
 	cmd.Flags().IntVar(&o.cluster.shards, "shards", 0, "minimum number of Raft groups in the control plane; can be increased later (default: the current number; 1 for a new cluster)")
+	cmd.Flags().BoolVar(&o.dashboard.off, "no-dashboard", false, "do not serve the dashboard")
 	o.flags(cmd)
 	return cmd
 }
@@ -103,6 +109,7 @@ func (o *upOptions) run(cmd *cobra.Command) error {
 // flags adds the flags that up and join have in common.
 func (o *upOptions) flags(cmd *cobra.Command) {
 	o.cluster.flags(cmd)
+	o.dashboard.nodeFlags(cmd)
 	f := cmd.Flags()
 	f.StringVar(&o.dir, "dir", "", "directory of the node (default: $XDG_RUNTIME_DIR/mobula, or else mobula in the user's cache directory)")
 	f.StringVar(&o.advertise, "advertise", "", "address that other nodes dial, `host[:port]`, if it differs from the listening address")
@@ -163,6 +170,9 @@ func (o *upOptions) config(cmd *cobra.Command) (agent.Config, error) {
 		return cfg, err
 	}
 	if err := o.cluster.apply(cmd, &cfg); err != nil {
+		return cfg, err
+	}
+	if err := o.dashboard.apply(cmd, &cfg); err != nil {
 		return cfg, err
 	}
 	if cfg.Dir == "" {
@@ -246,9 +256,9 @@ func (e *lostError) Unwrap() error { return e.err }
 
 // banner tells the user how to use the node.
 func banner(cfg agent.Config, node *agent.Agent) string {
-	down := "mobula down"
+	address := ""
 	if dir, err := defaultDir(); err != nil || dir != cfg.Dir {
-		down += " --address " + quote(cfg.Dir)
+		address = " --address " + quote(cfg.Dir)
 	}
 	extra := ""
 	for _, name := range slices.Sorted(maps.Keys(cfg.Resources)) {
@@ -258,7 +268,13 @@ func banner(cfg agent.Config, node *agent.Agent) string {
 		extra = " with" + extra
 	}
 	text := fmt.Sprintf("Mobula is ready%s, in process %d.\n\nUse it from a program:  export %s=%s\nShow its status:        mobula status\nStop it:                %s\n",
-		extra, os.Getpid(), addressVariable, quote(node.Address()), down)
+		extra, os.Getpid(), addressVariable, quote(node.Address()), "mobula down"+address)
+	if access, err := dashboard.ReadAccess(cfg.Dir); err == nil {
+		text += fmt.Sprintf("\nDashboard:              %s\nLog in to it:           mobula dashboard%s\n", access.URL, address)
+		for _, note := range access.Notes {
+			text += note + "\n"
+		}
+	}
 	if join := node.JoinCommand(); join != "" {
 		text += "\nTo add a machine, run this command on it. Keep the token secret: anyone who has it can join.\n\n" + join + "\n"
 	}

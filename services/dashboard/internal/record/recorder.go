@@ -1,0 +1,157 @@
+package record
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"time"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+)
+
+const (
+	// lookEvery is how often the recorder lists the jobs.
+	lookEvery = 2 * time.Second
+	// intervalMax is the longest time between two records of a running job. The interval starts at lookEvery and doubles.
+	intervalMax = 16 * time.Second
+	// recentJobs is how many of the newest jobs are listed, in order to find those that started and finished between two looks.
+	recentJobs = 100
+	// finalTimeout limits the records that Close writes. A Python or TypeScript driver kills its node after five seconds.
+	finalTimeout = 3 * time.Second
+)
+
+// Recorder keeps the record of each job of a cluster up to date, until the job has finished.
+type Recorder struct {
+	source  Source
+	dir     Dir
+	log     *slog.Logger
+	opened  time.Time
+	cancel  context.CancelFunc
+	running sync.WaitGroup
+
+	// Only the recorder's goroutine uses the fields below, and Close after that goroutine has returned.
+	jobs    map[id.Job]*progress // the jobs of the latest list
+	failing bool                 // whether the latest look failed; only the first failure in a row is logged
+}
+
+// progress is what the recorder has done for one job.
+type progress struct {
+	complete bool
+	due      time.Time
+	interval time.Duration
+}
+
+// Start records jobs in dir until Close. It ignores the jobs that have already finished, because the node no longer has their details.
+func Start(source Source, dir Dir, log *slog.Logger) (*Recorder, error) {
+	if err := dir.Create(); err != nil {
+		return nil, fmt.Errorf("prepare the history directory: %w", err)
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	r := &Recorder{source: source, dir: dir, log: log, opened: time.Now(), cancel: cancel}
+	r.running.Go(func() { r.run(ctx) })
+	return r, nil
+}
+
+// Close writes the records a last time. A failure is logged, because it should not fail the node's shutdown.
+func (r *Recorder) Close() {
+	r.cancel()
+	r.running.Wait()
+	ctx, cancel := context.WithTimeout(context.Background(), finalTimeout)
+	defer cancel()
+	for _, p := range r.jobs {
+		p.due = time.Time{}
+	}
+	if err := r.look(ctx); err != nil {
+		r.log.Warn("cannot write the final job records", "dir", r.dir, "error", err)
+	}
+}
+
+func (r *Recorder) run(ctx context.Context) {
+	ticker := time.NewTicker(lookEvery)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C:
+		}
+		err := r.look(ctx)
+		if err != nil && !r.failing && ctx.Err() == nil {
+			r.log.Warn("cannot write job records; trying again", "dir", r.dir, "error", err)
+		}
+		r.failing = err != nil
+	}
+}
+
+// look writes the records that are due.
+func (r *Recorder) look(ctx context.Context) error {
+	jobs, err := r.list(ctx)
+	if err != nil {
+		return err
+	}
+	known := make(map[id.Job]*progress, len(jobs))
+	var failure error
+	for _, job := range jobs {
+		p := r.jobs[JobID(job)]
+		if p == nil {
+			p = &progress{complete: Finished(job) && job.GetRecord().GetStartedUnixNs() < r.opened.UnixNano()}
+		}
+		known[JobID(job)] = p
+		if p.complete || !Finished(job) && time.Now().Before(p.due) {
+			continue
+		}
+		if err := r.write(ctx, job, p); failure == nil {
+			failure = err
+		}
+	}
+	r.jobs = known
+	return failure
+}
+
+// list returns the newest jobs. If an older job may need a record, it returns all jobs.
+func (r *Recorder) list(ctx context.Context) ([]*mobulav1.JobInfo, error) {
+	recent, err := r.source.Jobs(ctx, mobulav1.JobStatus_JOB_STATUS_UNSPECIFIED, recentJobs)
+	if err != nil || len(recent) < recentJobs {
+		return recent, err
+	}
+	listed := make(map[id.Job]bool, len(recent))
+	for _, job := range recent {
+		listed[JobID(job)] = true
+	}
+	needsAll := r.jobs[JobID(recent[len(recent)-1])] == nil // Older jobs may be new to the recorder too.
+	for job, p := range r.jobs {
+		needsAll = needsAll || !p.complete && !listed[job]
+	}
+	if !needsAll {
+		return recent, nil
+	}
+	return r.source.AllJobs(ctx)
+}
+
+// write captures a job and saves its record.
+func (r *Recorder) write(ctx context.Context, job *mobulav1.JobInfo, p *progress) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	previous, _ := r.dir.Load(JobID(job)) // A missing or damaged record is replaced.
+	if previous != nil && previous.Complete {
+		p.complete = true // Another node shares the directory, or the job had dropped out of the list.
+		return nil
+	}
+	record, err := r.source.Capture(ctx, job, previous)
+	if err != nil {
+		return err
+	}
+	if errors.Is(ctx.Err(), context.Canceled) { // Close captures the job again.
+		return ctx.Err()
+	}
+	if err := r.dir.Save(JobID(job), record); err != nil {
+		return err
+	}
+	p.interval = min(max(2*p.interval, lookEvery), intervalMax)
+	p.complete, p.due = record.Complete, time.Now().Add(p.interval-lookEvery/2)
+	return nil
+}

@@ -1,0 +1,126 @@
+package dashboard
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"golang.org/x/net/netutil"
+
+	"github.com/mobula-dev/mobula/internal/dashboardconfig"
+	"github.com/mobula-dev/mobula/services/dashboard/internal/login"
+)
+
+const (
+	// connectionsMax limits the open connections. Further clients wait. A browser opens up to six.
+	connectionsMax = 256
+	// requestTimeout limits the time for receiving a request, and responseTimeout the time for answering it.
+	requestTimeout, responseTimeout = 10 * time.Second, 2 * time.Minute
+	// idleTimeout is how long an unused connection stays open.
+	idleTimeout = time.Minute
+	// headerBytesMax leaves room for the cookies of other applications on the same host.
+	headerBytesMax = 64 << 10
+	// followingPorts is how many ports after a taken one are tried, before any free port is used.
+	followingPorts = 100
+	portMax        = 65535
+)
+
+// Server serves the pages and their API over HTTP.
+type Server struct {
+	access  Access
+	api     *api
+	http    http.Server
+	serving sync.WaitGroup
+}
+
+// serve listens as the settings say, and serves until Close.
+func serve(settings dashboardconfig.Settings, jobs Jobs, version string, log *slog.Logger) (*Server, error) {
+	host := cmp.Or(strings.Trim(settings.Host, "[]"), "127.0.0.1")
+	listener, err := listen(host, settings.Port)
+	if err != nil {
+		return nil, &listenError{err}
+	}
+	at, _ := listener.Addr().(*net.TCPAddr)
+	s := &Server{access: newAccess(host, settings.Port, at)}
+	s.api = newAPI(login.New(s.access.Token, s.access.ReadToken), jobs, version)
+	s.http = http.Server{
+		Handler:           newGuard(host, settings.AllowedHosts, route(s.api)),
+		ReadHeaderTimeout: requestTimeout, ReadTimeout: requestTimeout, WriteTimeout: responseTimeout, IdleTimeout: idleTimeout,
+		MaxHeaderBytes: headerBytesMax, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelWarn),
+	}
+	s.serving.Go(func() {
+		if err := s.http.Serve(netutil.LimitListener(listener, connectionsMax)); !errors.Is(err, http.ErrServerClosed) {
+			log.Error("the dashboard is no longer served", "error", err)
+		}
+	})
+	return s, nil
+}
+
+// Access returns the server's address and tokens.
+func (s *Server) Access() Access { return s.access }
+
+// Close stops the server. It does not wait for viewers.
+func (s *Server) Close() error {
+	err := s.http.Close()
+	s.serving.Wait()
+	s.api.close()
+	return err
+}
+
+// listenError says that the dashboard's address cannot be used.
+type listenError struct{ err error }
+
+// Error includes the cause.
+func (e *listenError) Error() string { return "serve the dashboard: " + e.err.Error() }
+
+// Unwrap returns the cause.
+func (e *listenError) Unwrap() error { return e.err }
+
+// listen listens on a port or, if that is taken, on another. It prefers the following ports, so that the address stays the same across
+// restarts.
+func listen(host string, port int) (net.Listener, error) {
+	if port < 0 || port > portMax {
+		return nil, fmt.Errorf("the port is %d, but must be from 0 to %d", port, portMax)
+	}
+	for p := port; p <= min(port+followingPorts, portMax); p++ {
+		if l, err := net.Listen("tcp", net.JoinHostPort(host, strconv.Itoa(p))); !errors.Is(err, syscall.EADDRINUSE) {
+			return l, err
+		}
+	}
+	return net.Listen("tcp", net.JoinHostPort(host, "0"))
+}
+
+// newAccess creates the tokens of a dashboard that was asked to listen on host and port, and listens at an address.
+func newAccess(host string, port int, at *net.TCPAddr) Access {
+	if at.IP.IsUnspecified() {
+		host = "127.0.0.1"
+	}
+	a := Access{URL: "http://" + net.JoinHostPort(host, strconv.Itoa(at.Port)), Token: login.NewToken(), ReadToken: login.NewToken()}
+	a.FirstLink = a.Link(false)
+	if port != 0 && port != at.Port {
+		a.Notes = append(a.Notes, fmt.Sprintf("Port %d is taken, so the dashboard uses port %d.", port, at.Port))
+	}
+	if !at.IP.IsLoopback() {
+		a.Notes = append(a.Notes, "Other machines can reach the dashboard. It requires a login, but its traffic is not encrypted.")
+	}
+	return a
+}
+
+// route sends a request to the API or to the pages. It ignores a path prefix, in case a proxy passes its own prefix on.
+func route(api http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if i := strings.LastIndex(r.URL.Path, "/api/"); i >= 0 {
+			http.StripPrefix(r.URL.Path[:i], api).ServeHTTP(w, r)
+		} else {
+			serveAsset(w, r)
+		}
+	})
+}
