@@ -34,6 +34,9 @@ var declared = map[string]map[string]Role{
 		"ListJobs": Node | User, "ListWorkers": Node | User, "ListRuntimeEnvs": Node | User, "ListPlacementGroups": Node | User,
 		"ListEvents": Node | User, "ListLogs": Node | User, "ReadLog": Node | User,
 	},
+	"/mobula.v1.ActivityService/": {
+		"GetProgress": Node | User, "GetWaiting": Node | User, "GetTaskStream": Node | User, "GetTask": Node | User, "GetUsage": Node | User,
+	},
 	"/mobula.v1.ControlPlaneService/": {
 		"GetRecords": Node | User, "ListRecords": Node | User, "WatchRecords": Node | User, "GetShard": Node | User, "GetLoads": Node | User,
 		"ApplyCommands": Node, "WatchEffects": Node, "Beat": Node, "FindRoom": Node, "PlaceBundles": Node,

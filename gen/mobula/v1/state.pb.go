@@ -464,6 +464,8 @@ const (
 	EventSeverity_EVENT_SEVERITY_INFO EventSeverity = 1
 	// Something went wrong, and something may have been lost.
 	EventSeverity_EVENT_SEVERITY_ERROR EventSeverity = 2
+	// Nothing is lost, but work may be slow or stuck.
+	EventSeverity_EVENT_SEVERITY_WARNING EventSeverity = 3
 )
 
 // Enum value maps for EventSeverity.
@@ -472,11 +474,13 @@ var (
 		0: "EVENT_SEVERITY_UNSPECIFIED",
 		1: "EVENT_SEVERITY_INFO",
 		2: "EVENT_SEVERITY_ERROR",
+		3: "EVENT_SEVERITY_WARNING",
 	}
 	EventSeverity_value = map[string]int32{
 		"EVENT_SEVERITY_UNSPECIFIED": 0,
 		"EVENT_SEVERITY_INFO":        1,
 		"EVENT_SEVERITY_ERROR":       2,
+		"EVENT_SEVERITY_WARNING":     3,
 	}
 )
 
@@ -505,6 +509,67 @@ func (x EventSeverity) Number() protoreflect.EnumNumber {
 // Deprecated: Use EventSeverity.Descriptor instead.
 func (EventSeverity) EnumDescriptor() ([]byte, []int) {
 	return file_mobula_v1_state_proto_rawDescGZIP(), []int{7}
+}
+
+// EventKind marks the events that a page shows as problems.
+type EventKind int32
+
+const (
+	// Any other event.
+	EventKind_EVENT_KIND_UNSPECIFIED EventKind = 0
+	// A worker was killed because memory was short.
+	EventKind_EVENT_KIND_OUT_OF_MEMORY EventKind = 1
+	// A node has spilled objects to disk. There is at most one such event a minute for each node.
+	EventKind_EVENT_KIND_SPILLING EventKind = 2
+	// A node has begun to drain.
+	EventKind_EVENT_KIND_DRAINING EventKind = 3
+	// A driver was warned, for example of a deadlock or of a task that no node can run.
+	EventKind_EVENT_KIND_DRIVER_WARNING EventKind = 4
+)
+
+// Enum value maps for EventKind.
+var (
+	EventKind_name = map[int32]string{
+		0: "EVENT_KIND_UNSPECIFIED",
+		1: "EVENT_KIND_OUT_OF_MEMORY",
+		2: "EVENT_KIND_SPILLING",
+		3: "EVENT_KIND_DRAINING",
+		4: "EVENT_KIND_DRIVER_WARNING",
+	}
+	EventKind_value = map[string]int32{
+		"EVENT_KIND_UNSPECIFIED":    0,
+		"EVENT_KIND_OUT_OF_MEMORY":  1,
+		"EVENT_KIND_SPILLING":       2,
+		"EVENT_KIND_DRAINING":       3,
+		"EVENT_KIND_DRIVER_WARNING": 4,
+	}
+)
+
+func (x EventKind) Enum() *EventKind {
+	p := new(EventKind)
+	*p = x
+	return p
+}
+
+func (x EventKind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (EventKind) Descriptor() protoreflect.EnumDescriptor {
+	return file_mobula_v1_state_proto_enumTypes[8].Descriptor()
+}
+
+func (EventKind) Type() protoreflect.EnumType {
+	return &file_mobula_v1_state_proto_enumTypes[8]
+}
+
+func (x EventKind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use EventKind.Descriptor instead.
+func (EventKind) EnumDescriptor() ([]byte, []int) {
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{8}
 }
 
 // LogStream is one of a worker's two outputs.
@@ -544,11 +609,11 @@ func (x LogStream) String() string {
 }
 
 func (LogStream) Descriptor() protoreflect.EnumDescriptor {
-	return file_mobula_v1_state_proto_enumTypes[8].Descriptor()
+	return file_mobula_v1_state_proto_enumTypes[9].Descriptor()
 }
 
 func (LogStream) Type() protoreflect.EnumType {
-	return &file_mobula_v1_state_proto_enumTypes[8]
+	return &file_mobula_v1_state_proto_enumTypes[9]
 }
 
 func (x LogStream) Number() protoreflect.EnumNumber {
@@ -557,7 +622,88 @@ func (x LogStream) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LogStream.Descriptor instead.
 func (LogStream) EnumDescriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{8}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{9}
+}
+
+// WaitReason is why a task has not finished.
+type WaitReason int32
+
+const (
+	// It does not wait: it runs or has finished, or the line is not about a task.
+	WaitReason_WAIT_REASON_UNSPECIFIED WaitReason = 0
+	// Arguments are missing.
+	WaitReason_WAIT_REASON_ARGUMENTS WaitReason = 1
+	// Its runtime environment is being set up.
+	WaitReason_WAIT_REASON_RUNTIME_ENV WaitReason = 2
+	// The resources that it needs are in use.
+	WaitReason_WAIT_REASON_RESOURCES WaitReason = 3
+	// No live node has the resources or the labels that it needs.
+	WaitReason_WAIT_REASON_INFEASIBLE WaitReason = 4
+	// Its placement group does not have its resources yet.
+	WaitReason_WAIT_REASON_PLACEMENT_GROUP WaitReason = 5
+	// A worker process has to start first.
+	WaitReason_WAIT_REASON_WORKER WaitReason = 6
+	// Its actor is being placed, constructed or restarted.
+	WaitReason_WAIT_REASON_ACTOR_STARTING WaitReason = 7
+	// Its actor is busy with earlier calls.
+	WaitReason_WAIT_REASON_ACTOR_BUSY WaitReason = 8
+	// It runs, and waits in a get.
+	WaitReason_WAIT_REASON_GET WaitReason = 9
+)
+
+// Enum value maps for WaitReason.
+var (
+	WaitReason_name = map[int32]string{
+		0: "WAIT_REASON_UNSPECIFIED",
+		1: "WAIT_REASON_ARGUMENTS",
+		2: "WAIT_REASON_RUNTIME_ENV",
+		3: "WAIT_REASON_RESOURCES",
+		4: "WAIT_REASON_INFEASIBLE",
+		5: "WAIT_REASON_PLACEMENT_GROUP",
+		6: "WAIT_REASON_WORKER",
+		7: "WAIT_REASON_ACTOR_STARTING",
+		8: "WAIT_REASON_ACTOR_BUSY",
+		9: "WAIT_REASON_GET",
+	}
+	WaitReason_value = map[string]int32{
+		"WAIT_REASON_UNSPECIFIED":     0,
+		"WAIT_REASON_ARGUMENTS":       1,
+		"WAIT_REASON_RUNTIME_ENV":     2,
+		"WAIT_REASON_RESOURCES":       3,
+		"WAIT_REASON_INFEASIBLE":      4,
+		"WAIT_REASON_PLACEMENT_GROUP": 5,
+		"WAIT_REASON_WORKER":          6,
+		"WAIT_REASON_ACTOR_STARTING":  7,
+		"WAIT_REASON_ACTOR_BUSY":      8,
+		"WAIT_REASON_GET":             9,
+	}
+)
+
+func (x WaitReason) Enum() *WaitReason {
+	p := new(WaitReason)
+	*p = x
+	return p
+}
+
+func (x WaitReason) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (WaitReason) Descriptor() protoreflect.EnumDescriptor {
+	return file_mobula_v1_state_proto_enumTypes[10].Descriptor()
+}
+
+func (WaitReason) Type() protoreflect.EnumType {
+	return &file_mobula_v1_state_proto_enumTypes[10]
+}
+
+func (x WaitReason) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use WaitReason.Descriptor instead.
+func (WaitReason) EnumDescriptor() ([]byte, []int) {
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{10}
 }
 
 // Coverage says of which nodes an answer for SCOPE_CLUSTER tells.
@@ -1625,9 +1771,21 @@ type ListTasksRequest struct {
 	// Whose tasks.
 	Scope Scope `protobuf:"varint,7,opt,name=scope,proto3,enum=mobula.v1.Scope" json:"scope,omitempty"`
 	// For SCOPE_SHARE: these tasks, 16 bytes each and at most 10,000, also those that the node runs for others.
-	TaskIds       [][]byte `protobuf:"bytes,8,rep,name=task_ids,json=taskIds,proto3" json:"task_ids,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	TaskIds [][]byte `protobuf:"bytes,8,rep,name=task_ids,json=taskIds,proto3" json:"task_ids,omitempty"`
+	// Whether the task that was submitted last comes first.
+	NewestFirst bool `protobuf:"varint,9,opt,name=newest_first,json=newestFirst,proto3" json:"newest_first,omitempty"`
+	// Only the constructor and the calls of this actor, 16 bytes; empty for all.
+	ActorId []byte `protobuf:"bytes,10,opt,name=actor_id,json=actorId,proto3" json:"actor_id,omitempty"`
+	// Only tasks that this task submitted, 16 bytes; empty for all.
+	ParentTaskId []byte `protobuf:"bytes,11,opt,name=parent_task_id,json=parentTaskId,proto3" json:"parent_task_id,omitempty"`
+	// Only tasks that this node has, or had last, 16 bytes; empty for all.
+	NodeId []byte `protobuf:"bytes,12,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// Only tasks that this worker has, or had last, 16 bytes; empty for all.
+	WorkerId []byte `protobuf:"bytes,13,opt,name=worker_id,json=workerId,proto3" json:"worker_id,omitempty"`
+	// Only tasks that were submitted after this time, Unix time in nanoseconds; 0 for all.
+	SubmittedAfterUnixNs int64 `protobuf:"varint,14,opt,name=submitted_after_unix_ns,json=submittedAfterUnixNs,proto3" json:"submitted_after_unix_ns,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *ListTasksRequest) Reset() {
@@ -1716,6 +1874,48 @@ func (x *ListTasksRequest) GetTaskIds() [][]byte {
 	return nil
 }
 
+func (x *ListTasksRequest) GetNewestFirst() bool {
+	if x != nil {
+		return x.NewestFirst
+	}
+	return false
+}
+
+func (x *ListTasksRequest) GetActorId() []byte {
+	if x != nil {
+		return x.ActorId
+	}
+	return nil
+}
+
+func (x *ListTasksRequest) GetParentTaskId() []byte {
+	if x != nil {
+		return x.ParentTaskId
+	}
+	return nil
+}
+
+func (x *ListTasksRequest) GetNodeId() []byte {
+	if x != nil {
+		return x.NodeId
+	}
+	return nil
+}
+
+func (x *ListTasksRequest) GetWorkerId() []byte {
+	if x != nil {
+		return x.WorkerId
+	}
+	return nil
+}
+
+func (x *ListTasksRequest) GetSubmittedAfterUnixNs() int64 {
+	if x != nil {
+		return x.SubmittedAfterUnixNs
+	}
+	return 0
+}
+
 // ListTasksResponse has the tasks.
 type ListTasksResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1726,9 +1926,11 @@ type ListTasksResponse struct {
 	// Set when there are more rows within the limit than one answer has.
 	NextPageToken []byte `protobuf:"bytes,3,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	// Set for SCOPE_CLUSTER.
-	Coverage      *Coverage `protobuf:"bytes,4,opt,name=coverage,proto3" json:"coverage,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Coverage *Coverage `protobuf:"bytes,4,opt,name=coverage,proto3" json:"coverage,omitempty"`
+	// Set by nodes that know newest_first and the filters after it. If a request uses them, older nodes are reported as missing.
+	KnowsAllFilters bool `protobuf:"varint,5,opt,name=knows_all_filters,json=knowsAllFilters,proto3" json:"knows_all_filters,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ListTasksResponse) Reset() {
@@ -1787,6 +1989,13 @@ func (x *ListTasksResponse) GetCoverage() *Coverage {
 		return x.Coverage
 	}
 	return nil
+}
+
+func (x *ListTasksResponse) GetKnowsAllFilters() bool {
+	if x != nil {
+		return x.KnowsAllFilters
+	}
+	return false
 }
 
 // SummarizeTasksRequest asks how many tasks there are.
@@ -2099,7 +2308,9 @@ type ListActorsRequest struct {
 	// Whose actors.
 	Scope Scope `protobuf:"varint,7,opt,name=scope,proto3,enum=mobula.v1.Scope" json:"scope,omitempty"`
 	// For SCOPE_SHARE: what the node knows itself of these actors, 16 bytes each and at most 10,000.
-	ActorIds      [][]byte `protobuf:"bytes,8,rep,name=actor_ids,json=actorIds,proto3" json:"actor_ids,omitempty"`
+	ActorIds [][]byte `protobuf:"bytes,8,rep,name=actor_ids,json=actorIds,proto3" json:"actor_ids,omitempty"`
+	// Whether the actor that was created last comes first.
+	NewestFirst   bool `protobuf:"varint,9,opt,name=newest_first,json=newestFirst,proto3" json:"newest_first,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2188,6 +2399,13 @@ func (x *ListActorsRequest) GetActorIds() [][]byte {
 		return x.ActorIds
 	}
 	return nil
+}
+
+func (x *ListActorsRequest) GetNewestFirst() bool {
+	if x != nil {
+		return x.NewestFirst
+	}
+	return false
 }
 
 // ListActorsResponse has the actors.
@@ -3829,7 +4047,9 @@ type EventInfo struct {
 	// The process; 0 when there is none.
 	Pid int32 `protobuf:"varint,7,opt,name=pid,proto3" json:"pid,omitempty"`
 	// The node where it happened, 16 bytes; empty when that is not known.
-	NodeId        []byte `protobuf:"bytes,8,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	NodeId []byte `protobuf:"bytes,8,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// What kind of event it is.
+	Kind          EventKind `protobuf:"varint,9,opt,name=kind,proto3,enum=mobula.v1.EventKind" json:"kind,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3920,13 +4140,27 @@ func (x *EventInfo) GetNodeId() []byte {
 	return nil
 }
 
+func (x *EventInfo) GetKind() EventKind {
+	if x != nil {
+		return x.Kind
+	}
+	return EventKind_EVENT_KIND_UNSPECIFIED
+}
+
 // ListEventsRequest asks for events.
 type ListEventsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The most rows to answer with; 0 is 1,000, the largest is 10,000.
 	Limit uint32 `protobuf:"varint,1,opt,name=limit,proto3" json:"limit,omitempty"`
 	// Whose.
-	Scope         Scope `protobuf:"varint,2,opt,name=scope,proto3,enum=mobula.v1.Scope" json:"scope,omitempty"`
+	Scope Scope `protobuf:"varint,2,opt,name=scope,proto3,enum=mobula.v1.Scope" json:"scope,omitempty"`
+	// Only events after this time, Unix time in nanoseconds; 0 for all. To follow the events, pass a time some seconds before the newest
+	// event that you have, because clocks differ and records arrive late. Then drop the events whose unix_ns and id you have.
+	AfterUnixNs int64 `protobuf:"varint,3,opt,name=after_unix_ns,json=afterUnixNs,proto3" json:"after_unix_ns,omitempty"`
+	// Only events of this job, 16 bytes; empty for all.
+	JobId []byte `protobuf:"bytes,4,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
+	// Only warnings and errors.
+	ProblemsOnly  bool `protobuf:"varint,5,opt,name=problems_only,json=problemsOnly,proto3" json:"problems_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3973,6 +4207,27 @@ func (x *ListEventsRequest) GetScope() Scope {
 		return x.Scope
 	}
 	return Scope_SCOPE_UNSPECIFIED
+}
+
+func (x *ListEventsRequest) GetAfterUnixNs() int64 {
+	if x != nil {
+		return x.AfterUnixNs
+	}
+	return 0
+}
+
+func (x *ListEventsRequest) GetJobId() []byte {
+	if x != nil {
+		return x.JobId
+	}
+	return nil
+}
+
+func (x *ListEventsRequest) GetProblemsOnly() bool {
+	if x != nil {
+		return x.ProblemsOnly
+	}
+	return false
 }
 
 // ListEventsResponse has the events.
@@ -4250,7 +4505,7 @@ func (x *ListLogsResponse) GetCoverage() *Coverage {
 }
 
 // ReadLogRequest asks for a part of a log. One of name, worker_id, actor_id, task_id and pid says which; a task_id beside a name leaves only
-// that task's lines.
+// that task's lines. A pid beside a task_id finds the lines of a task that the node has forgotten, and all lines of a Go task's process.
 type ReadLogRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A file that ListLogs lists. An old one, NAME.1, is read before NAME as one log, and can be named to read only it.
@@ -4563,7 +4818,9 @@ func (x *ExplainRequest) GetHops() uint32 {
 type ExplainResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Lines for a person.
-	Text          string `protobuf:"bytes,1,opt,name=text,proto3" json:"text,omitempty"`
+	Text string `protobuf:"bytes,1,opt,name=text,proto3" json:"text,omitempty"`
+	// The same lines as a tree, in depth-first order. Older nodes leave it empty.
+	Steps         []*ExplanationStep `protobuf:"bytes,2,rep,name=steps,proto3" json:"steps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4605,6 +4862,113 @@ func (x *ExplainResponse) GetText() string {
 	return ""
 }
 
+func (x *ExplainResponse) GetSteps() []*ExplanationStep {
+	if x != nil {
+		return x.Steps
+	}
+	return nil
+}
+
+// ExplanationStep is a line of an explanation. The steps that follow it with a greater depth are what it waits for.
+type ExplanationStep struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The level in the tree, from 0.
+	Depth uint32 `protobuf:"varint,1,opt,name=depth,proto3" json:"depth,omitempty"`
+	// The line, for a person.
+	Text string `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
+	// Why its task waits.
+	Reason WaitReason `protobuf:"varint,3,opt,name=reason,proto3,enum=mobula.v1.WaitReason" json:"reason,omitempty"`
+	// The task that it is about, 16 bytes; empty for none.
+	TaskId []byte `protobuf:"bytes,4,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	// The function of that task.
+	Function string `protobuf:"bytes,5,opt,name=function,proto3" json:"function,omitempty"`
+	// The actor that it is about, or that the task creates or calls, 16 bytes; empty for none.
+	ActorId []byte `protobuf:"bytes,6,opt,name=actor_id,json=actorId,proto3" json:"actor_id,omitempty"`
+	// The node that has written the line, 16 bytes.
+	NodeId        []byte `protobuf:"bytes,7,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExplanationStep) Reset() {
+	*x = ExplanationStep{}
+	mi := &file_mobula_v1_state_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExplanationStep) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExplanationStep) ProtoMessage() {}
+
+func (x *ExplanationStep) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_state_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExplanationStep.ProtoReflect.Descriptor instead.
+func (*ExplanationStep) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{48}
+}
+
+func (x *ExplanationStep) GetDepth() uint32 {
+	if x != nil {
+		return x.Depth
+	}
+	return 0
+}
+
+func (x *ExplanationStep) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *ExplanationStep) GetReason() WaitReason {
+	if x != nil {
+		return x.Reason
+	}
+	return WaitReason_WAIT_REASON_UNSPECIFIED
+}
+
+func (x *ExplanationStep) GetTaskId() []byte {
+	if x != nil {
+		return x.TaskId
+	}
+	return nil
+}
+
+func (x *ExplanationStep) GetFunction() string {
+	if x != nil {
+		return x.Function
+	}
+	return ""
+}
+
+func (x *ExplanationStep) GetActorId() []byte {
+	if x != nil {
+		return x.ActorId
+	}
+	return nil
+}
+
+func (x *ExplanationStep) GetNodeId() []byte {
+	if x != nil {
+		return x.NodeId
+	}
+	return nil
+}
+
 // DrainRequest has a node leave.
 type DrainRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4620,7 +4984,7 @@ type DrainRequest struct {
 
 func (x *DrainRequest) Reset() {
 	*x = DrainRequest{}
-	mi := &file_mobula_v1_state_proto_msgTypes[48]
+	mi := &file_mobula_v1_state_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4632,7 +4996,7 @@ func (x *DrainRequest) String() string {
 func (*DrainRequest) ProtoMessage() {}
 
 func (x *DrainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[48]
+	mi := &file_mobula_v1_state_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4645,7 +5009,7 @@ func (x *DrainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainRequest.ProtoReflect.Descriptor instead.
 func (*DrainRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{48}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *DrainRequest) GetNodeId() []byte {
@@ -4680,7 +5044,7 @@ type DrainResponse struct {
 
 func (x *DrainResponse) Reset() {
 	*x = DrainResponse{}
-	mi := &file_mobula_v1_state_proto_msgTypes[49]
+	mi := &file_mobula_v1_state_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4692,7 +5056,7 @@ func (x *DrainResponse) String() string {
 func (*DrainResponse) ProtoMessage() {}
 
 func (x *DrainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[49]
+	mi := &file_mobula_v1_state_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4705,7 +5069,7 @@ func (x *DrainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainResponse.ProtoReflect.Descriptor instead.
 func (*DrainResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{49}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *DrainResponse) GetHeld() []string {
@@ -4726,7 +5090,7 @@ type ShutdownRequest struct {
 
 func (x *ShutdownRequest) Reset() {
 	*x = ShutdownRequest{}
-	mi := &file_mobula_v1_state_proto_msgTypes[50]
+	mi := &file_mobula_v1_state_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4738,7 +5102,7 @@ func (x *ShutdownRequest) String() string {
 func (*ShutdownRequest) ProtoMessage() {}
 
 func (x *ShutdownRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[50]
+	mi := &file_mobula_v1_state_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4751,7 +5115,7 @@ func (x *ShutdownRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShutdownRequest.ProtoReflect.Descriptor instead.
 func (*ShutdownRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{50}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ShutdownRequest) GetReason() string {
@@ -4772,7 +5136,7 @@ type ShutdownResponse struct {
 
 func (x *ShutdownResponse) Reset() {
 	*x = ShutdownResponse{}
-	mi := &file_mobula_v1_state_proto_msgTypes[51]
+	mi := &file_mobula_v1_state_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4784,7 +5148,7 @@ func (x *ShutdownResponse) String() string {
 func (*ShutdownResponse) ProtoMessage() {}
 
 func (x *ShutdownResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[51]
+	mi := &file_mobula_v1_state_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4797,7 +5161,7 @@ func (x *ShutdownResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShutdownResponse.ProtoReflect.Descriptor instead.
 func (*ShutdownResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{51}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ShutdownResponse) GetPid() int32 {
@@ -4907,7 +5271,7 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a<\n" +
 	"\x0eResourcesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\x82\x02\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xd3\x03\n" +
 	"\x10ListTasksRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\rR\x05limit\x12*\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x14.mobula.v1.TaskStateR\x05state\x12\x15\n" +
@@ -4917,12 +5281,20 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	"\n" +
 	"page_token\x18\x06 \x01(\fR\tpageToken\x12&\n" +
 	"\x05scope\x18\a \x01(\x0e2\x10.mobula.v1.ScopeR\x05scope\x12\x19\n" +
-	"\btask_ids\x18\b \x03(\fR\ataskIds\"\xad\x01\n" +
+	"\btask_ids\x18\b \x03(\fR\ataskIds\x12!\n" +
+	"\fnewest_first\x18\t \x01(\bR\vnewestFirst\x12\x19\n" +
+	"\bactor_id\x18\n" +
+	" \x01(\fR\aactorId\x12$\n" +
+	"\x0eparent_task_id\x18\v \x01(\fR\fparentTaskId\x12\x17\n" +
+	"\anode_id\x18\f \x01(\fR\x06nodeId\x12\x1b\n" +
+	"\tworker_id\x18\r \x01(\fR\bworkerId\x125\n" +
+	"\x17submitted_after_unix_ns\x18\x0e \x01(\x03R\x14submittedAfterUnixNs\"\xd9\x01\n" +
 	"\x11ListTasksResponse\x12)\n" +
 	"\x05tasks\x18\x01 \x03(\v2\x13.mobula.v1.TaskInfoR\x05tasks\x12\x14\n" +
 	"\x05total\x18\x02 \x01(\x04R\x05total\x12&\n" +
 	"\x0fnext_page_token\x18\x03 \x01(\fR\rnextPageToken\x12/\n" +
-	"\bcoverage\x18\x04 \x01(\v2\x13.mobula.v1.CoverageR\bcoverage\"?\n" +
+	"\bcoverage\x18\x04 \x01(\v2\x13.mobula.v1.CoverageR\bcoverage\x12*\n" +
+	"\x11knows_all_filters\x18\x05 \x01(\bR\x0fknowsAllFilters\"?\n" +
 	"\x15SummarizeTasksRequest\x12&\n" +
 	"\x05scope\x18\x01 \x01(\x0e2\x10.mobula.v1.ScopeR\x05scope\"\x98\x01\n" +
 	"\vTaskSummary\x12\x1a\n" +
@@ -4949,7 +5321,7 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a<\n" +
 	"\x0eResourcesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\x85\x02\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xa8\x02\n" +
 	"\x11ListActorsRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\rR\x05limit\x12.\n" +
 	"\x06status\x18\x02 \x01(\x0e2\x16.mobula.v1.ActorStatusR\x06status\x12\x15\n" +
@@ -4959,7 +5331,8 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	"\n" +
 	"page_token\x18\x06 \x01(\fR\tpageToken\x12&\n" +
 	"\x05scope\x18\a \x01(\x0e2\x10.mobula.v1.ScopeR\x05scope\x12\x1b\n" +
-	"\tactor_ids\x18\b \x03(\fR\bactorIds\"\xb1\x01\n" +
+	"\tactor_ids\x18\b \x03(\fR\bactorIds\x12!\n" +
+	"\fnewest_first\x18\t \x01(\bR\vnewestFirst\"\xb1\x01\n" +
 	"\x12ListActorsResponse\x12,\n" +
 	"\x06actors\x18\x01 \x03(\v2\x14.mobula.v1.ActorInfoR\x06actors\x12\x14\n" +
 	"\x05total\x18\x02 \x01(\x04R\x05total\x12&\n" +
@@ -5091,7 +5464,7 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	"\x17ListRuntimeEnvsResponse\x12<\n" +
 	"\fruntime_envs\x18\x01 \x03(\v2\x19.mobula.v1.RuntimeEnvInfoR\vruntimeEnvs\x12\x14\n" +
 	"\x05total\x18\x02 \x01(\x04R\x05total\x12/\n" +
-	"\bcoverage\x18\x03 \x01(\v2\x13.mobula.v1.CoverageR\bcoverage\"\xf6\x01\n" +
+	"\bcoverage\x18\x03 \x01(\v2\x13.mobula.v1.CoverageR\bcoverage\"\xa0\x02\n" +
 	"\tEventInfo\x12\x17\n" +
 	"\aunix_ns\x18\x01 \x01(\x03R\x06unixNs\x12.\n" +
 	"\x06source\x18\x02 \x01(\x0e2\x16.mobula.v1.EventSourceR\x06source\x124\n" +
@@ -5100,10 +5473,14 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	"\amessage\x18\x05 \x01(\tR\amessage\x12\x15\n" +
 	"\x06job_id\x18\x06 \x01(\fR\x05jobId\x12\x10\n" +
 	"\x03pid\x18\a \x01(\x05R\x03pid\x12\x17\n" +
-	"\anode_id\x18\b \x01(\fR\x06nodeId\"Q\n" +
+	"\anode_id\x18\b \x01(\fR\x06nodeId\x12(\n" +
+	"\x04kind\x18\t \x01(\x0e2\x14.mobula.v1.EventKindR\x04kind\"\xb1\x01\n" +
 	"\x11ListEventsRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\rR\x05limit\x12&\n" +
-	"\x05scope\x18\x02 \x01(\x0e2\x10.mobula.v1.ScopeR\x05scope\"\x89\x01\n" +
+	"\x05scope\x18\x02 \x01(\x0e2\x10.mobula.v1.ScopeR\x05scope\x12\"\n" +
+	"\rafter_unix_ns\x18\x03 \x01(\x03R\vafterUnixNs\x12\x15\n" +
+	"\x06job_id\x18\x04 \x01(\fR\x05jobId\x12#\n" +
+	"\rproblems_only\x18\x05 \x01(\bR\fproblemsOnly\"\x89\x01\n" +
 	"\x12ListEventsResponse\x12,\n" +
 	"\x06events\x18\x01 \x03(\v2\x14.mobula.v1.EventInfoR\x06events\x12\x14\n" +
 	"\x05total\x18\x02 \x01(\x04R\x05total\x12/\n" +
@@ -5151,9 +5528,18 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	"\x0eExplainRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12&\n" +
 	"\x05scope\x18\x02 \x01(\x0e2\x10.mobula.v1.ScopeR\x05scope\x12\x12\n" +
-	"\x04hops\x18\x03 \x01(\rR\x04hops\"%\n" +
+	"\x04hops\x18\x03 \x01(\rR\x04hops\"W\n" +
 	"\x0fExplainResponse\x12\x12\n" +
-	"\x04text\x18\x01 \x01(\tR\x04text\"U\n" +
+	"\x04text\x18\x01 \x01(\tR\x04text\x120\n" +
+	"\x05steps\x18\x02 \x03(\v2\x1a.mobula.v1.ExplanationStepR\x05steps\"\xd3\x01\n" +
+	"\x0fExplanationStep\x12\x14\n" +
+	"\x05depth\x18\x01 \x01(\rR\x05depth\x12\x12\n" +
+	"\x04text\x18\x02 \x01(\tR\x04text\x12-\n" +
+	"\x06reason\x18\x03 \x01(\x0e2\x15.mobula.v1.WaitReasonR\x06reason\x12\x17\n" +
+	"\atask_id\x18\x04 \x01(\fR\x06taskId\x12\x1a\n" +
+	"\bfunction\x18\x05 \x01(\tR\bfunction\x12\x19\n" +
+	"\bactor_id\x18\x06 \x01(\fR\aactorId\x12\x17\n" +
+	"\anode_id\x18\a \x01(\fR\x06nodeId\"U\n" +
 	"\fDrainRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\fR\x06nodeId\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x14\n" +
@@ -5206,15 +5592,34 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	"\x11EVENT_SOURCE_NODE\x10\x01\x12\x14\n" +
 	"\x10EVENT_SOURCE_JOB\x10\x02\x12\x17\n" +
 	"\x13EVENT_SOURCE_WORKER\x10\x03\x12\x16\n" +
-	"\x12EVENT_SOURCE_ACTOR\x10\x04*b\n" +
+	"\x12EVENT_SOURCE_ACTOR\x10\x04*~\n" +
 	"\rEventSeverity\x12\x1e\n" +
 	"\x1aEVENT_SEVERITY_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13EVENT_SEVERITY_INFO\x10\x01\x12\x18\n" +
-	"\x14EVENT_SEVERITY_ERROR\x10\x02*O\n" +
+	"\x14EVENT_SEVERITY_ERROR\x10\x02\x12\x1a\n" +
+	"\x16EVENT_SEVERITY_WARNING\x10\x03*\x96\x01\n" +
+	"\tEventKind\x12\x1a\n" +
+	"\x16EVENT_KIND_UNSPECIFIED\x10\x00\x12\x1c\n" +
+	"\x18EVENT_KIND_OUT_OF_MEMORY\x10\x01\x12\x17\n" +
+	"\x13EVENT_KIND_SPILLING\x10\x02\x12\x17\n" +
+	"\x13EVENT_KIND_DRAINING\x10\x03\x12\x1d\n" +
+	"\x19EVENT_KIND_DRIVER_WARNING\x10\x04*O\n" +
 	"\tLogStream\x12\x1a\n" +
 	"\x16LOG_STREAM_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eLOG_STREAM_OUT\x10\x01\x12\x12\n" +
-	"\x0eLOG_STREAM_ERR\x10\x022\x82\n" +
+	"\x0eLOG_STREAM_ERR\x10\x02*\xa2\x02\n" +
+	"\n" +
+	"WaitReason\x12\x1b\n" +
+	"\x17WAIT_REASON_UNSPECIFIED\x10\x00\x12\x19\n" +
+	"\x15WAIT_REASON_ARGUMENTS\x10\x01\x12\x1b\n" +
+	"\x17WAIT_REASON_RUNTIME_ENV\x10\x02\x12\x19\n" +
+	"\x15WAIT_REASON_RESOURCES\x10\x03\x12\x1a\n" +
+	"\x16WAIT_REASON_INFEASIBLE\x10\x04\x12\x1f\n" +
+	"\x1bWAIT_REASON_PLACEMENT_GROUP\x10\x05\x12\x16\n" +
+	"\x12WAIT_REASON_WORKER\x10\x06\x12\x1e\n" +
+	"\x1aWAIT_REASON_ACTOR_STARTING\x10\a\x12\x1a\n" +
+	"\x16WAIT_REASON_ACTOR_BUSY\x10\b\x12\x13\n" +
+	"\x0fWAIT_REASON_GET\x10\t2\x82\n" +
 	"\n" +
 	"\vNodeService\x12F\n" +
 	"\tGetStatus\x12\x1b.mobula.v1.GetStatusRequest\x1a\x1c.mobula.v1.GetStatusResponse\x12C\n" +
@@ -5249,8 +5654,8 @@ func file_mobula_v1_state_proto_rawDescGZIP() []byte {
 	return file_mobula_v1_state_proto_rawDescData
 }
 
-var file_mobula_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_mobula_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 56)
+var file_mobula_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 11)
+var file_mobula_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 57)
 var file_mobula_v1_state_proto_goTypes = []any{
 	(Scope)(0),                          // 0: mobula.v1.Scope
 	(TaskState)(0),                      // 1: mobula.v1.TaskState
@@ -5260,186 +5665,192 @@ var file_mobula_v1_state_proto_goTypes = []any{
 	(RuntimeEnvState)(0),                // 5: mobula.v1.RuntimeEnvState
 	(EventSource)(0),                    // 6: mobula.v1.EventSource
 	(EventSeverity)(0),                  // 7: mobula.v1.EventSeverity
-	(LogStream)(0),                      // 8: mobula.v1.LogStream
-	(*Coverage)(nil),                    // 9: mobula.v1.Coverage
-	(*MissingNode)(nil),                 // 10: mobula.v1.MissingNode
-	(*ResourceUse)(nil),                 // 11: mobula.v1.ResourceUse
-	(*StoreUse)(nil),                    // 12: mobula.v1.StoreUse
-	(*NodeInfo)(nil),                    // 13: mobula.v1.NodeInfo
-	(*TaskCounts)(nil),                  // 14: mobula.v1.TaskCounts
-	(*WorkerCounts)(nil),                // 15: mobula.v1.WorkerCounts
-	(*GetStatusRequest)(nil),            // 16: mobula.v1.GetStatusRequest
-	(*GetStatusResponse)(nil),           // 17: mobula.v1.GetStatusResponse
-	(*GetClockRequest)(nil),             // 18: mobula.v1.GetClockRequest
-	(*GetClockResponse)(nil),            // 19: mobula.v1.GetClockResponse
-	(*TaskInfo)(nil),                    // 20: mobula.v1.TaskInfo
-	(*ListTasksRequest)(nil),            // 21: mobula.v1.ListTasksRequest
-	(*ListTasksResponse)(nil),           // 22: mobula.v1.ListTasksResponse
-	(*SummarizeTasksRequest)(nil),       // 23: mobula.v1.SummarizeTasksRequest
-	(*TaskSummary)(nil),                 // 24: mobula.v1.TaskSummary
-	(*SummarizeTasksResponse)(nil),      // 25: mobula.v1.SummarizeTasksResponse
-	(*ActorInfo)(nil),                   // 26: mobula.v1.ActorInfo
-	(*ListActorsRequest)(nil),           // 27: mobula.v1.ListActorsRequest
-	(*ListActorsResponse)(nil),          // 28: mobula.v1.ListActorsResponse
-	(*ObjectHolder)(nil),                // 29: mobula.v1.ObjectHolder
-	(*ObjectInfo)(nil),                  // 30: mobula.v1.ObjectInfo
-	(*ListObjectsRequest)(nil),          // 31: mobula.v1.ListObjectsRequest
-	(*ListObjectsResponse)(nil),         // 32: mobula.v1.ListObjectsResponse
-	(*ListNodesRequest)(nil),            // 33: mobula.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),           // 34: mobula.v1.ListNodesResponse
-	(*JobInfo)(nil),                     // 35: mobula.v1.JobInfo
-	(*ListJobsRequest)(nil),             // 36: mobula.v1.ListJobsRequest
-	(*ListJobsResponse)(nil),            // 37: mobula.v1.ListJobsResponse
-	(*WorkerInfo)(nil),                  // 38: mobula.v1.WorkerInfo
-	(*ListWorkersRequest)(nil),          // 39: mobula.v1.ListWorkersRequest
-	(*ListWorkersResponse)(nil),         // 40: mobula.v1.ListWorkersResponse
-	(*PlacementGroupRow)(nil),           // 41: mobula.v1.PlacementGroupRow
-	(*ListPlacementGroupsRequest)(nil),  // 42: mobula.v1.ListPlacementGroupsRequest
-	(*ListPlacementGroupsResponse)(nil), // 43: mobula.v1.ListPlacementGroupsResponse
-	(*RuntimeEnvInfo)(nil),              // 44: mobula.v1.RuntimeEnvInfo
-	(*ListRuntimeEnvsRequest)(nil),      // 45: mobula.v1.ListRuntimeEnvsRequest
-	(*ListRuntimeEnvsResponse)(nil),     // 46: mobula.v1.ListRuntimeEnvsResponse
-	(*EventInfo)(nil),                   // 47: mobula.v1.EventInfo
-	(*ListEventsRequest)(nil),           // 48: mobula.v1.ListEventsRequest
-	(*ListEventsResponse)(nil),          // 49: mobula.v1.ListEventsResponse
-	(*LogFile)(nil),                     // 50: mobula.v1.LogFile
-	(*ListLogsRequest)(nil),             // 51: mobula.v1.ListLogsRequest
-	(*ListLogsResponse)(nil),            // 52: mobula.v1.ListLogsResponse
-	(*ReadLogRequest)(nil),              // 53: mobula.v1.ReadLogRequest
-	(*ReadLogResponse)(nil),             // 54: mobula.v1.ReadLogResponse
-	(*ExplainRequest)(nil),              // 55: mobula.v1.ExplainRequest
-	(*ExplainResponse)(nil),             // 56: mobula.v1.ExplainResponse
-	(*DrainRequest)(nil),                // 57: mobula.v1.DrainRequest
-	(*DrainResponse)(nil),               // 58: mobula.v1.DrainResponse
-	(*ShutdownRequest)(nil),             // 59: mobula.v1.ShutdownRequest
-	(*ShutdownResponse)(nil),            // 60: mobula.v1.ShutdownResponse
-	nil,                                 // 61: mobula.v1.TaskInfo.LabelsEntry
-	nil,                                 // 62: mobula.v1.TaskInfo.ResourcesEntry
-	nil,                                 // 63: mobula.v1.ActorInfo.LabelsEntry
-	nil,                                 // 64: mobula.v1.ActorInfo.ResourcesEntry
-	(*NodeRecord)(nil),                  // 65: mobula.v1.NodeRecord
-	(TemplateKind)(0),                   // 66: mobula.v1.TemplateKind
-	(ErrorKind)(0),                      // 67: mobula.v1.ErrorKind
-	(Language)(0),                       // 68: mobula.v1.Language
-	(*ActorRecord)(nil),                 // 69: mobula.v1.ActorRecord
-	(ActorStatus)(0),                    // 70: mobula.v1.ActorStatus
-	(*JobRecord)(nil),                   // 71: mobula.v1.JobRecord
-	(JobStatus)(0),                      // 72: mobula.v1.JobStatus
-	(Isolation)(0),                      // 73: mobula.v1.Isolation
-	(*PlacementGroupInfo)(nil),          // 74: mobula.v1.PlacementGroupInfo
-	(PlacementGroupInfo_State)(0),       // 75: mobula.v1.PlacementGroupInfo.State
+	(EventKind)(0),                      // 8: mobula.v1.EventKind
+	(LogStream)(0),                      // 9: mobula.v1.LogStream
+	(WaitReason)(0),                     // 10: mobula.v1.WaitReason
+	(*Coverage)(nil),                    // 11: mobula.v1.Coverage
+	(*MissingNode)(nil),                 // 12: mobula.v1.MissingNode
+	(*ResourceUse)(nil),                 // 13: mobula.v1.ResourceUse
+	(*StoreUse)(nil),                    // 14: mobula.v1.StoreUse
+	(*NodeInfo)(nil),                    // 15: mobula.v1.NodeInfo
+	(*TaskCounts)(nil),                  // 16: mobula.v1.TaskCounts
+	(*WorkerCounts)(nil),                // 17: mobula.v1.WorkerCounts
+	(*GetStatusRequest)(nil),            // 18: mobula.v1.GetStatusRequest
+	(*GetStatusResponse)(nil),           // 19: mobula.v1.GetStatusResponse
+	(*GetClockRequest)(nil),             // 20: mobula.v1.GetClockRequest
+	(*GetClockResponse)(nil),            // 21: mobula.v1.GetClockResponse
+	(*TaskInfo)(nil),                    // 22: mobula.v1.TaskInfo
+	(*ListTasksRequest)(nil),            // 23: mobula.v1.ListTasksRequest
+	(*ListTasksResponse)(nil),           // 24: mobula.v1.ListTasksResponse
+	(*SummarizeTasksRequest)(nil),       // 25: mobula.v1.SummarizeTasksRequest
+	(*TaskSummary)(nil),                 // 26: mobula.v1.TaskSummary
+	(*SummarizeTasksResponse)(nil),      // 27: mobula.v1.SummarizeTasksResponse
+	(*ActorInfo)(nil),                   // 28: mobula.v1.ActorInfo
+	(*ListActorsRequest)(nil),           // 29: mobula.v1.ListActorsRequest
+	(*ListActorsResponse)(nil),          // 30: mobula.v1.ListActorsResponse
+	(*ObjectHolder)(nil),                // 31: mobula.v1.ObjectHolder
+	(*ObjectInfo)(nil),                  // 32: mobula.v1.ObjectInfo
+	(*ListObjectsRequest)(nil),          // 33: mobula.v1.ListObjectsRequest
+	(*ListObjectsResponse)(nil),         // 34: mobula.v1.ListObjectsResponse
+	(*ListNodesRequest)(nil),            // 35: mobula.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),           // 36: mobula.v1.ListNodesResponse
+	(*JobInfo)(nil),                     // 37: mobula.v1.JobInfo
+	(*ListJobsRequest)(nil),             // 38: mobula.v1.ListJobsRequest
+	(*ListJobsResponse)(nil),            // 39: mobula.v1.ListJobsResponse
+	(*WorkerInfo)(nil),                  // 40: mobula.v1.WorkerInfo
+	(*ListWorkersRequest)(nil),          // 41: mobula.v1.ListWorkersRequest
+	(*ListWorkersResponse)(nil),         // 42: mobula.v1.ListWorkersResponse
+	(*PlacementGroupRow)(nil),           // 43: mobula.v1.PlacementGroupRow
+	(*ListPlacementGroupsRequest)(nil),  // 44: mobula.v1.ListPlacementGroupsRequest
+	(*ListPlacementGroupsResponse)(nil), // 45: mobula.v1.ListPlacementGroupsResponse
+	(*RuntimeEnvInfo)(nil),              // 46: mobula.v1.RuntimeEnvInfo
+	(*ListRuntimeEnvsRequest)(nil),      // 47: mobula.v1.ListRuntimeEnvsRequest
+	(*ListRuntimeEnvsResponse)(nil),     // 48: mobula.v1.ListRuntimeEnvsResponse
+	(*EventInfo)(nil),                   // 49: mobula.v1.EventInfo
+	(*ListEventsRequest)(nil),           // 50: mobula.v1.ListEventsRequest
+	(*ListEventsResponse)(nil),          // 51: mobula.v1.ListEventsResponse
+	(*LogFile)(nil),                     // 52: mobula.v1.LogFile
+	(*ListLogsRequest)(nil),             // 53: mobula.v1.ListLogsRequest
+	(*ListLogsResponse)(nil),            // 54: mobula.v1.ListLogsResponse
+	(*ReadLogRequest)(nil),              // 55: mobula.v1.ReadLogRequest
+	(*ReadLogResponse)(nil),             // 56: mobula.v1.ReadLogResponse
+	(*ExplainRequest)(nil),              // 57: mobula.v1.ExplainRequest
+	(*ExplainResponse)(nil),             // 58: mobula.v1.ExplainResponse
+	(*ExplanationStep)(nil),             // 59: mobula.v1.ExplanationStep
+	(*DrainRequest)(nil),                // 60: mobula.v1.DrainRequest
+	(*DrainResponse)(nil),               // 61: mobula.v1.DrainResponse
+	(*ShutdownRequest)(nil),             // 62: mobula.v1.ShutdownRequest
+	(*ShutdownResponse)(nil),            // 63: mobula.v1.ShutdownResponse
+	nil,                                 // 64: mobula.v1.TaskInfo.LabelsEntry
+	nil,                                 // 65: mobula.v1.TaskInfo.ResourcesEntry
+	nil,                                 // 66: mobula.v1.ActorInfo.LabelsEntry
+	nil,                                 // 67: mobula.v1.ActorInfo.ResourcesEntry
+	(*NodeRecord)(nil),                  // 68: mobula.v1.NodeRecord
+	(TemplateKind)(0),                   // 69: mobula.v1.TemplateKind
+	(ErrorKind)(0),                      // 70: mobula.v1.ErrorKind
+	(Language)(0),                       // 71: mobula.v1.Language
+	(*ActorRecord)(nil),                 // 72: mobula.v1.ActorRecord
+	(ActorStatus)(0),                    // 73: mobula.v1.ActorStatus
+	(*JobRecord)(nil),                   // 74: mobula.v1.JobRecord
+	(JobStatus)(0),                      // 75: mobula.v1.JobStatus
+	(Isolation)(0),                      // 76: mobula.v1.Isolation
+	(*PlacementGroupInfo)(nil),          // 77: mobula.v1.PlacementGroupInfo
+	(PlacementGroupInfo_State)(0),       // 78: mobula.v1.PlacementGroupInfo.State
 }
 var file_mobula_v1_state_proto_depIdxs = []int32{
-	10, // 0: mobula.v1.Coverage.missing:type_name -> mobula.v1.MissingNode
-	65, // 1: mobula.v1.NodeInfo.record:type_name -> mobula.v1.NodeRecord
-	11, // 2: mobula.v1.NodeInfo.resources:type_name -> mobula.v1.ResourceUse
-	12, // 3: mobula.v1.NodeInfo.store:type_name -> mobula.v1.StoreUse
-	13, // 4: mobula.v1.GetStatusResponse.node:type_name -> mobula.v1.NodeInfo
-	14, // 5: mobula.v1.GetStatusResponse.tasks:type_name -> mobula.v1.TaskCounts
-	15, // 6: mobula.v1.GetStatusResponse.workers:type_name -> mobula.v1.WorkerCounts
-	66, // 7: mobula.v1.TaskInfo.kind:type_name -> mobula.v1.TemplateKind
+	12, // 0: mobula.v1.Coverage.missing:type_name -> mobula.v1.MissingNode
+	68, // 1: mobula.v1.NodeInfo.record:type_name -> mobula.v1.NodeRecord
+	13, // 2: mobula.v1.NodeInfo.resources:type_name -> mobula.v1.ResourceUse
+	14, // 3: mobula.v1.NodeInfo.store:type_name -> mobula.v1.StoreUse
+	15, // 4: mobula.v1.GetStatusResponse.node:type_name -> mobula.v1.NodeInfo
+	16, // 5: mobula.v1.GetStatusResponse.tasks:type_name -> mobula.v1.TaskCounts
+	17, // 6: mobula.v1.GetStatusResponse.workers:type_name -> mobula.v1.WorkerCounts
+	69, // 7: mobula.v1.TaskInfo.kind:type_name -> mobula.v1.TemplateKind
 	1,  // 8: mobula.v1.TaskInfo.state:type_name -> mobula.v1.TaskState
-	61, // 9: mobula.v1.TaskInfo.labels:type_name -> mobula.v1.TaskInfo.LabelsEntry
-	67, // 10: mobula.v1.TaskInfo.error_kind:type_name -> mobula.v1.ErrorKind
-	68, // 11: mobula.v1.TaskInfo.language:type_name -> mobula.v1.Language
-	62, // 12: mobula.v1.TaskInfo.resources:type_name -> mobula.v1.TaskInfo.ResourcesEntry
+	64, // 9: mobula.v1.TaskInfo.labels:type_name -> mobula.v1.TaskInfo.LabelsEntry
+	70, // 10: mobula.v1.TaskInfo.error_kind:type_name -> mobula.v1.ErrorKind
+	71, // 11: mobula.v1.TaskInfo.language:type_name -> mobula.v1.Language
+	65, // 12: mobula.v1.TaskInfo.resources:type_name -> mobula.v1.TaskInfo.ResourcesEntry
 	1,  // 13: mobula.v1.ListTasksRequest.state:type_name -> mobula.v1.TaskState
 	0,  // 14: mobula.v1.ListTasksRequest.scope:type_name -> mobula.v1.Scope
-	20, // 15: mobula.v1.ListTasksResponse.tasks:type_name -> mobula.v1.TaskInfo
-	9,  // 16: mobula.v1.ListTasksResponse.coverage:type_name -> mobula.v1.Coverage
+	22, // 15: mobula.v1.ListTasksResponse.tasks:type_name -> mobula.v1.TaskInfo
+	11, // 16: mobula.v1.ListTasksResponse.coverage:type_name -> mobula.v1.Coverage
 	0,  // 17: mobula.v1.SummarizeTasksRequest.scope:type_name -> mobula.v1.Scope
-	66, // 18: mobula.v1.TaskSummary.kind:type_name -> mobula.v1.TemplateKind
+	69, // 18: mobula.v1.TaskSummary.kind:type_name -> mobula.v1.TemplateKind
 	1,  // 19: mobula.v1.TaskSummary.state:type_name -> mobula.v1.TaskState
-	24, // 20: mobula.v1.SummarizeTasksResponse.rows:type_name -> mobula.v1.TaskSummary
-	9,  // 21: mobula.v1.SummarizeTasksResponse.coverage:type_name -> mobula.v1.Coverage
-	69, // 22: mobula.v1.ActorInfo.record:type_name -> mobula.v1.ActorRecord
-	63, // 23: mobula.v1.ActorInfo.labels:type_name -> mobula.v1.ActorInfo.LabelsEntry
-	64, // 24: mobula.v1.ActorInfo.resources:type_name -> mobula.v1.ActorInfo.ResourcesEntry
-	70, // 25: mobula.v1.ListActorsRequest.status:type_name -> mobula.v1.ActorStatus
+	26, // 20: mobula.v1.SummarizeTasksResponse.rows:type_name -> mobula.v1.TaskSummary
+	11, // 21: mobula.v1.SummarizeTasksResponse.coverage:type_name -> mobula.v1.Coverage
+	72, // 22: mobula.v1.ActorInfo.record:type_name -> mobula.v1.ActorRecord
+	66, // 23: mobula.v1.ActorInfo.labels:type_name -> mobula.v1.ActorInfo.LabelsEntry
+	67, // 24: mobula.v1.ActorInfo.resources:type_name -> mobula.v1.ActorInfo.ResourcesEntry
+	73, // 25: mobula.v1.ListActorsRequest.status:type_name -> mobula.v1.ActorStatus
 	0,  // 26: mobula.v1.ListActorsRequest.scope:type_name -> mobula.v1.Scope
-	26, // 27: mobula.v1.ListActorsResponse.actors:type_name -> mobula.v1.ActorInfo
-	9,  // 28: mobula.v1.ListActorsResponse.coverage:type_name -> mobula.v1.Coverage
+	28, // 27: mobula.v1.ListActorsResponse.actors:type_name -> mobula.v1.ActorInfo
+	11, // 28: mobula.v1.ListActorsResponse.coverage:type_name -> mobula.v1.Coverage
 	2,  // 29: mobula.v1.ObjectInfo.state:type_name -> mobula.v1.ObjectState
-	29, // 30: mobula.v1.ObjectInfo.holders:type_name -> mobula.v1.ObjectHolder
+	31, // 30: mobula.v1.ObjectInfo.holders:type_name -> mobula.v1.ObjectHolder
 	2,  // 31: mobula.v1.ListObjectsRequest.state:type_name -> mobula.v1.ObjectState
 	0,  // 32: mobula.v1.ListObjectsRequest.scope:type_name -> mobula.v1.Scope
-	30, // 33: mobula.v1.ListObjectsResponse.objects:type_name -> mobula.v1.ObjectInfo
-	9,  // 34: mobula.v1.ListObjectsResponse.coverage:type_name -> mobula.v1.Coverage
+	32, // 33: mobula.v1.ListObjectsResponse.objects:type_name -> mobula.v1.ObjectInfo
+	11, // 34: mobula.v1.ListObjectsResponse.coverage:type_name -> mobula.v1.Coverage
 	0,  // 35: mobula.v1.ListNodesRequest.scope:type_name -> mobula.v1.Scope
-	13, // 36: mobula.v1.ListNodesResponse.nodes:type_name -> mobula.v1.NodeInfo
-	9,  // 37: mobula.v1.ListNodesResponse.coverage:type_name -> mobula.v1.Coverage
-	71, // 38: mobula.v1.JobInfo.record:type_name -> mobula.v1.JobRecord
-	72, // 39: mobula.v1.ListJobsRequest.status:type_name -> mobula.v1.JobStatus
+	15, // 36: mobula.v1.ListNodesResponse.nodes:type_name -> mobula.v1.NodeInfo
+	11, // 37: mobula.v1.ListNodesResponse.coverage:type_name -> mobula.v1.Coverage
+	74, // 38: mobula.v1.JobInfo.record:type_name -> mobula.v1.JobRecord
+	75, // 39: mobula.v1.ListJobsRequest.status:type_name -> mobula.v1.JobStatus
 	0,  // 40: mobula.v1.ListJobsRequest.scope:type_name -> mobula.v1.Scope
-	35, // 41: mobula.v1.ListJobsResponse.jobs:type_name -> mobula.v1.JobInfo
-	9,  // 42: mobula.v1.ListJobsResponse.coverage:type_name -> mobula.v1.Coverage
+	37, // 41: mobula.v1.ListJobsResponse.jobs:type_name -> mobula.v1.JobInfo
+	11, // 42: mobula.v1.ListJobsResponse.coverage:type_name -> mobula.v1.Coverage
 	3,  // 43: mobula.v1.WorkerInfo.state:type_name -> mobula.v1.WorkerState
-	68, // 44: mobula.v1.WorkerInfo.language:type_name -> mobula.v1.Language
-	73, // 45: mobula.v1.WorkerInfo.isolation:type_name -> mobula.v1.Isolation
+	71, // 44: mobula.v1.WorkerInfo.language:type_name -> mobula.v1.Language
+	76, // 45: mobula.v1.WorkerInfo.isolation:type_name -> mobula.v1.Isolation
 	4,  // 46: mobula.v1.WorkerInfo.exit_type:type_name -> mobula.v1.ExitType
 	3,  // 47: mobula.v1.ListWorkersRequest.state:type_name -> mobula.v1.WorkerState
 	0,  // 48: mobula.v1.ListWorkersRequest.scope:type_name -> mobula.v1.Scope
-	38, // 49: mobula.v1.ListWorkersResponse.workers:type_name -> mobula.v1.WorkerInfo
-	9,  // 50: mobula.v1.ListWorkersResponse.coverage:type_name -> mobula.v1.Coverage
-	74, // 51: mobula.v1.PlacementGroupRow.info:type_name -> mobula.v1.PlacementGroupInfo
-	75, // 52: mobula.v1.ListPlacementGroupsRequest.state:type_name -> mobula.v1.PlacementGroupInfo.State
+	40, // 49: mobula.v1.ListWorkersResponse.workers:type_name -> mobula.v1.WorkerInfo
+	11, // 50: mobula.v1.ListWorkersResponse.coverage:type_name -> mobula.v1.Coverage
+	77, // 51: mobula.v1.PlacementGroupRow.info:type_name -> mobula.v1.PlacementGroupInfo
+	78, // 52: mobula.v1.ListPlacementGroupsRequest.state:type_name -> mobula.v1.PlacementGroupInfo.State
 	0,  // 53: mobula.v1.ListPlacementGroupsRequest.scope:type_name -> mobula.v1.Scope
-	41, // 54: mobula.v1.ListPlacementGroupsResponse.groups:type_name -> mobula.v1.PlacementGroupRow
-	9,  // 55: mobula.v1.ListPlacementGroupsResponse.coverage:type_name -> mobula.v1.Coverage
+	43, // 54: mobula.v1.ListPlacementGroupsResponse.groups:type_name -> mobula.v1.PlacementGroupRow
+	11, // 55: mobula.v1.ListPlacementGroupsResponse.coverage:type_name -> mobula.v1.Coverage
 	5,  // 56: mobula.v1.RuntimeEnvInfo.state:type_name -> mobula.v1.RuntimeEnvState
 	0,  // 57: mobula.v1.ListRuntimeEnvsRequest.scope:type_name -> mobula.v1.Scope
-	44, // 58: mobula.v1.ListRuntimeEnvsResponse.runtime_envs:type_name -> mobula.v1.RuntimeEnvInfo
-	9,  // 59: mobula.v1.ListRuntimeEnvsResponse.coverage:type_name -> mobula.v1.Coverage
+	46, // 58: mobula.v1.ListRuntimeEnvsResponse.runtime_envs:type_name -> mobula.v1.RuntimeEnvInfo
+	11, // 59: mobula.v1.ListRuntimeEnvsResponse.coverage:type_name -> mobula.v1.Coverage
 	6,  // 60: mobula.v1.EventInfo.source:type_name -> mobula.v1.EventSource
 	7,  // 61: mobula.v1.EventInfo.severity:type_name -> mobula.v1.EventSeverity
-	0,  // 62: mobula.v1.ListEventsRequest.scope:type_name -> mobula.v1.Scope
-	47, // 63: mobula.v1.ListEventsResponse.events:type_name -> mobula.v1.EventInfo
-	9,  // 64: mobula.v1.ListEventsResponse.coverage:type_name -> mobula.v1.Coverage
-	0,  // 65: mobula.v1.ListLogsRequest.scope:type_name -> mobula.v1.Scope
-	50, // 66: mobula.v1.ListLogsResponse.files:type_name -> mobula.v1.LogFile
-	9,  // 67: mobula.v1.ListLogsResponse.coverage:type_name -> mobula.v1.Coverage
-	8,  // 68: mobula.v1.ReadLogRequest.stream:type_name -> mobula.v1.LogStream
-	0,  // 69: mobula.v1.ReadLogRequest.scope:type_name -> mobula.v1.Scope
-	0,  // 70: mobula.v1.ExplainRequest.scope:type_name -> mobula.v1.Scope
-	16, // 71: mobula.v1.NodeService.GetStatus:input_type -> mobula.v1.GetStatusRequest
-	18, // 72: mobula.v1.NodeService.GetClock:input_type -> mobula.v1.GetClockRequest
-	21, // 73: mobula.v1.NodeService.ListTasks:input_type -> mobula.v1.ListTasksRequest
-	23, // 74: mobula.v1.NodeService.SummarizeTasks:input_type -> mobula.v1.SummarizeTasksRequest
-	27, // 75: mobula.v1.NodeService.ListActors:input_type -> mobula.v1.ListActorsRequest
-	31, // 76: mobula.v1.NodeService.ListObjects:input_type -> mobula.v1.ListObjectsRequest
-	33, // 77: mobula.v1.NodeService.ListNodes:input_type -> mobula.v1.ListNodesRequest
-	36, // 78: mobula.v1.NodeService.ListJobs:input_type -> mobula.v1.ListJobsRequest
-	39, // 79: mobula.v1.NodeService.ListWorkers:input_type -> mobula.v1.ListWorkersRequest
-	42, // 80: mobula.v1.NodeService.ListPlacementGroups:input_type -> mobula.v1.ListPlacementGroupsRequest
-	45, // 81: mobula.v1.NodeService.ListRuntimeEnvs:input_type -> mobula.v1.ListRuntimeEnvsRequest
-	48, // 82: mobula.v1.NodeService.ListEvents:input_type -> mobula.v1.ListEventsRequest
-	51, // 83: mobula.v1.NodeService.ListLogs:input_type -> mobula.v1.ListLogsRequest
-	53, // 84: mobula.v1.NodeService.ReadLog:input_type -> mobula.v1.ReadLogRequest
-	55, // 85: mobula.v1.NodeService.Explain:input_type -> mobula.v1.ExplainRequest
-	57, // 86: mobula.v1.NodeService.Drain:input_type -> mobula.v1.DrainRequest
-	59, // 87: mobula.v1.NodeService.Shutdown:input_type -> mobula.v1.ShutdownRequest
-	17, // 88: mobula.v1.NodeService.GetStatus:output_type -> mobula.v1.GetStatusResponse
-	19, // 89: mobula.v1.NodeService.GetClock:output_type -> mobula.v1.GetClockResponse
-	22, // 90: mobula.v1.NodeService.ListTasks:output_type -> mobula.v1.ListTasksResponse
-	25, // 91: mobula.v1.NodeService.SummarizeTasks:output_type -> mobula.v1.SummarizeTasksResponse
-	28, // 92: mobula.v1.NodeService.ListActors:output_type -> mobula.v1.ListActorsResponse
-	32, // 93: mobula.v1.NodeService.ListObjects:output_type -> mobula.v1.ListObjectsResponse
-	34, // 94: mobula.v1.NodeService.ListNodes:output_type -> mobula.v1.ListNodesResponse
-	37, // 95: mobula.v1.NodeService.ListJobs:output_type -> mobula.v1.ListJobsResponse
-	40, // 96: mobula.v1.NodeService.ListWorkers:output_type -> mobula.v1.ListWorkersResponse
-	43, // 97: mobula.v1.NodeService.ListPlacementGroups:output_type -> mobula.v1.ListPlacementGroupsResponse
-	46, // 98: mobula.v1.NodeService.ListRuntimeEnvs:output_type -> mobula.v1.ListRuntimeEnvsResponse
-	49, // 99: mobula.v1.NodeService.ListEvents:output_type -> mobula.v1.ListEventsResponse
-	52, // 100: mobula.v1.NodeService.ListLogs:output_type -> mobula.v1.ListLogsResponse
-	54, // 101: mobula.v1.NodeService.ReadLog:output_type -> mobula.v1.ReadLogResponse
-	56, // 102: mobula.v1.NodeService.Explain:output_type -> mobula.v1.ExplainResponse
-	58, // 103: mobula.v1.NodeService.Drain:output_type -> mobula.v1.DrainResponse
-	60, // 104: mobula.v1.NodeService.Shutdown:output_type -> mobula.v1.ShutdownResponse
-	88, // [88:105] is the sub-list for method output_type
-	71, // [71:88] is the sub-list for method input_type
-	71, // [71:71] is the sub-list for extension type_name
-	71, // [71:71] is the sub-list for extension extendee
-	0,  // [0:71] is the sub-list for field type_name
+	8,  // 62: mobula.v1.EventInfo.kind:type_name -> mobula.v1.EventKind
+	0,  // 63: mobula.v1.ListEventsRequest.scope:type_name -> mobula.v1.Scope
+	49, // 64: mobula.v1.ListEventsResponse.events:type_name -> mobula.v1.EventInfo
+	11, // 65: mobula.v1.ListEventsResponse.coverage:type_name -> mobula.v1.Coverage
+	0,  // 66: mobula.v1.ListLogsRequest.scope:type_name -> mobula.v1.Scope
+	52, // 67: mobula.v1.ListLogsResponse.files:type_name -> mobula.v1.LogFile
+	11, // 68: mobula.v1.ListLogsResponse.coverage:type_name -> mobula.v1.Coverage
+	9,  // 69: mobula.v1.ReadLogRequest.stream:type_name -> mobula.v1.LogStream
+	0,  // 70: mobula.v1.ReadLogRequest.scope:type_name -> mobula.v1.Scope
+	0,  // 71: mobula.v1.ExplainRequest.scope:type_name -> mobula.v1.Scope
+	59, // 72: mobula.v1.ExplainResponse.steps:type_name -> mobula.v1.ExplanationStep
+	10, // 73: mobula.v1.ExplanationStep.reason:type_name -> mobula.v1.WaitReason
+	18, // 74: mobula.v1.NodeService.GetStatus:input_type -> mobula.v1.GetStatusRequest
+	20, // 75: mobula.v1.NodeService.GetClock:input_type -> mobula.v1.GetClockRequest
+	23, // 76: mobula.v1.NodeService.ListTasks:input_type -> mobula.v1.ListTasksRequest
+	25, // 77: mobula.v1.NodeService.SummarizeTasks:input_type -> mobula.v1.SummarizeTasksRequest
+	29, // 78: mobula.v1.NodeService.ListActors:input_type -> mobula.v1.ListActorsRequest
+	33, // 79: mobula.v1.NodeService.ListObjects:input_type -> mobula.v1.ListObjectsRequest
+	35, // 80: mobula.v1.NodeService.ListNodes:input_type -> mobula.v1.ListNodesRequest
+	38, // 81: mobula.v1.NodeService.ListJobs:input_type -> mobula.v1.ListJobsRequest
+	41, // 82: mobula.v1.NodeService.ListWorkers:input_type -> mobula.v1.ListWorkersRequest
+	44, // 83: mobula.v1.NodeService.ListPlacementGroups:input_type -> mobula.v1.ListPlacementGroupsRequest
+	47, // 84: mobula.v1.NodeService.ListRuntimeEnvs:input_type -> mobula.v1.ListRuntimeEnvsRequest
+	50, // 85: mobula.v1.NodeService.ListEvents:input_type -> mobula.v1.ListEventsRequest
+	53, // 86: mobula.v1.NodeService.ListLogs:input_type -> mobula.v1.ListLogsRequest
+	55, // 87: mobula.v1.NodeService.ReadLog:input_type -> mobula.v1.ReadLogRequest
+	57, // 88: mobula.v1.NodeService.Explain:input_type -> mobula.v1.ExplainRequest
+	60, // 89: mobula.v1.NodeService.Drain:input_type -> mobula.v1.DrainRequest
+	62, // 90: mobula.v1.NodeService.Shutdown:input_type -> mobula.v1.ShutdownRequest
+	19, // 91: mobula.v1.NodeService.GetStatus:output_type -> mobula.v1.GetStatusResponse
+	21, // 92: mobula.v1.NodeService.GetClock:output_type -> mobula.v1.GetClockResponse
+	24, // 93: mobula.v1.NodeService.ListTasks:output_type -> mobula.v1.ListTasksResponse
+	27, // 94: mobula.v1.NodeService.SummarizeTasks:output_type -> mobula.v1.SummarizeTasksResponse
+	30, // 95: mobula.v1.NodeService.ListActors:output_type -> mobula.v1.ListActorsResponse
+	34, // 96: mobula.v1.NodeService.ListObjects:output_type -> mobula.v1.ListObjectsResponse
+	36, // 97: mobula.v1.NodeService.ListNodes:output_type -> mobula.v1.ListNodesResponse
+	39, // 98: mobula.v1.NodeService.ListJobs:output_type -> mobula.v1.ListJobsResponse
+	42, // 99: mobula.v1.NodeService.ListWorkers:output_type -> mobula.v1.ListWorkersResponse
+	45, // 100: mobula.v1.NodeService.ListPlacementGroups:output_type -> mobula.v1.ListPlacementGroupsResponse
+	48, // 101: mobula.v1.NodeService.ListRuntimeEnvs:output_type -> mobula.v1.ListRuntimeEnvsResponse
+	51, // 102: mobula.v1.NodeService.ListEvents:output_type -> mobula.v1.ListEventsResponse
+	54, // 103: mobula.v1.NodeService.ListLogs:output_type -> mobula.v1.ListLogsResponse
+	56, // 104: mobula.v1.NodeService.ReadLog:output_type -> mobula.v1.ReadLogResponse
+	58, // 105: mobula.v1.NodeService.Explain:output_type -> mobula.v1.ExplainResponse
+	61, // 106: mobula.v1.NodeService.Drain:output_type -> mobula.v1.DrainResponse
+	63, // 107: mobula.v1.NodeService.Shutdown:output_type -> mobula.v1.ShutdownResponse
+	91, // [91:108] is the sub-list for method output_type
+	74, // [74:91] is the sub-list for method input_type
+	74, // [74:74] is the sub-list for extension type_name
+	74, // [74:74] is the sub-list for extension extendee
+	0,  // [0:74] is the sub-list for field type_name
 }
 
 func init() { file_mobula_v1_state_proto_init() }
@@ -5457,8 +5868,8 @@ func file_mobula_v1_state_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mobula_v1_state_proto_rawDesc), len(file_mobula_v1_state_proto_rawDesc)),
-			NumEnums:      9,
-			NumMessages:   56,
+			NumEnums:      11,
+			NumMessages:   57,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -74,12 +74,34 @@ class EventSeverity(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     EVENT_SEVERITY_UNSPECIFIED: _ClassVar[EventSeverity]
     EVENT_SEVERITY_INFO: _ClassVar[EventSeverity]
     EVENT_SEVERITY_ERROR: _ClassVar[EventSeverity]
+    EVENT_SEVERITY_WARNING: _ClassVar[EventSeverity]
+
+class EventKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    EVENT_KIND_UNSPECIFIED: _ClassVar[EventKind]
+    EVENT_KIND_OUT_OF_MEMORY: _ClassVar[EventKind]
+    EVENT_KIND_SPILLING: _ClassVar[EventKind]
+    EVENT_KIND_DRAINING: _ClassVar[EventKind]
+    EVENT_KIND_DRIVER_WARNING: _ClassVar[EventKind]
 
 class LogStream(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
     LOG_STREAM_UNSPECIFIED: _ClassVar[LogStream]
     LOG_STREAM_OUT: _ClassVar[LogStream]
     LOG_STREAM_ERR: _ClassVar[LogStream]
+
+class WaitReason(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    WAIT_REASON_UNSPECIFIED: _ClassVar[WaitReason]
+    WAIT_REASON_ARGUMENTS: _ClassVar[WaitReason]
+    WAIT_REASON_RUNTIME_ENV: _ClassVar[WaitReason]
+    WAIT_REASON_RESOURCES: _ClassVar[WaitReason]
+    WAIT_REASON_INFEASIBLE: _ClassVar[WaitReason]
+    WAIT_REASON_PLACEMENT_GROUP: _ClassVar[WaitReason]
+    WAIT_REASON_WORKER: _ClassVar[WaitReason]
+    WAIT_REASON_ACTOR_STARTING: _ClassVar[WaitReason]
+    WAIT_REASON_ACTOR_BUSY: _ClassVar[WaitReason]
+    WAIT_REASON_GET: _ClassVar[WaitReason]
 SCOPE_UNSPECIFIED: Scope
 SCOPE_CLUSTER: Scope
 SCOPE_SHARE: Scope
@@ -119,9 +141,25 @@ EVENT_SOURCE_ACTOR: EventSource
 EVENT_SEVERITY_UNSPECIFIED: EventSeverity
 EVENT_SEVERITY_INFO: EventSeverity
 EVENT_SEVERITY_ERROR: EventSeverity
+EVENT_SEVERITY_WARNING: EventSeverity
+EVENT_KIND_UNSPECIFIED: EventKind
+EVENT_KIND_OUT_OF_MEMORY: EventKind
+EVENT_KIND_SPILLING: EventKind
+EVENT_KIND_DRAINING: EventKind
+EVENT_KIND_DRIVER_WARNING: EventKind
 LOG_STREAM_UNSPECIFIED: LogStream
 LOG_STREAM_OUT: LogStream
 LOG_STREAM_ERR: LogStream
+WAIT_REASON_UNSPECIFIED: WaitReason
+WAIT_REASON_ARGUMENTS: WaitReason
+WAIT_REASON_RUNTIME_ENV: WaitReason
+WAIT_REASON_RESOURCES: WaitReason
+WAIT_REASON_INFEASIBLE: WaitReason
+WAIT_REASON_PLACEMENT_GROUP: WaitReason
+WAIT_REASON_WORKER: WaitReason
+WAIT_REASON_ACTOR_STARTING: WaitReason
+WAIT_REASON_ACTOR_BUSY: WaitReason
+WAIT_REASON_GET: WaitReason
 
 class Coverage(_message.Message):
     __slots__ = ("nodes", "missing")
@@ -320,7 +358,7 @@ class TaskInfo(_message.Message):
     def __init__(self, task_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., function: _Optional[str] = ..., kind: _Optional[_Union[_task_pb2.TemplateKind, str]] = ..., state: _Optional[_Union[TaskState, str]] = ..., attempt: _Optional[int] = ..., actor_id: _Optional[bytes] = ..., worker_id: _Optional[bytes] = ..., pid: _Optional[int] = ..., submitted_unix_ns: _Optional[int] = ..., missing_args: _Optional[int] = ..., call_site: _Optional[str] = ..., error: _Optional[str] = ..., name: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., begun_unix_ns: _Optional[int] = ..., ended_unix_ns: _Optional[int] = ..., parent_task_id: _Optional[bytes] = ..., error_kind: _Optional[_Union[_value_pb2.ErrorKind, str]] = ..., language: _Optional[_Union[_task_pb2.Language, str]] = ..., resources: _Optional[_Mapping[str, int]] = ..., placement_group_id: _Optional[bytes] = ..., runtime_env: _Optional[str] = ..., args_ready_unix_ns: _Optional[int] = ..., node_id: _Optional[bytes] = ...) -> None: ...
 
 class ListTasksRequest(_message.Message):
-    __slots__ = ("limit", "state", "job_id", "function", "task_id", "page_token", "scope", "task_ids")
+    __slots__ = ("limit", "state", "job_id", "function", "task_id", "page_token", "scope", "task_ids", "newest_first", "actor_id", "parent_task_id", "node_id", "worker_id", "submitted_after_unix_ns")
     LIMIT_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     JOB_ID_FIELD_NUMBER: _ClassVar[int]
@@ -329,6 +367,12 @@ class ListTasksRequest(_message.Message):
     PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     SCOPE_FIELD_NUMBER: _ClassVar[int]
     TASK_IDS_FIELD_NUMBER: _ClassVar[int]
+    NEWEST_FIRST_FIELD_NUMBER: _ClassVar[int]
+    ACTOR_ID_FIELD_NUMBER: _ClassVar[int]
+    PARENT_TASK_ID_FIELD_NUMBER: _ClassVar[int]
+    NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    WORKER_ID_FIELD_NUMBER: _ClassVar[int]
+    SUBMITTED_AFTER_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
     limit: int
     state: TaskState
     job_id: bytes
@@ -337,19 +381,27 @@ class ListTasksRequest(_message.Message):
     page_token: bytes
     scope: Scope
     task_ids: _containers.RepeatedScalarFieldContainer[bytes]
-    def __init__(self, limit: _Optional[int] = ..., state: _Optional[_Union[TaskState, str]] = ..., job_id: _Optional[bytes] = ..., function: _Optional[str] = ..., task_id: _Optional[bytes] = ..., page_token: _Optional[bytes] = ..., scope: _Optional[_Union[Scope, str]] = ..., task_ids: _Optional[_Iterable[bytes]] = ...) -> None: ...
+    newest_first: bool
+    actor_id: bytes
+    parent_task_id: bytes
+    node_id: bytes
+    worker_id: bytes
+    submitted_after_unix_ns: int
+    def __init__(self, limit: _Optional[int] = ..., state: _Optional[_Union[TaskState, str]] = ..., job_id: _Optional[bytes] = ..., function: _Optional[str] = ..., task_id: _Optional[bytes] = ..., page_token: _Optional[bytes] = ..., scope: _Optional[_Union[Scope, str]] = ..., task_ids: _Optional[_Iterable[bytes]] = ..., newest_first: _Optional[bool] = ..., actor_id: _Optional[bytes] = ..., parent_task_id: _Optional[bytes] = ..., node_id: _Optional[bytes] = ..., worker_id: _Optional[bytes] = ..., submitted_after_unix_ns: _Optional[int] = ...) -> None: ...
 
 class ListTasksResponse(_message.Message):
-    __slots__ = ("tasks", "total", "next_page_token", "coverage")
+    __slots__ = ("tasks", "total", "next_page_token", "coverage", "knows_all_filters")
     TASKS_FIELD_NUMBER: _ClassVar[int]
     TOTAL_FIELD_NUMBER: _ClassVar[int]
     NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     COVERAGE_FIELD_NUMBER: _ClassVar[int]
+    KNOWS_ALL_FILTERS_FIELD_NUMBER: _ClassVar[int]
     tasks: _containers.RepeatedCompositeFieldContainer[TaskInfo]
     total: int
     next_page_token: bytes
     coverage: Coverage
-    def __init__(self, tasks: _Optional[_Iterable[_Union[TaskInfo, _Mapping]]] = ..., total: _Optional[int] = ..., next_page_token: _Optional[bytes] = ..., coverage: _Optional[_Union[Coverage, _Mapping]] = ...) -> None: ...
+    knows_all_filters: bool
+    def __init__(self, tasks: _Optional[_Iterable[_Union[TaskInfo, _Mapping]]] = ..., total: _Optional[int] = ..., next_page_token: _Optional[bytes] = ..., coverage: _Optional[_Union[Coverage, _Mapping]] = ..., knows_all_filters: _Optional[bool] = ...) -> None: ...
 
 class SummarizeTasksRequest(_message.Message):
     __slots__ = ("scope",)
@@ -414,7 +466,7 @@ class ActorInfo(_message.Message):
     def __init__(self, record: _Optional[_Union[_controlplane_pb2.ActorRecord, _Mapping]] = ..., waiting_calls: _Optional[int] = ..., running_calls: _Optional[int] = ..., call_site: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., resources: _Optional[_Mapping[str, int]] = ..., placement_group_id: _Optional[bytes] = ..., runtime_env: _Optional[str] = ...) -> None: ...
 
 class ListActorsRequest(_message.Message):
-    __slots__ = ("limit", "status", "job_id", "actor_id", "page_token", "scope", "actor_ids")
+    __slots__ = ("limit", "status", "job_id", "actor_id", "page_token", "scope", "actor_ids", "newest_first")
     LIMIT_FIELD_NUMBER: _ClassVar[int]
     STATUS_FIELD_NUMBER: _ClassVar[int]
     JOB_ID_FIELD_NUMBER: _ClassVar[int]
@@ -423,6 +475,7 @@ class ListActorsRequest(_message.Message):
     PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     SCOPE_FIELD_NUMBER: _ClassVar[int]
     ACTOR_IDS_FIELD_NUMBER: _ClassVar[int]
+    NEWEST_FIRST_FIELD_NUMBER: _ClassVar[int]
     limit: int
     status: _controlplane_pb2.ActorStatus
     job_id: bytes
@@ -430,7 +483,8 @@ class ListActorsRequest(_message.Message):
     page_token: bytes
     scope: Scope
     actor_ids: _containers.RepeatedScalarFieldContainer[bytes]
-    def __init__(self, limit: _Optional[int] = ..., status: _Optional[_Union[_controlplane_pb2.ActorStatus, str]] = ..., job_id: _Optional[bytes] = ..., actor_id: _Optional[bytes] = ..., page_token: _Optional[bytes] = ..., scope: _Optional[_Union[Scope, str]] = ..., actor_ids: _Optional[_Iterable[bytes]] = ..., **kwargs) -> None: ...
+    newest_first: bool
+    def __init__(self, limit: _Optional[int] = ..., status: _Optional[_Union[_controlplane_pb2.ActorStatus, str]] = ..., job_id: _Optional[bytes] = ..., actor_id: _Optional[bytes] = ..., page_token: _Optional[bytes] = ..., scope: _Optional[_Union[Scope, str]] = ..., actor_ids: _Optional[_Iterable[bytes]] = ..., newest_first: _Optional[bool] = ..., **kwargs) -> None: ...
 
 class ListActorsResponse(_message.Message):
     __slots__ = ("actors", "total", "next_page_token", "coverage")
@@ -713,7 +767,7 @@ class ListRuntimeEnvsResponse(_message.Message):
     def __init__(self, runtime_envs: _Optional[_Iterable[_Union[RuntimeEnvInfo, _Mapping]]] = ..., total: _Optional[int] = ..., coverage: _Optional[_Union[Coverage, _Mapping]] = ...) -> None: ...
 
 class EventInfo(_message.Message):
-    __slots__ = ("unix_ns", "source", "severity", "id", "message", "job_id", "pid", "node_id")
+    __slots__ = ("unix_ns", "source", "severity", "id", "message", "job_id", "pid", "node_id", "kind")
     UNIX_NS_FIELD_NUMBER: _ClassVar[int]
     SOURCE_FIELD_NUMBER: _ClassVar[int]
     SEVERITY_FIELD_NUMBER: _ClassVar[int]
@@ -722,6 +776,7 @@ class EventInfo(_message.Message):
     JOB_ID_FIELD_NUMBER: _ClassVar[int]
     PID_FIELD_NUMBER: _ClassVar[int]
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    KIND_FIELD_NUMBER: _ClassVar[int]
     unix_ns: int
     source: EventSource
     severity: EventSeverity
@@ -730,15 +785,22 @@ class EventInfo(_message.Message):
     job_id: bytes
     pid: int
     node_id: bytes
-    def __init__(self, unix_ns: _Optional[int] = ..., source: _Optional[_Union[EventSource, str]] = ..., severity: _Optional[_Union[EventSeverity, str]] = ..., id: _Optional[bytes] = ..., message: _Optional[str] = ..., job_id: _Optional[bytes] = ..., pid: _Optional[int] = ..., node_id: _Optional[bytes] = ...) -> None: ...
+    kind: EventKind
+    def __init__(self, unix_ns: _Optional[int] = ..., source: _Optional[_Union[EventSource, str]] = ..., severity: _Optional[_Union[EventSeverity, str]] = ..., id: _Optional[bytes] = ..., message: _Optional[str] = ..., job_id: _Optional[bytes] = ..., pid: _Optional[int] = ..., node_id: _Optional[bytes] = ..., kind: _Optional[_Union[EventKind, str]] = ...) -> None: ...
 
 class ListEventsRequest(_message.Message):
-    __slots__ = ("limit", "scope")
+    __slots__ = ("limit", "scope", "after_unix_ns", "job_id", "problems_only")
     LIMIT_FIELD_NUMBER: _ClassVar[int]
     SCOPE_FIELD_NUMBER: _ClassVar[int]
+    AFTER_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
+    JOB_ID_FIELD_NUMBER: _ClassVar[int]
+    PROBLEMS_ONLY_FIELD_NUMBER: _ClassVar[int]
     limit: int
     scope: Scope
-    def __init__(self, limit: _Optional[int] = ..., scope: _Optional[_Union[Scope, str]] = ...) -> None: ...
+    after_unix_ns: int
+    job_id: bytes
+    problems_only: bool
+    def __init__(self, limit: _Optional[int] = ..., scope: _Optional[_Union[Scope, str]] = ..., after_unix_ns: _Optional[int] = ..., job_id: _Optional[bytes] = ..., problems_only: _Optional[bool] = ...) -> None: ...
 
 class ListEventsResponse(_message.Message):
     __slots__ = ("events", "total", "coverage")
@@ -841,10 +903,30 @@ class ExplainRequest(_message.Message):
     def __init__(self, id: _Optional[bytes] = ..., scope: _Optional[_Union[Scope, str]] = ..., hops: _Optional[int] = ...) -> None: ...
 
 class ExplainResponse(_message.Message):
-    __slots__ = ("text",)
+    __slots__ = ("text", "steps")
     TEXT_FIELD_NUMBER: _ClassVar[int]
+    STEPS_FIELD_NUMBER: _ClassVar[int]
     text: str
-    def __init__(self, text: _Optional[str] = ...) -> None: ...
+    steps: _containers.RepeatedCompositeFieldContainer[ExplanationStep]
+    def __init__(self, text: _Optional[str] = ..., steps: _Optional[_Iterable[_Union[ExplanationStep, _Mapping]]] = ...) -> None: ...
+
+class ExplanationStep(_message.Message):
+    __slots__ = ("depth", "text", "reason", "task_id", "function", "actor_id", "node_id")
+    DEPTH_FIELD_NUMBER: _ClassVar[int]
+    TEXT_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    TASK_ID_FIELD_NUMBER: _ClassVar[int]
+    FUNCTION_FIELD_NUMBER: _ClassVar[int]
+    ACTOR_ID_FIELD_NUMBER: _ClassVar[int]
+    NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    depth: int
+    text: str
+    reason: WaitReason
+    task_id: bytes
+    function: str
+    actor_id: bytes
+    node_id: bytes
+    def __init__(self, depth: _Optional[int] = ..., text: _Optional[str] = ..., reason: _Optional[_Union[WaitReason, str]] = ..., task_id: _Optional[bytes] = ..., function: _Optional[str] = ..., actor_id: _Optional[bytes] = ..., node_id: _Optional[bytes] = ...) -> None: ...
 
 class DrainRequest(_message.Message):
     __slots__ = ("node_id", "reason", "force")

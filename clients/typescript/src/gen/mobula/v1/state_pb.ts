@@ -20,7 +20,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file mobula/v1/state.proto.
  */
 export const file_mobula_v1_state: GenFile = /*@__PURE__*/
-  fileDesc("ChVtb2J1bGEvdjEvc3RhdGUucHJvdG8SCW1vYnVsYS52MSJCCghDb3ZlcmFnZRINCgVub2RlcxgBIAEoDRInCgdtaXNzaW5nGAIgAygLMhYubW9idWxhLnYxLk1pc3NpbmdOb2RlIi4KC01pc3NpbmdOb2RlEg8KB25vZGVfaWQYASABKAwSDgoGcmVhc29uGAIgASgJIjgKC1Jlc291cmNlVXNlEgwKBG5hbWUYASABKAkSDQoFdG90YWwYAiABKAMSDAoEZnJlZRgDIAEoAyKAAgoIU3RvcmVVc2USFgoOY2FwYWNpdHlfYnl0ZXMYASABKAQSEgoKdXNlZF9ieXRlcxgCIAEoBBIUCgxvYmplY3RfYnl0ZXMYAyABKAQSFAoMcGlubmVkX2J5dGVzGAQgASgEEhAKCHNlZ21lbnRzGAUgASgNEg8KB29iamVjdHMYBiABKA0SDwoHd2FpdGluZxgHIAEoDRISCgpkaXNrX2J5dGVzGAggASgEEhUKDXNwaWxsZWRfYnl0ZXMYCSABKAQSEQoJc3BpbGxfZGlyGAogASgJEhIKCnNlbnRfYnl0ZXMYCyABKAQSFgoOcmVjZWl2ZWRfYnl0ZXMYDCABKAQiugEKCE5vZGVJbmZvEiUKBnJlY29yZBgBIAEoCzIVLm1vYnVsYS52MS5Ob2RlUmVjb3JkEikKCXJlc291cmNlcxgCIAMoCzIWLm1vYnVsYS52MS5SZXNvdXJjZVVzZRIiCgVzdG9yZRgDIAEoCzITLm1vYnVsYS52MS5TdG9yZVVzZRIOCgZxdWV1ZWQYBCABKA0SEAoIaGVhcmRfbnMYBSABKAMSFgoOY2xvY2tfYWhlYWRfbnMYBiABKAMiPgoKVGFza0NvdW50cxIPCgd3YWl0aW5nGAEgASgEEg4KBnF1ZXVlZBgCIAEoBBIPCgdydW5uaW5nGAMgASgEIjwKDFdvcmtlckNvdW50cxIQCghzdGFydGluZxgBIAEoDRIMCgRpZGxlGAIgASgNEgwKBGJ1c3kYAyABKA0iEgoQR2V0U3RhdHVzUmVxdWVzdCKPAgoRR2V0U3RhdHVzUmVzcG9uc2USIQoEbm9kZRgBIAEoCzITLm1vYnVsYS52MS5Ob2RlSW5mbxIXCg9zdGFydGVkX3VuaXhfbnMYAiABKAMSJAoFdGFza3MYAyABKAsyFS5tb2J1bGEudjEuVGFza0NvdW50cxIoCgd3b3JrZXJzGAQgASgLMhcubW9idWxhLnYxLldvcmtlckNvdW50cxIMCgRqb2JzGAUgASgNEg4KBmFjdG9ycxgGIAEoDRIPCgdvYmplY3RzGAcgASgEEhYKDnJlc2lkZW50X2J5dGVzGAggASgEEhMKC2NvbnRyb2xfZGlyGAkgASgJEhIKCmNsdXN0ZXJfaWQYCiABKAwiEQoPR2V0Q2xvY2tSZXF1ZXN0IiMKEEdldENsb2NrUmVzcG9uc2USDwoHdW5peF9ucxgBIAEoAyLrBQoIVGFza0luZm8SDwoHdGFza19pZBgBIAEoDBIOCgZqb2JfaWQYAiABKAwSEAoIZnVuY3Rpb24YAyABKAkSJQoEa2luZBgEIAEoDjIXLm1vYnVsYS52MS5UZW1wbGF0ZUtpbmQSIwoFc3RhdGUYBSABKA4yFC5tb2J1bGEudjEuVGFza1N0YXRlEg8KB2F0dGVtcHQYBiABKA0SEAoIYWN0b3JfaWQYByABKAwSEQoJd29ya2VyX2lkGAggASgMEgsKA3BpZBgJIAEoBRIZChFzdWJtaXR0ZWRfdW5peF9ucxgKIAEoAxIUCgxtaXNzaW5nX2FyZ3MYCyABKA0SEQoJY2FsbF9zaXRlGAwgASgJEg0KBWVycm9yGA0gASgJEgwKBG5hbWUYDiABKAkSLwoGbGFiZWxzGA8gAygLMh8ubW9idWxhLnYxLlRhc2tJbmZvLkxhYmVsc0VudHJ5EhUKDWJlZ3VuX3VuaXhfbnMYECABKAMSFQoNZW5kZWRfdW5peF9ucxgRIAEoAxIWCg5wYXJlbnRfdGFza19pZBgSIAEoDBIoCgplcnJvcl9raW5kGBMgASgOMhQubW9idWxhLnYxLkVycm9yS2luZBIlCghsYW5ndWFnZRgUIAEoDjITLm1vYnVsYS52MS5MYW5ndWFnZRI1CglyZXNvdXJjZXMYFSADKAsyIi5tb2J1bGEudjEuVGFza0luZm8uUmVzb3VyY2VzRW50cnkSGgoScGxhY2VtZW50X2dyb3VwX2lkGBYgASgMEhMKC3J1bnRpbWVfZW52GBcgASgJEhoKEmFyZ3NfcmVhZHlfdW5peF9ucxgYIAEoAxIPCgdub2RlX2lkGBkgASgMGi0KC0xhYmVsc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEaMAoOUmVzb3VyY2VzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgDOgI4ASLAAQoQTGlzdFRhc2tzUmVxdWVzdBINCgVsaW1pdBgBIAEoDRIjCgVzdGF0ZRgCIAEoDjIULm1vYnVsYS52MS5UYXNrU3RhdGUSDgoGam9iX2lkGAMgASgMEhAKCGZ1bmN0aW9uGAQgASgJEg8KB3Rhc2tfaWQYBSABKAwSEgoKcGFnZV90b2tlbhgGIAEoDBIfCgVzY29wZRgHIAEoDjIQLm1vYnVsYS52MS5TY29wZRIQCgh0YXNrX2lkcxgIIAMoDCKGAQoRTGlzdFRhc2tzUmVzcG9uc2USIgoFdGFza3MYASADKAsyEy5tb2J1bGEudjEuVGFza0luZm8SDQoFdG90YWwYAiABKAQSFwoPbmV4dF9wYWdlX3Rva2VuGAMgASgMEiUKCGNvdmVyYWdlGAQgASgLMhMubW9idWxhLnYxLkNvdmVyYWdlIjgKFVN1bW1hcml6ZVRhc2tzUmVxdWVzdBIfCgVzY29wZRgBIAEoDjIQLm1vYnVsYS52MS5TY29wZSJ6CgtUYXNrU3VtbWFyeRIQCghmdW5jdGlvbhgBIAEoCRIlCgRraW5kGAIgASgOMhcubW9idWxhLnYxLlRlbXBsYXRlS2luZBIjCgVzdGF0ZRgDIAEoDjIULm1vYnVsYS52MS5UYXNrU3RhdGUSDQoFY291bnQYBCABKAQidAoWU3VtbWFyaXplVGFza3NSZXNwb25zZRIkCgRyb3dzGAEgAygLMhYubW9idWxhLnYxLlRhc2tTdW1tYXJ5Eg0KBXRvdGFsGAIgASgEEiUKCGNvdmVyYWdlGAMgASgLMhMubW9idWxhLnYxLkNvdmVyYWdlIvACCglBY3RvckluZm8SJgoGcmVjb3JkGAEgASgLMhYubW9idWxhLnYxLkFjdG9yUmVjb3JkEhUKDXdhaXRpbmdfY2FsbHMYAiABKAQSFQoNcnVubmluZ19jYWxscxgDIAEoBBIRCgljYWxsX3NpdGUYBCABKAkSMAoGbGFiZWxzGAUgAygLMiAubW9idWxhLnYxLkFjdG9ySW5mby5MYWJlbHNFbnRyeRI2CglyZXNvdXJjZXMYBiADKAsyIy5tb2J1bGEudjEuQWN0b3JJbmZvLlJlc291cmNlc0VudHJ5EhoKEnBsYWNlbWVudF9ncm91cF9pZBgHIAEoDBITCgtydW50aW1lX2VudhgIIAEoCRotCgtMYWJlbHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBGjAKDlJlc291cmNlc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoAzoCOAEiwwEKEUxpc3RBY3RvcnNSZXF1ZXN0Eg0KBWxpbWl0GAEgASgNEiYKBnN0YXR1cxgCIAEoDjIWLm1vYnVsYS52MS5BY3RvclN0YXR1cxIOCgZqb2JfaWQYAyABKAwSDQoFY2xhc3MYBCABKAkSEAoIYWN0b3JfaWQYBSABKAwSEgoKcGFnZV90b2tlbhgGIAEoDBIfCgVzY29wZRgHIAEoDjIQLm1vYnVsYS52MS5TY29wZRIRCglhY3Rvcl9pZHMYCCADKAwiiQEKEkxpc3RBY3RvcnNSZXNwb25zZRIkCgZhY3RvcnMYASADKAsyFC5tb2J1bGEudjEuQWN0b3JJbmZvEg0KBXRvdGFsGAIgASgEEhcKD25leHRfcGFnZV90b2tlbhgDIAEoDBIlCghjb3ZlcmFnZRgEIAEoCzITLm1vYnVsYS52MS5Db3ZlcmFnZSJLCgxPYmplY3RIb2xkZXISCwoDcGlkGAEgASgFEg4KBndvcmtlchgCIAEoCBINCgVob2xkcxgDIAEoDRIPCgdub2RlX2lkGAQgASgMIqgCCgpPYmplY3RJbmZvEhEKCW9iamVjdF9pZBgBIAEoDBIOCgZqb2JfaWQYAiABKAwSJQoFc3RhdGUYAyABKA4yFi5tb2J1bGEudjEuT2JqZWN0U3RhdGUSEgoKc2l6ZV9ieXRlcxgEIAEoBBIOCgZzdG9yZWQYBSABKAgSDAoEcGlucxgGIAEoBBIoCgdob2xkZXJzGAcgAygLMhcubW9idWxhLnYxLk9iamVjdEhvbGRlchIWCg5pbnRlcm5hbF9ob2xkcxgIIAEoDRIRCgljYWxsX3NpdGUYCSABKAkSEAoIZnVuY3Rpb24YCiABKAkSDwoHb25fZGlzaxgLIAEoCBIPCgdub2RlX2lkGAwgASgMEhUKDWNvcHlfbm9kZV9pZHMYDSADKAwiygEKEkxpc3RPYmplY3RzUmVxdWVzdBINCgVsaW1pdBgBIAEoDRIlCgVzdGF0ZRgCIAEoDjIWLm1vYnVsYS52MS5PYmplY3RTdGF0ZRIOCgZqb2JfaWQYAyABKAwSFgoObWluX3NpemVfYnl0ZXMYBCABKAQSEQoJb2JqZWN0X2lkGAUgASgMEhIKCnBhZ2VfdG9rZW4YBiABKAwSHwoFc2NvcGUYByABKA4yEC5tb2J1bGEudjEuU2NvcGUSDgoGY29waWVzGAggASgIIowBChNMaXN0T2JqZWN0c1Jlc3BvbnNlEiYKB29iamVjdHMYASADKAsyFS5tb2J1bGEudjEuT2JqZWN0SW5mbxINCgV0b3RhbBgCIAEoBBIXCg9uZXh0X3BhZ2VfdG9rZW4YAyABKAwSJQoIY292ZXJhZ2UYBCABKAsyEy5tb2J1bGEudjEuQ292ZXJhZ2UibgoQTGlzdE5vZGVzUmVxdWVzdBINCgVsaW1pdBgBIAEoDRISCgpwYWdlX3Rva2VuGAIgASgMEh8KBXNjb3BlGAMgASgOMhAubW9idWxhLnYxLlNjb3BlEhYKDndpdGhvdXRfY2xvY2tzGAQgASgIIoYBChFMaXN0Tm9kZXNSZXNwb25zZRIiCgVub2RlcxgBIAMoCzITLm1vYnVsYS52MS5Ob2RlSW5mbxINCgV0b3RhbBgCIAEoBBIXCg9uZXh0X3BhZ2VfdG9rZW4YAyABKAwSJQoIY292ZXJhZ2UYBCABKAsyEy5tb2J1bGEudjEuQ292ZXJhZ2UiZQoHSm9iSW5mbxIkCgZyZWNvcmQYASABKAsyFC5tb2J1bGEudjEuSm9iUmVjb3JkEg0KBXRhc2tzGAIgASgEEg8KB3dvcmtlcnMYAyABKA0SFAoMaW5saW5lX2J5dGVzGAQgASgEInsKD0xpc3RKb2JzUmVxdWVzdBINCgVsaW1pdBgBIAEoDRIkCgZzdGF0dXMYAiABKA4yFC5tb2J1bGEudjEuSm9iU3RhdHVzEhIKCnBhZ2VfdG9rZW4YAyABKAwSHwoFc2NvcGUYBCABKA4yEC5tb2J1bGEudjEuU2NvcGUigwEKEExpc3RKb2JzUmVzcG9uc2USIAoEam9icxgBIAMoCzISLm1vYnVsYS52MS5Kb2JJbmZvEg0KBXRvdGFsGAIgASgEEhcKD25leHRfcGFnZV90b2tlbhgDIAEoDBIlCghjb3ZlcmFnZRgEIAEoCzITLm1vYnVsYS52MS5Db3ZlcmFnZSLJAgoKV29ya2VySW5mbxIRCgl3b3JrZXJfaWQYASABKAwSDgoGam9iX2lkGAIgASgMEgsKA3BpZBgDIAEoBRIlCgVzdGF0ZRgEIAEoDjIWLm1vYnVsYS52MS5Xb3JrZXJTdGF0ZRIlCghsYW5ndWFnZRgFIAEoDjITLm1vYnVsYS52MS5MYW5ndWFnZRInCglpc29sYXRpb24YBiABKA4yFC5tb2J1bGEudjEuSXNvbGF0aW9uEg0KBXRhc2tzGAcgASgNEg4KBmFjdG9ycxgIIAEoDRIXCg9zdGFydGVkX3VuaXhfbnMYCSABKAMSFQoNZW5kZWRfdW5peF9ucxgKIAEoAxIMCgRleGl0GAsgASgJEiYKCWV4aXRfdHlwZRgMIAEoDjITLm1vYnVsYS52MS5FeGl0VHlwZRIPCgdub2RlX2lkGA0gASgMIqIBChJMaXN0V29ya2Vyc1JlcXVlc3QSDQoFbGltaXQYASABKA0SJQoFc3RhdGUYAiABKA4yFi5tb2J1bGEudjEuV29ya2VyU3RhdGUSDgoGam9iX2lkGAMgASgMEhEKCXdvcmtlcl9pZBgEIAEoDBISCgpwYWdlX3Rva2VuGAUgASgMEh8KBXNjb3BlGAYgASgOMhAubW9idWxhLnYxLlNjb3BlIowBChNMaXN0V29ya2Vyc1Jlc3BvbnNlEiYKB3dvcmtlcnMYASADKAsyFS5tb2J1bGEudjEuV29ya2VySW5mbxINCgV0b3RhbBgCIAEoBBIXCg9uZXh0X3BhZ2VfdG9rZW4YAyABKAwSJQoIY292ZXJhZ2UYBCABKAsyEy5tb2J1bGEudjEuQ292ZXJhZ2UidQoRUGxhY2VtZW50R3JvdXBSb3cSKwoEaW5mbxgBIAEoCzIdLm1vYnVsYS52MS5QbGFjZW1lbnRHcm91cEluZm8SDgoGam9iX2lkGAIgASgMEhAKCGRldGFjaGVkGAMgASgIEhEKCW5hbWVzcGFjZRgEIAEoCSLAAQoaTGlzdFBsYWNlbWVudEdyb3Vwc1JlcXVlc3QSDQoFbGltaXQYASABKA0SMgoFc3RhdGUYAiABKA4yIy5tb2J1bGEudjEuUGxhY2VtZW50R3JvdXBJbmZvLlN0YXRlEg4KBmpvYl9pZBgDIAEoDBISCgpwYWdlX3Rva2VuGAQgASgMEh8KBXNjb3BlGAUgASgOMhAubW9idWxhLnYxLlNjb3BlEhoKEnBsYWNlbWVudF9ncm91cF9pZBgGIAEoDCKaAQobTGlzdFBsYWNlbWVudEdyb3Vwc1Jlc3BvbnNlEiwKBmdyb3VwcxgBIAMoCzIcLm1vYnVsYS52MS5QbGFjZW1lbnRHcm91cFJvdxINCgV0b3RhbBgCIAEoBBIXCg9uZXh0X3BhZ2VfdG9rZW4YAyABKAwSJQoIY292ZXJhZ2UYBCABKAsyEy5tb2J1bGEudjEuQ292ZXJhZ2UiowEKDlJ1bnRpbWVFbnZJbmZvEg4KBmpvYl9pZBgBIAEoDBITCgtydW50aW1lX2VudhgCIAEoCRIpCgVzdGF0ZRgDIAEoDjIaLm1vYnVsYS52MS5SdW50aW1lRW52U3RhdGUSEAoIc2V0dXBfbnMYBCABKAMSDwoHd29ya2VycxgFIAEoDRINCgVlcnJvchgGIAEoCRIPCgdub2RlX2lkGAcgASgMIkgKFkxpc3RSdW50aW1lRW52c1JlcXVlc3QSDQoFbGltaXQYASABKA0SHwoFc2NvcGUYAiABKA4yEC5tb2J1bGEudjEuU2NvcGUigAEKF0xpc3RSdW50aW1lRW52c1Jlc3BvbnNlEi8KDHJ1bnRpbWVfZW52cxgBIAMoCzIZLm1vYnVsYS52MS5SdW50aW1lRW52SW5mbxINCgV0b3RhbBgCIAEoBBIlCghjb3ZlcmFnZRgDIAEoCzITLm1vYnVsYS52MS5Db3ZlcmFnZSK7AQoJRXZlbnRJbmZvEg8KB3VuaXhfbnMYASABKAMSJgoGc291cmNlGAIgASgOMhYubW9idWxhLnYxLkV2ZW50U291cmNlEioKCHNldmVyaXR5GAMgASgOMhgubW9idWxhLnYxLkV2ZW50U2V2ZXJpdHkSCgoCaWQYBCABKAwSDwoHbWVzc2FnZRgFIAEoCRIOCgZqb2JfaWQYBiABKAwSCwoDcGlkGAcgASgFEg8KB25vZGVfaWQYCCABKAwiQwoRTGlzdEV2ZW50c1JlcXVlc3QSDQoFbGltaXQYASABKA0SHwoFc2NvcGUYAiABKA4yEC5tb2J1bGEudjEuU2NvcGUicAoSTGlzdEV2ZW50c1Jlc3BvbnNlEiQKBmV2ZW50cxgBIAMoCzIULm1vYnVsYS52MS5FdmVudEluZm8SDQoFdG90YWwYAiABKAQSJQoIY292ZXJhZ2UYAyABKAsyEy5tb2J1bGEudjEuQ292ZXJhZ2UicgoHTG9nRmlsZRIMCgRuYW1lGAEgASgJEhIKCnNpemVfYnl0ZXMYAiABKAQSGAoQbW9kaWZpZWRfdW5peF9ucxgDIAEoAxIMCgRsaXZlGAQgASgIEgwKBGtpbmQYBSABKAkSDwoHbm9kZV9pZBgGIAEoDCJRCg9MaXN0TG9nc1JlcXVlc3QSDAoEZ2xvYhgBIAEoCRIfCgVzY29wZRgCIAEoDjIQLm1vYnVsYS52MS5TY29wZRIPCgdub2RlX2lkGAMgASgMIlwKEExpc3RMb2dzUmVzcG9uc2USIQoFZmlsZXMYASADKAsyEi5tb2J1bGEudjEuTG9nRmlsZRIlCghjb3ZlcmFnZRgCIAEoCzITLm1vYnVsYS52MS5Db3ZlcmFnZSL1AQoOUmVhZExvZ1JlcXVlc3QSDAoEbmFtZRgBIAEoCRIRCgl3b3JrZXJfaWQYAiABKAwSEAoIYWN0b3JfaWQYAyABKAwSDwoHdGFza19pZBgEIAEoDBILCgNwaWQYBSABKAUSJAoGc3RyZWFtGAYgASgOMhQubW9idWxhLnYxLkxvZ1N0cmVhbRIRCgR0YWlsGAcgASgNSACIAQESDgoGb2Zmc2V0GAggASgDEg4KBmluc2lkZRgJIAEoCBIfCgVzY29wZRgKIAEoDjIQLm1vYnVsYS52MS5TY29wZRIPCgdub2RlX2lkGAsgASgMQgcKBV90YWlsIpIBCg9SZWFkTG9nUmVzcG9uc2USDAoEbmFtZRgBIAEoCRIMCgRkYXRhGAIgASgMEhMKC25leHRfb2Zmc2V0GAMgASgDEg4KBmluc2lkZRgEIAEoCBISCgpsb3N0X2J5dGVzGAUgASgDEgsKA2VuZBgGIAEoCBIMCgRsaXZlGAcgASgIEg8KB25vZGVfaWQYCCABKAwiSwoORXhwbGFpblJlcXVlc3QSCgoCaWQYASABKAwSHwoFc2NvcGUYAiABKA4yEC5tb2J1bGEudjEuU2NvcGUSDAoEaG9wcxgDIAEoDSIfCg9FeHBsYWluUmVzcG9uc2USDAoEdGV4dBgBIAEoCSI+CgxEcmFpblJlcXVlc3QSDwoHbm9kZV9pZBgBIAEoDBIOCgZyZWFzb24YAiABKAkSDQoFZm9yY2UYAyABKAgiHQoNRHJhaW5SZXNwb25zZRIMCgRoZWxkGAEgAygJIiEKD1NodXRkb3duUmVxdWVzdBIOCgZyZWFzb24YASABKAkiHwoQU2h1dGRvd25SZXNwb25zZRILCgNwaWQYASABKAUqQgoFU2NvcGUSFQoRU0NPUEVfVU5TUEVDSUZJRUQQABIRCg1TQ09QRV9DTFVTVEVSEAESDwoLU0NPUEVfU0hBUkUQAiq2AQoJVGFza1N0YXRlEhoKFlRBU0tfU1RBVEVfVU5TUEVDSUZJRUQQABIWChJUQVNLX1NUQVRFX1dBSVRJTkcQARIVChFUQVNLX1NUQVRFX1FVRVVFRBACEhYKElRBU0tfU1RBVEVfUlVOTklORxADEhYKElRBU0tfU1RBVEVfQkxPQ0tFRBAEEhcKE1RBU0tfU1RBVEVfRklOSVNIRUQQBRIVChFUQVNLX1NUQVRFX0ZBSUxFRBAGKnYKC09iamVjdFN0YXRlEhwKGE9CSkVDVF9TVEFURV9VTlNQRUNJRklFRBAAEhgKFE9CSkVDVF9TVEFURV9QRU5ESU5HEAESFgoST0JKRUNUX1NUQVRFX1JFQURZEAISFwoTT0JKRUNUX1NUQVRFX0ZBSUxFRBADKqUBCgtXb3JrZXJTdGF0ZRIcChhXT1JLRVJfU1RBVEVfVU5TUEVDSUZJRUQQABIZChVXT1JLRVJfU1RBVEVfU1RBUlRJTkcQARIVChFXT1JLRVJfU1RBVEVfSURMRRACEhUKEVdPUktFUl9TVEFURV9CVVNZEAMSFwoTV09SS0VSX1NUQVRFX0VORElORxAEEhYKEldPUktFUl9TVEFURV9FTkRFRBAFKsMBCghFeGl0VHlwZRIZChVFWElUX1RZUEVfVU5TUEVDSUZJRUQQABIiCh5FWElUX1RZUEVfSU5URU5ERURfU1lTVEVNX0VYSVQQARIgChxFWElUX1RZUEVfSU5URU5ERURfVVNFUl9FWElUEAISGAoURVhJVF9UWVBFX1VTRVJfRVJST1IQAxIaChZFWElUX1RZUEVfU1lTVEVNX0VSUk9SEAQSIAocRVhJVF9UWVBFX05PREVfT1VUX09GX01FTU9SWRAFKqsBCg9SdW50aW1lRW52U3RhdGUSIQodUlVOVElNRV9FTlZfU1RBVEVfVU5TUEVDSUZJRUQQABIaChZSVU5USU1FX0VOVl9TVEFURV9JRExFEAESHgoaUlVOVElNRV9FTlZfU1RBVEVfQlVJTERJTkcQAhIbChdSVU5USU1FX0VOVl9TVEFURV9SRUFEWRADEhwKGFJVTlRJTUVfRU5WX1NUQVRFX0ZBSUxFRBAEKokBCgtFdmVudFNvdXJjZRIcChhFVkVOVF9TT1VSQ0VfVU5TUEVDSUZJRUQQABIVChFFVkVOVF9TT1VSQ0VfTk9ERRABEhQKEEVWRU5UX1NPVVJDRV9KT0IQAhIXChNFVkVOVF9TT1VSQ0VfV09SS0VSEAMSFgoSRVZFTlRfU09VUkNFX0FDVE9SEAQqYgoNRXZlbnRTZXZlcml0eRIeChpFVkVOVF9TRVZFUklUWV9VTlNQRUNJRklFRBAAEhcKE0VWRU5UX1NFVkVSSVRZX0lORk8QARIYChRFVkVOVF9TRVZFUklUWV9FUlJPUhACKk8KCUxvZ1N0cmVhbRIaChZMT0dfU1RSRUFNX1VOU1BFQ0lGSUVEEAASEgoOTE9HX1NUUkVBTV9PVVQQARISCg5MT0dfU1RSRUFNX0VSUhACMoIKCgtOb2RlU2VydmljZRJGCglHZXRTdGF0dXMSGy5tb2J1bGEudjEuR2V0U3RhdHVzUmVxdWVzdBocLm1vYnVsYS52MS5HZXRTdGF0dXNSZXNwb25zZRJDCghHZXRDbG9jaxIaLm1vYnVsYS52MS5HZXRDbG9ja1JlcXVlc3QaGy5tb2J1bGEudjEuR2V0Q2xvY2tSZXNwb25zZRJGCglMaXN0VGFza3MSGy5tb2J1bGEudjEuTGlzdFRhc2tzUmVxdWVzdBocLm1vYnVsYS52MS5MaXN0VGFza3NSZXNwb25zZRJVCg5TdW1tYXJpemVUYXNrcxIgLm1vYnVsYS52MS5TdW1tYXJpemVUYXNrc1JlcXVlc3QaIS5tb2J1bGEudjEuU3VtbWFyaXplVGFza3NSZXNwb25zZRJJCgpMaXN0QWN0b3JzEhwubW9idWxhLnYxLkxpc3RBY3RvcnNSZXF1ZXN0Gh0ubW9idWxhLnYxLkxpc3RBY3RvcnNSZXNwb25zZRJMCgtMaXN0T2JqZWN0cxIdLm1vYnVsYS52MS5MaXN0T2JqZWN0c1JlcXVlc3QaHi5tb2J1bGEudjEuTGlzdE9iamVjdHNSZXNwb25zZRJGCglMaXN0Tm9kZXMSGy5tb2J1bGEudjEuTGlzdE5vZGVzUmVxdWVzdBocLm1vYnVsYS52MS5MaXN0Tm9kZXNSZXNwb25zZRJDCghMaXN0Sm9icxIaLm1vYnVsYS52MS5MaXN0Sm9ic1JlcXVlc3QaGy5tb2J1bGEudjEuTGlzdEpvYnNSZXNwb25zZRJMCgtMaXN0V29ya2VycxIdLm1vYnVsYS52MS5MaXN0V29ya2Vyc1JlcXVlc3QaHi5tb2J1bGEudjEuTGlzdFdvcmtlcnNSZXNwb25zZRJkChNMaXN0UGxhY2VtZW50R3JvdXBzEiUubW9idWxhLnYxLkxpc3RQbGFjZW1lbnRHcm91cHNSZXF1ZXN0GiYubW9idWxhLnYxLkxpc3RQbGFjZW1lbnRHcm91cHNSZXNwb25zZRJYCg9MaXN0UnVudGltZUVudnMSIS5tb2J1bGEudjEuTGlzdFJ1bnRpbWVFbnZzUmVxdWVzdBoiLm1vYnVsYS52MS5MaXN0UnVudGltZUVudnNSZXNwb25zZRJJCgpMaXN0RXZlbnRzEhwubW9idWxhLnYxLkxpc3RFdmVudHNSZXF1ZXN0Gh0ubW9idWxhLnYxLkxpc3RFdmVudHNSZXNwb25zZRJDCghMaXN0TG9ncxIaLm1vYnVsYS52MS5MaXN0TG9nc1JlcXVlc3QaGy5tb2J1bGEudjEuTGlzdExvZ3NSZXNwb25zZRJACgdSZWFkTG9nEhkubW9idWxhLnYxLlJlYWRMb2dSZXF1ZXN0GhoubW9idWxhLnYxLlJlYWRMb2dSZXNwb25zZRJACgdFeHBsYWluEhkubW9idWxhLnYxLkV4cGxhaW5SZXF1ZXN0GhoubW9idWxhLnYxLkV4cGxhaW5SZXNwb25zZRI6CgVEcmFpbhIXLm1vYnVsYS52MS5EcmFpblJlcXVlc3QaGC5tb2J1bGEudjEuRHJhaW5SZXNwb25zZRJDCghTaHV0ZG93bhIaLm1vYnVsYS52MS5TaHV0ZG93blJlcXVlc3QaGy5tb2J1bGEudjEuU2h1dGRvd25SZXNwb25zZUI1WjNnaXRodWIuY29tL21vYnVsYS1kZXYvbW9idWxhL2dlbi9tb2J1bGEvdjE7bW9idWxhdjFiBnByb3RvMw", [file_mobula_v1_controlplane, file_mobula_v1_session, file_mobula_v1_task, file_mobula_v1_value]);
+  fileDesc("ChVtb2J1bGEvdjEvc3RhdGUucHJvdG8SCW1vYnVsYS52MSJCCghDb3ZlcmFnZRINCgVub2RlcxgBIAEoDRInCgdtaXNzaW5nGAIgAygLMhYubW9idWxhLnYxLk1pc3NpbmdOb2RlIi4KC01pc3NpbmdOb2RlEg8KB25vZGVfaWQYASABKAwSDgoGcmVhc29uGAIgASgJIjgKC1Jlc291cmNlVXNlEgwKBG5hbWUYASABKAkSDQoFdG90YWwYAiABKAMSDAoEZnJlZRgDIAEoAyKAAgoIU3RvcmVVc2USFgoOY2FwYWNpdHlfYnl0ZXMYASABKAQSEgoKdXNlZF9ieXRlcxgCIAEoBBIUCgxvYmplY3RfYnl0ZXMYAyABKAQSFAoMcGlubmVkX2J5dGVzGAQgASgEEhAKCHNlZ21lbnRzGAUgASgNEg8KB29iamVjdHMYBiABKA0SDwoHd2FpdGluZxgHIAEoDRISCgpkaXNrX2J5dGVzGAggASgEEhUKDXNwaWxsZWRfYnl0ZXMYCSABKAQSEQoJc3BpbGxfZGlyGAogASgJEhIKCnNlbnRfYnl0ZXMYCyABKAQSFgoOcmVjZWl2ZWRfYnl0ZXMYDCABKAQiugEKCE5vZGVJbmZvEiUKBnJlY29yZBgBIAEoCzIVLm1vYnVsYS52MS5Ob2RlUmVjb3JkEikKCXJlc291cmNlcxgCIAMoCzIWLm1vYnVsYS52MS5SZXNvdXJjZVVzZRIiCgVzdG9yZRgDIAEoCzITLm1vYnVsYS52MS5TdG9yZVVzZRIOCgZxdWV1ZWQYBCABKA0SEAoIaGVhcmRfbnMYBSABKAMSFgoOY2xvY2tfYWhlYWRfbnMYBiABKAMiPgoKVGFza0NvdW50cxIPCgd3YWl0aW5nGAEgASgEEg4KBnF1ZXVlZBgCIAEoBBIPCgdydW5uaW5nGAMgASgEIjwKDFdvcmtlckNvdW50cxIQCghzdGFydGluZxgBIAEoDRIMCgRpZGxlGAIgASgNEgwKBGJ1c3kYAyABKA0iEgoQR2V0U3RhdHVzUmVxdWVzdCKPAgoRR2V0U3RhdHVzUmVzcG9uc2USIQoEbm9kZRgBIAEoCzITLm1vYnVsYS52MS5Ob2RlSW5mbxIXCg9zdGFydGVkX3VuaXhfbnMYAiABKAMSJAoFdGFza3MYAyABKAsyFS5tb2J1bGEudjEuVGFza0NvdW50cxIoCgd3b3JrZXJzGAQgASgLMhcubW9idWxhLnYxLldvcmtlckNvdW50cxIMCgRqb2JzGAUgASgNEg4KBmFjdG9ycxgGIAEoDRIPCgdvYmplY3RzGAcgASgEEhYKDnJlc2lkZW50X2J5dGVzGAggASgEEhMKC2NvbnRyb2xfZGlyGAkgASgJEhIKCmNsdXN0ZXJfaWQYCiABKAwiEQoPR2V0Q2xvY2tSZXF1ZXN0IiMKEEdldENsb2NrUmVzcG9uc2USDwoHdW5peF9ucxgBIAEoAyLrBQoIVGFza0luZm8SDwoHdGFza19pZBgBIAEoDBIOCgZqb2JfaWQYAiABKAwSEAoIZnVuY3Rpb24YAyABKAkSJQoEa2luZBgEIAEoDjIXLm1vYnVsYS52MS5UZW1wbGF0ZUtpbmQSIwoFc3RhdGUYBSABKA4yFC5tb2J1bGEudjEuVGFza1N0YXRlEg8KB2F0dGVtcHQYBiABKA0SEAoIYWN0b3JfaWQYByABKAwSEQoJd29ya2VyX2lkGAggASgMEgsKA3BpZBgJIAEoBRIZChFzdWJtaXR0ZWRfdW5peF9ucxgKIAEoAxIUCgxtaXNzaW5nX2FyZ3MYCyABKA0SEQoJY2FsbF9zaXRlGAwgASgJEg0KBWVycm9yGA0gASgJEgwKBG5hbWUYDiABKAkSLwoGbGFiZWxzGA8gAygLMh8ubW9idWxhLnYxLlRhc2tJbmZvLkxhYmVsc0VudHJ5EhUKDWJlZ3VuX3VuaXhfbnMYECABKAMSFQoNZW5kZWRfdW5peF9ucxgRIAEoAxIWCg5wYXJlbnRfdGFza19pZBgSIAEoDBIoCgplcnJvcl9raW5kGBMgASgOMhQubW9idWxhLnYxLkVycm9yS2luZBIlCghsYW5ndWFnZRgUIAEoDjITLm1vYnVsYS52MS5MYW5ndWFnZRI1CglyZXNvdXJjZXMYFSADKAsyIi5tb2J1bGEudjEuVGFza0luZm8uUmVzb3VyY2VzRW50cnkSGgoScGxhY2VtZW50X2dyb3VwX2lkGBYgASgMEhMKC3J1bnRpbWVfZW52GBcgASgJEhoKEmFyZ3NfcmVhZHlfdW5peF9ucxgYIAEoAxIPCgdub2RlX2lkGBkgASgMGi0KC0xhYmVsc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEaMAoOUmVzb3VyY2VzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgDOgI4ASLFAgoQTGlzdFRhc2tzUmVxdWVzdBINCgVsaW1pdBgBIAEoDRIjCgVzdGF0ZRgCIAEoDjIULm1vYnVsYS52MS5UYXNrU3RhdGUSDgoGam9iX2lkGAMgASgMEhAKCGZ1bmN0aW9uGAQgASgJEg8KB3Rhc2tfaWQYBSABKAwSEgoKcGFnZV90b2tlbhgGIAEoDBIfCgVzY29wZRgHIAEoDjIQLm1vYnVsYS52MS5TY29wZRIQCgh0YXNrX2lkcxgIIAMoDBIUCgxuZXdlc3RfZmlyc3QYCSABKAgSEAoIYWN0b3JfaWQYCiABKAwSFgoOcGFyZW50X3Rhc2tfaWQYCyABKAwSDwoHbm9kZV9pZBgMIAEoDBIRCgl3b3JrZXJfaWQYDSABKAwSHwoXc3VibWl0dGVkX2FmdGVyX3VuaXhfbnMYDiABKAMioQEKEUxpc3RUYXNrc1Jlc3BvbnNlEiIKBXRhc2tzGAEgAygLMhMubW9idWxhLnYxLlRhc2tJbmZvEg0KBXRvdGFsGAIgASgEEhcKD25leHRfcGFnZV90b2tlbhgDIAEoDBIlCghjb3ZlcmFnZRgEIAEoCzITLm1vYnVsYS52MS5Db3ZlcmFnZRIZChFrbm93c19hbGxfZmlsdGVycxgFIAEoCCI4ChVTdW1tYXJpemVUYXNrc1JlcXVlc3QSHwoFc2NvcGUYASABKA4yEC5tb2J1bGEudjEuU2NvcGUiegoLVGFza1N1bW1hcnkSEAoIZnVuY3Rpb24YASABKAkSJQoEa2luZBgCIAEoDjIXLm1vYnVsYS52MS5UZW1wbGF0ZUtpbmQSIwoFc3RhdGUYAyABKA4yFC5tb2J1bGEudjEuVGFza1N0YXRlEg0KBWNvdW50GAQgASgEInQKFlN1bW1hcml6ZVRhc2tzUmVzcG9uc2USJAoEcm93cxgBIAMoCzIWLm1vYnVsYS52MS5UYXNrU3VtbWFyeRINCgV0b3RhbBgCIAEoBBIlCghjb3ZlcmFnZRgDIAEoCzITLm1vYnVsYS52MS5Db3ZlcmFnZSLwAgoJQWN0b3JJbmZvEiYKBnJlY29yZBgBIAEoCzIWLm1vYnVsYS52MS5BY3RvclJlY29yZBIVCg13YWl0aW5nX2NhbGxzGAIgASgEEhUKDXJ1bm5pbmdfY2FsbHMYAyABKAQSEQoJY2FsbF9zaXRlGAQgASgJEjAKBmxhYmVscxgFIAMoCzIgLm1vYnVsYS52MS5BY3RvckluZm8uTGFiZWxzRW50cnkSNgoJcmVzb3VyY2VzGAYgAygLMiMubW9idWxhLnYxLkFjdG9ySW5mby5SZXNvdXJjZXNFbnRyeRIaChJwbGFjZW1lbnRfZ3JvdXBfaWQYByABKAwSEwoLcnVudGltZV9lbnYYCCABKAkaLQoLTGFiZWxzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ARowCg5SZXNvdXJjZXNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAM6AjgBItkBChFMaXN0QWN0b3JzUmVxdWVzdBINCgVsaW1pdBgBIAEoDRImCgZzdGF0dXMYAiABKA4yFi5tb2J1bGEudjEuQWN0b3JTdGF0dXMSDgoGam9iX2lkGAMgASgMEg0KBWNsYXNzGAQgASgJEhAKCGFjdG9yX2lkGAUgASgMEhIKCnBhZ2VfdG9rZW4YBiABKAwSHwoFc2NvcGUYByABKA4yEC5tb2J1bGEudjEuU2NvcGUSEQoJYWN0b3JfaWRzGAggAygMEhQKDG5ld2VzdF9maXJzdBgJIAEoCCKJAQoSTGlzdEFjdG9yc1Jlc3BvbnNlEiQKBmFjdG9ycxgBIAMoCzIULm1vYnVsYS52MS5BY3RvckluZm8SDQoFdG90YWwYAiABKAQSFwoPbmV4dF9wYWdlX3Rva2VuGAMgASgMEiUKCGNvdmVyYWdlGAQgASgLMhMubW9idWxhLnYxLkNvdmVyYWdlIksKDE9iamVjdEhvbGRlchILCgNwaWQYASABKAUSDgoGd29ya2VyGAIgASgIEg0KBWhvbGRzGAMgASgNEg8KB25vZGVfaWQYBCABKAwiqAIKCk9iamVjdEluZm8SEQoJb2JqZWN0X2lkGAEgASgMEg4KBmpvYl9pZBgCIAEoDBIlCgVzdGF0ZRgDIAEoDjIWLm1vYnVsYS52MS5PYmplY3RTdGF0ZRISCgpzaXplX2J5dGVzGAQgASgEEg4KBnN0b3JlZBgFIAEoCBIMCgRwaW5zGAYgASgEEigKB2hvbGRlcnMYByADKAsyFy5tb2J1bGEudjEuT2JqZWN0SG9sZGVyEhYKDmludGVybmFsX2hvbGRzGAggASgNEhEKCWNhbGxfc2l0ZRgJIAEoCRIQCghmdW5jdGlvbhgKIAEoCRIPCgdvbl9kaXNrGAsgASgIEg8KB25vZGVfaWQYDCABKAwSFQoNY29weV9ub2RlX2lkcxgNIAMoDCLKAQoSTGlzdE9iamVjdHNSZXF1ZXN0Eg0KBWxpbWl0GAEgASgNEiUKBXN0YXRlGAIgASgOMhYubW9idWxhLnYxLk9iamVjdFN0YXRlEg4KBmpvYl9pZBgDIAEoDBIWCg5taW5fc2l6ZV9ieXRlcxgEIAEoBBIRCglvYmplY3RfaWQYBSABKAwSEgoKcGFnZV90b2tlbhgGIAEoDBIfCgVzY29wZRgHIAEoDjIQLm1vYnVsYS52MS5TY29wZRIOCgZjb3BpZXMYCCABKAgijAEKE0xpc3RPYmplY3RzUmVzcG9uc2USJgoHb2JqZWN0cxgBIAMoCzIVLm1vYnVsYS52MS5PYmplY3RJbmZvEg0KBXRvdGFsGAIgASgEEhcKD25leHRfcGFnZV90b2tlbhgDIAEoDBIlCghjb3ZlcmFnZRgEIAEoCzITLm1vYnVsYS52MS5Db3ZlcmFnZSJuChBMaXN0Tm9kZXNSZXF1ZXN0Eg0KBWxpbWl0GAEgASgNEhIKCnBhZ2VfdG9rZW4YAiABKAwSHwoFc2NvcGUYAyABKA4yEC5tb2J1bGEudjEuU2NvcGUSFgoOd2l0aG91dF9jbG9ja3MYBCABKAgihgEKEUxpc3ROb2Rlc1Jlc3BvbnNlEiIKBW5vZGVzGAEgAygLMhMubW9idWxhLnYxLk5vZGVJbmZvEg0KBXRvdGFsGAIgASgEEhcKD25leHRfcGFnZV90b2tlbhgDIAEoDBIlCghjb3ZlcmFnZRgEIAEoCzITLm1vYnVsYS52MS5Db3ZlcmFnZSJlCgdKb2JJbmZvEiQKBnJlY29yZBgBIAEoCzIULm1vYnVsYS52MS5Kb2JSZWNvcmQSDQoFdGFza3MYAiABKAQSDwoHd29ya2VycxgDIAEoDRIUCgxpbmxpbmVfYnl0ZXMYBCABKAQiewoPTGlzdEpvYnNSZXF1ZXN0Eg0KBWxpbWl0GAEgASgNEiQKBnN0YXR1cxgCIAEoDjIULm1vYnVsYS52MS5Kb2JTdGF0dXMSEgoKcGFnZV90b2tlbhgDIAEoDBIfCgVzY29wZRgEIAEoDjIQLm1vYnVsYS52MS5TY29wZSKDAQoQTGlzdEpvYnNSZXNwb25zZRIgCgRqb2JzGAEgAygLMhIubW9idWxhLnYxLkpvYkluZm8SDQoFdG90YWwYAiABKAQSFwoPbmV4dF9wYWdlX3Rva2VuGAMgASgMEiUKCGNvdmVyYWdlGAQgASgLMhMubW9idWxhLnYxLkNvdmVyYWdlIskCCgpXb3JrZXJJbmZvEhEKCXdvcmtlcl9pZBgBIAEoDBIOCgZqb2JfaWQYAiABKAwSCwoDcGlkGAMgASgFEiUKBXN0YXRlGAQgASgOMhYubW9idWxhLnYxLldvcmtlclN0YXRlEiUKCGxhbmd1YWdlGAUgASgOMhMubW9idWxhLnYxLkxhbmd1YWdlEicKCWlzb2xhdGlvbhgGIAEoDjIULm1vYnVsYS52MS5Jc29sYXRpb24SDQoFdGFza3MYByABKA0SDgoGYWN0b3JzGAggASgNEhcKD3N0YXJ0ZWRfdW5peF9ucxgJIAEoAxIVCg1lbmRlZF91bml4X25zGAogASgDEgwKBGV4aXQYCyABKAkSJgoJZXhpdF90eXBlGAwgASgOMhMubW9idWxhLnYxLkV4aXRUeXBlEg8KB25vZGVfaWQYDSABKAwiogEKEkxpc3RXb3JrZXJzUmVxdWVzdBINCgVsaW1pdBgBIAEoDRIlCgVzdGF0ZRgCIAEoDjIWLm1vYnVsYS52MS5Xb3JrZXJTdGF0ZRIOCgZqb2JfaWQYAyABKAwSEQoJd29ya2VyX2lkGAQgASgMEhIKCnBhZ2VfdG9rZW4YBSABKAwSHwoFc2NvcGUYBiABKA4yEC5tb2J1bGEudjEuU2NvcGUijAEKE0xpc3RXb3JrZXJzUmVzcG9uc2USJgoHd29ya2VycxgBIAMoCzIVLm1vYnVsYS52MS5Xb3JrZXJJbmZvEg0KBXRvdGFsGAIgASgEEhcKD25leHRfcGFnZV90b2tlbhgDIAEoDBIlCghjb3ZlcmFnZRgEIAEoCzITLm1vYnVsYS52MS5Db3ZlcmFnZSJ1ChFQbGFjZW1lbnRHcm91cFJvdxIrCgRpbmZvGAEgASgLMh0ubW9idWxhLnYxLlBsYWNlbWVudEdyb3VwSW5mbxIOCgZqb2JfaWQYAiABKAwSEAoIZGV0YWNoZWQYAyABKAgSEQoJbmFtZXNwYWNlGAQgASgJIsABChpMaXN0UGxhY2VtZW50R3JvdXBzUmVxdWVzdBINCgVsaW1pdBgBIAEoDRIyCgVzdGF0ZRgCIAEoDjIjLm1vYnVsYS52MS5QbGFjZW1lbnRHcm91cEluZm8uU3RhdGUSDgoGam9iX2lkGAMgASgMEhIKCnBhZ2VfdG9rZW4YBCABKAwSHwoFc2NvcGUYBSABKA4yEC5tb2J1bGEudjEuU2NvcGUSGgoScGxhY2VtZW50X2dyb3VwX2lkGAYgASgMIpoBChtMaXN0UGxhY2VtZW50R3JvdXBzUmVzcG9uc2USLAoGZ3JvdXBzGAEgAygLMhwubW9idWxhLnYxLlBsYWNlbWVudEdyb3VwUm93Eg0KBXRvdGFsGAIgASgEEhcKD25leHRfcGFnZV90b2tlbhgDIAEoDBIlCghjb3ZlcmFnZRgEIAEoCzITLm1vYnVsYS52MS5Db3ZlcmFnZSKjAQoOUnVudGltZUVudkluZm8SDgoGam9iX2lkGAEgASgMEhMKC3J1bnRpbWVfZW52GAIgASgJEikKBXN0YXRlGAMgASgOMhoubW9idWxhLnYxLlJ1bnRpbWVFbnZTdGF0ZRIQCghzZXR1cF9ucxgEIAEoAxIPCgd3b3JrZXJzGAUgASgNEg0KBWVycm9yGAYgASgJEg8KB25vZGVfaWQYByABKAwiSAoWTGlzdFJ1bnRpbWVFbnZzUmVxdWVzdBINCgVsaW1pdBgBIAEoDRIfCgVzY29wZRgCIAEoDjIQLm1vYnVsYS52MS5TY29wZSKAAQoXTGlzdFJ1bnRpbWVFbnZzUmVzcG9uc2USLwoMcnVudGltZV9lbnZzGAEgAygLMhkubW9idWxhLnYxLlJ1bnRpbWVFbnZJbmZvEg0KBXRvdGFsGAIgASgEEiUKCGNvdmVyYWdlGAMgASgLMhMubW9idWxhLnYxLkNvdmVyYWdlIt8BCglFdmVudEluZm8SDwoHdW5peF9ucxgBIAEoAxImCgZzb3VyY2UYAiABKA4yFi5tb2J1bGEudjEuRXZlbnRTb3VyY2USKgoIc2V2ZXJpdHkYAyABKA4yGC5tb2J1bGEudjEuRXZlbnRTZXZlcml0eRIKCgJpZBgEIAEoDBIPCgdtZXNzYWdlGAUgASgJEg4KBmpvYl9pZBgGIAEoDBILCgNwaWQYByABKAUSDwoHbm9kZV9pZBgIIAEoDBIiCgRraW5kGAkgASgOMhQubW9idWxhLnYxLkV2ZW50S2luZCKBAQoRTGlzdEV2ZW50c1JlcXVlc3QSDQoFbGltaXQYASABKA0SHwoFc2NvcGUYAiABKA4yEC5tb2J1bGEudjEuU2NvcGUSFQoNYWZ0ZXJfdW5peF9ucxgDIAEoAxIOCgZqb2JfaWQYBCABKAwSFQoNcHJvYmxlbXNfb25seRgFIAEoCCJwChJMaXN0RXZlbnRzUmVzcG9uc2USJAoGZXZlbnRzGAEgAygLMhQubW9idWxhLnYxLkV2ZW50SW5mbxINCgV0b3RhbBgCIAEoBBIlCghjb3ZlcmFnZRgDIAEoCzITLm1vYnVsYS52MS5Db3ZlcmFnZSJyCgdMb2dGaWxlEgwKBG5hbWUYASABKAkSEgoKc2l6ZV9ieXRlcxgCIAEoBBIYChBtb2RpZmllZF91bml4X25zGAMgASgDEgwKBGxpdmUYBCABKAgSDAoEa2luZBgFIAEoCRIPCgdub2RlX2lkGAYgASgMIlEKD0xpc3RMb2dzUmVxdWVzdBIMCgRnbG9iGAEgASgJEh8KBXNjb3BlGAIgASgOMhAubW9idWxhLnYxLlNjb3BlEg8KB25vZGVfaWQYAyABKAwiXAoQTGlzdExvZ3NSZXNwb25zZRIhCgVmaWxlcxgBIAMoCzISLm1vYnVsYS52MS5Mb2dGaWxlEiUKCGNvdmVyYWdlGAIgASgLMhMubW9idWxhLnYxLkNvdmVyYWdlIvUBCg5SZWFkTG9nUmVxdWVzdBIMCgRuYW1lGAEgASgJEhEKCXdvcmtlcl9pZBgCIAEoDBIQCghhY3Rvcl9pZBgDIAEoDBIPCgd0YXNrX2lkGAQgASgMEgsKA3BpZBgFIAEoBRIkCgZzdHJlYW0YBiABKA4yFC5tb2J1bGEudjEuTG9nU3RyZWFtEhEKBHRhaWwYByABKA1IAIgBARIOCgZvZmZzZXQYCCABKAMSDgoGaW5zaWRlGAkgASgIEh8KBXNjb3BlGAogASgOMhAubW9idWxhLnYxLlNjb3BlEg8KB25vZGVfaWQYCyABKAxCBwoFX3RhaWwikgEKD1JlYWRMb2dSZXNwb25zZRIMCgRuYW1lGAEgASgJEgwKBGRhdGEYAiABKAwSEwoLbmV4dF9vZmZzZXQYAyABKAMSDgoGaW5zaWRlGAQgASgIEhIKCmxvc3RfYnl0ZXMYBSABKAMSCwoDZW5kGAYgASgIEgwKBGxpdmUYByABKAgSDwoHbm9kZV9pZBgIIAEoDCJLCg5FeHBsYWluUmVxdWVzdBIKCgJpZBgBIAEoDBIfCgVzY29wZRgCIAEoDjIQLm1vYnVsYS52MS5TY29wZRIMCgRob3BzGAMgASgNIkoKD0V4cGxhaW5SZXNwb25zZRIMCgR0ZXh0GAEgASgJEikKBXN0ZXBzGAIgAygLMhoubW9idWxhLnYxLkV4cGxhbmF0aW9uU3RlcCKbAQoPRXhwbGFuYXRpb25TdGVwEg0KBWRlcHRoGAEgASgNEgwKBHRleHQYAiABKAkSJQoGcmVhc29uGAMgASgOMhUubW9idWxhLnYxLldhaXRSZWFzb24SDwoHdGFza19pZBgEIAEoDBIQCghmdW5jdGlvbhgFIAEoCRIQCghhY3Rvcl9pZBgGIAEoDBIPCgdub2RlX2lkGAcgASgMIj4KDERyYWluUmVxdWVzdBIPCgdub2RlX2lkGAEgASgMEg4KBnJlYXNvbhgCIAEoCRINCgVmb3JjZRgDIAEoCCIdCg1EcmFpblJlc3BvbnNlEgwKBGhlbGQYASADKAkiIQoPU2h1dGRvd25SZXF1ZXN0Eg4KBnJlYXNvbhgBIAEoCSIfChBTaHV0ZG93blJlc3BvbnNlEgsKA3BpZBgBIAEoBSpCCgVTY29wZRIVChFTQ09QRV9VTlNQRUNJRklFRBAAEhEKDVNDT1BFX0NMVVNURVIQARIPCgtTQ09QRV9TSEFSRRACKrYBCglUYXNrU3RhdGUSGgoWVEFTS19TVEFURV9VTlNQRUNJRklFRBAAEhYKElRBU0tfU1RBVEVfV0FJVElORxABEhUKEVRBU0tfU1RBVEVfUVVFVUVEEAISFgoSVEFTS19TVEFURV9SVU5OSU5HEAMSFgoSVEFTS19TVEFURV9CTE9DS0VEEAQSFwoTVEFTS19TVEFURV9GSU5JU0hFRBAFEhUKEVRBU0tfU1RBVEVfRkFJTEVEEAYqdgoLT2JqZWN0U3RhdGUSHAoYT0JKRUNUX1NUQVRFX1VOU1BFQ0lGSUVEEAASGAoUT0JKRUNUX1NUQVRFX1BFTkRJTkcQARIWChJPQkpFQ1RfU1RBVEVfUkVBRFkQAhIXChNPQkpFQ1RfU1RBVEVfRkFJTEVEEAMqpQEKC1dvcmtlclN0YXRlEhwKGFdPUktFUl9TVEFURV9VTlNQRUNJRklFRBAAEhkKFVdPUktFUl9TVEFURV9TVEFSVElORxABEhUKEVdPUktFUl9TVEFURV9JRExFEAISFQoRV09SS0VSX1NUQVRFX0JVU1kQAxIXChNXT1JLRVJfU1RBVEVfRU5ESU5HEAQSFgoSV09SS0VSX1NUQVRFX0VOREVEEAUqwwEKCEV4aXRUeXBlEhkKFUVYSVRfVFlQRV9VTlNQRUNJRklFRBAAEiIKHkVYSVRfVFlQRV9JTlRFTkRFRF9TWVNURU1fRVhJVBABEiAKHEVYSVRfVFlQRV9JTlRFTkRFRF9VU0VSX0VYSVQQAhIYChRFWElUX1RZUEVfVVNFUl9FUlJPUhADEhoKFkVYSVRfVFlQRV9TWVNURU1fRVJST1IQBBIgChxFWElUX1RZUEVfTk9ERV9PVVRfT0ZfTUVNT1JZEAUqqwEKD1J1bnRpbWVFbnZTdGF0ZRIhCh1SVU5USU1FX0VOVl9TVEFURV9VTlNQRUNJRklFRBAAEhoKFlJVTlRJTUVfRU5WX1NUQVRFX0lETEUQARIeChpSVU5USU1FX0VOVl9TVEFURV9CVUlMRElORxACEhsKF1JVTlRJTUVfRU5WX1NUQVRFX1JFQURZEAMSHAoYUlVOVElNRV9FTlZfU1RBVEVfRkFJTEVEEAQqiQEKC0V2ZW50U291cmNlEhwKGEVWRU5UX1NPVVJDRV9VTlNQRUNJRklFRBAAEhUKEUVWRU5UX1NPVVJDRV9OT0RFEAESFAoQRVZFTlRfU09VUkNFX0pPQhACEhcKE0VWRU5UX1NPVVJDRV9XT1JLRVIQAxIWChJFVkVOVF9TT1VSQ0VfQUNUT1IQBCp+Cg1FdmVudFNldmVyaXR5Eh4KGkVWRU5UX1NFVkVSSVRZX1VOU1BFQ0lGSUVEEAASFwoTRVZFTlRfU0VWRVJJVFlfSU5GTxABEhgKFEVWRU5UX1NFVkVSSVRZX0VSUk9SEAISGgoWRVZFTlRfU0VWRVJJVFlfV0FSTklORxADKpYBCglFdmVudEtpbmQSGgoWRVZFTlRfS0lORF9VTlNQRUNJRklFRBAAEhwKGEVWRU5UX0tJTkRfT1VUX09GX01FTU9SWRABEhcKE0VWRU5UX0tJTkRfU1BJTExJTkcQAhIXChNFVkVOVF9LSU5EX0RSQUlOSU5HEAMSHQoZRVZFTlRfS0lORF9EUklWRVJfV0FSTklORxAEKk8KCUxvZ1N0cmVhbRIaChZMT0dfU1RSRUFNX1VOU1BFQ0lGSUVEEAASEgoOTE9HX1NUUkVBTV9PVVQQARISCg5MT0dfU1RSRUFNX0VSUhACKqICCgpXYWl0UmVhc29uEhsKF1dBSVRfUkVBU09OX1VOU1BFQ0lGSUVEEAASGQoVV0FJVF9SRUFTT05fQVJHVU1FTlRTEAESGwoXV0FJVF9SRUFTT05fUlVOVElNRV9FTlYQAhIZChVXQUlUX1JFQVNPTl9SRVNPVVJDRVMQAxIaChZXQUlUX1JFQVNPTl9JTkZFQVNJQkxFEAQSHwobV0FJVF9SRUFTT05fUExBQ0VNRU5UX0dST1VQEAUSFgoSV0FJVF9SRUFTT05fV09SS0VSEAYSHgoaV0FJVF9SRUFTT05fQUNUT1JfU1RBUlRJTkcQBxIaChZXQUlUX1JFQVNPTl9BQ1RPUl9CVVNZEAgSEwoPV0FJVF9SRUFTT05fR0VUEAkyggoKC05vZGVTZXJ2aWNlEkYKCUdldFN0YXR1cxIbLm1vYnVsYS52MS5HZXRTdGF0dXNSZXF1ZXN0GhwubW9idWxhLnYxLkdldFN0YXR1c1Jlc3BvbnNlEkMKCEdldENsb2NrEhoubW9idWxhLnYxLkdldENsb2NrUmVxdWVzdBobLm1vYnVsYS52MS5HZXRDbG9ja1Jlc3BvbnNlEkYKCUxpc3RUYXNrcxIbLm1vYnVsYS52MS5MaXN0VGFza3NSZXF1ZXN0GhwubW9idWxhLnYxLkxpc3RUYXNrc1Jlc3BvbnNlElUKDlN1bW1hcml6ZVRhc2tzEiAubW9idWxhLnYxLlN1bW1hcml6ZVRhc2tzUmVxdWVzdBohLm1vYnVsYS52MS5TdW1tYXJpemVUYXNrc1Jlc3BvbnNlEkkKCkxpc3RBY3RvcnMSHC5tb2J1bGEudjEuTGlzdEFjdG9yc1JlcXVlc3QaHS5tb2J1bGEudjEuTGlzdEFjdG9yc1Jlc3BvbnNlEkwKC0xpc3RPYmplY3RzEh0ubW9idWxhLnYxLkxpc3RPYmplY3RzUmVxdWVzdBoeLm1vYnVsYS52MS5MaXN0T2JqZWN0c1Jlc3BvbnNlEkYKCUxpc3ROb2RlcxIbLm1vYnVsYS52MS5MaXN0Tm9kZXNSZXF1ZXN0GhwubW9idWxhLnYxLkxpc3ROb2Rlc1Jlc3BvbnNlEkMKCExpc3RKb2JzEhoubW9idWxhLnYxLkxpc3RKb2JzUmVxdWVzdBobLm1vYnVsYS52MS5MaXN0Sm9ic1Jlc3BvbnNlEkwKC0xpc3RXb3JrZXJzEh0ubW9idWxhLnYxLkxpc3RXb3JrZXJzUmVxdWVzdBoeLm1vYnVsYS52MS5MaXN0V29ya2Vyc1Jlc3BvbnNlEmQKE0xpc3RQbGFjZW1lbnRHcm91cHMSJS5tb2J1bGEudjEuTGlzdFBsYWNlbWVudEdyb3Vwc1JlcXVlc3QaJi5tb2J1bGEudjEuTGlzdFBsYWNlbWVudEdyb3Vwc1Jlc3BvbnNlElgKD0xpc3RSdW50aW1lRW52cxIhLm1vYnVsYS52MS5MaXN0UnVudGltZUVudnNSZXF1ZXN0GiIubW9idWxhLnYxLkxpc3RSdW50aW1lRW52c1Jlc3BvbnNlEkkKCkxpc3RFdmVudHMSHC5tb2J1bGEudjEuTGlzdEV2ZW50c1JlcXVlc3QaHS5tb2J1bGEudjEuTGlzdEV2ZW50c1Jlc3BvbnNlEkMKCExpc3RMb2dzEhoubW9idWxhLnYxLkxpc3RMb2dzUmVxdWVzdBobLm1vYnVsYS52MS5MaXN0TG9nc1Jlc3BvbnNlEkAKB1JlYWRMb2cSGS5tb2J1bGEudjEuUmVhZExvZ1JlcXVlc3QaGi5tb2J1bGEudjEuUmVhZExvZ1Jlc3BvbnNlEkAKB0V4cGxhaW4SGS5tb2J1bGEudjEuRXhwbGFpblJlcXVlc3QaGi5tb2J1bGEudjEuRXhwbGFpblJlc3BvbnNlEjoKBURyYWluEhcubW9idWxhLnYxLkRyYWluUmVxdWVzdBoYLm1vYnVsYS52MS5EcmFpblJlc3BvbnNlEkMKCFNodXRkb3duEhoubW9idWxhLnYxLlNodXRkb3duUmVxdWVzdBobLm1vYnVsYS52MS5TaHV0ZG93blJlc3BvbnNlQjVaM2dpdGh1Yi5jb20vbW9idWxhLWRldi9tb2J1bGEvZ2VuL21vYnVsYS92MTttb2J1bGF2MWIGcHJvdG8z", [file_mobula_v1_controlplane, file_mobula_v1_session, file_mobula_v1_task, file_mobula_v1_value]);
 
 /**
  * Coverage says of which nodes an answer for SCOPE_CLUSTER tells.
@@ -722,6 +722,48 @@ export type ListTasksRequest = Message<"mobula.v1.ListTasksRequest"> & {
    * @generated from field: repeated bytes task_ids = 8;
    */
   taskIds: Uint8Array[];
+
+  /**
+   * Whether the task that was submitted last comes first.
+   *
+   * @generated from field: bool newest_first = 9;
+   */
+  newestFirst: boolean;
+
+  /**
+   * Only the constructor and the calls of this actor, 16 bytes; empty for all.
+   *
+   * @generated from field: bytes actor_id = 10;
+   */
+  actorId: Uint8Array;
+
+  /**
+   * Only tasks that this task submitted, 16 bytes; empty for all.
+   *
+   * @generated from field: bytes parent_task_id = 11;
+   */
+  parentTaskId: Uint8Array;
+
+  /**
+   * Only tasks that this node has, or had last, 16 bytes; empty for all.
+   *
+   * @generated from field: bytes node_id = 12;
+   */
+  nodeId: Uint8Array;
+
+  /**
+   * Only tasks that this worker has, or had last, 16 bytes; empty for all.
+   *
+   * @generated from field: bytes worker_id = 13;
+   */
+  workerId: Uint8Array;
+
+  /**
+   * Only tasks that were submitted after this time, Unix time in nanoseconds; 0 for all.
+   *
+   * @generated from field: int64 submitted_after_unix_ns = 14;
+   */
+  submittedAfterUnixNs: bigint;
 };
 
 /**
@@ -764,6 +806,13 @@ export type ListTasksResponse = Message<"mobula.v1.ListTasksResponse"> & {
    * @generated from field: mobula.v1.Coverage coverage = 4;
    */
   coverage?: Coverage | undefined;
+
+  /**
+   * Set by nodes that know newest_first and the filters after it. If a request uses them, older nodes are reported as missing.
+   *
+   * @generated from field: bool knows_all_filters = 5;
+   */
+  knowsAllFilters: boolean;
 };
 
 /**
@@ -1002,6 +1051,13 @@ export type ListActorsRequest = Message<"mobula.v1.ListActorsRequest"> & {
    * @generated from field: repeated bytes actor_ids = 8;
    */
   actorIds: Uint8Array[];
+
+  /**
+   * Whether the actor that was created last comes first.
+   *
+   * @generated from field: bool newest_first = 9;
+   */
+  newestFirst: boolean;
 };
 
 /**
@@ -2052,6 +2108,13 @@ export type EventInfo = Message<"mobula.v1.EventInfo"> & {
    * @generated from field: bytes node_id = 8;
    */
   nodeId: Uint8Array;
+
+  /**
+   * What kind of event it is.
+   *
+   * @generated from field: mobula.v1.EventKind kind = 9;
+   */
+  kind: EventKind;
 };
 
 /**
@@ -2080,6 +2143,28 @@ export type ListEventsRequest = Message<"mobula.v1.ListEventsRequest"> & {
    * @generated from field: mobula.v1.Scope scope = 2;
    */
   scope: Scope;
+
+  /**
+   * Only events after this time, Unix time in nanoseconds; 0 for all. To follow the events, pass a time some seconds before the newest
+   * event that you have, because clocks differ and records arrive late. Then drop the events whose unix_ns and id you have.
+   *
+   * @generated from field: int64 after_unix_ns = 3;
+   */
+  afterUnixNs: bigint;
+
+  /**
+   * Only events of this job, 16 bytes; empty for all.
+   *
+   * @generated from field: bytes job_id = 4;
+   */
+  jobId: Uint8Array;
+
+  /**
+   * Only warnings and errors.
+   *
+   * @generated from field: bool problems_only = 5;
+   */
+  problemsOnly: boolean;
 };
 
 /**
@@ -2245,7 +2330,7 @@ export const ListLogsResponseSchema: GenMessage<ListLogsResponse> = /*@__PURE__*
 
 /**
  * ReadLogRequest asks for a part of a log. One of name, worker_id, actor_id, task_id and pid says which; a task_id beside a name leaves only
- * that task's lines.
+ * that task's lines. A pid beside a task_id finds the lines of a task that the node has forgotten, and all lines of a Go task's process.
  *
  * @generated from message mobula.v1.ReadLogRequest
  */
@@ -2452,6 +2537,13 @@ export type ExplainResponse = Message<"mobula.v1.ExplainResponse"> & {
    * @generated from field: string text = 1;
    */
   text: string;
+
+  /**
+   * The same lines as a tree, in depth-first order. Older nodes leave it empty.
+   *
+   * @generated from field: repeated mobula.v1.ExplanationStep steps = 2;
+   */
+  steps: ExplanationStep[];
 };
 
 /**
@@ -2460,6 +2552,69 @@ export type ExplainResponse = Message<"mobula.v1.ExplainResponse"> & {
  */
 export const ExplainResponseSchema: GenMessage<ExplainResponse> = /*@__PURE__*/
   messageDesc(file_mobula_v1_state, 47);
+
+/**
+ * ExplanationStep is a line of an explanation. The steps that follow it with a greater depth are what it waits for.
+ *
+ * @generated from message mobula.v1.ExplanationStep
+ */
+export type ExplanationStep = Message<"mobula.v1.ExplanationStep"> & {
+  /**
+   * The level in the tree, from 0.
+   *
+   * @generated from field: uint32 depth = 1;
+   */
+  depth: number;
+
+  /**
+   * The line, for a person.
+   *
+   * @generated from field: string text = 2;
+   */
+  text: string;
+
+  /**
+   * Why its task waits.
+   *
+   * @generated from field: mobula.v1.WaitReason reason = 3;
+   */
+  reason: WaitReason;
+
+  /**
+   * The task that it is about, 16 bytes; empty for none.
+   *
+   * @generated from field: bytes task_id = 4;
+   */
+  taskId: Uint8Array;
+
+  /**
+   * The function of that task.
+   *
+   * @generated from field: string function = 5;
+   */
+  function: string;
+
+  /**
+   * The actor that it is about, or that the task creates or calls, 16 bytes; empty for none.
+   *
+   * @generated from field: bytes actor_id = 6;
+   */
+  actorId: Uint8Array;
+
+  /**
+   * The node that has written the line, 16 bytes.
+   *
+   * @generated from field: bytes node_id = 7;
+   */
+  nodeId: Uint8Array;
+};
+
+/**
+ * Describes the message mobula.v1.ExplanationStep.
+ * Use `create(ExplanationStepSchema)` to create a new message.
+ */
+export const ExplanationStepSchema: GenMessage<ExplanationStep> = /*@__PURE__*/
+  messageDesc(file_mobula_v1_state, 48);
 
 /**
  * DrainRequest has a node leave.
@@ -2494,7 +2649,7 @@ export type DrainRequest = Message<"mobula.v1.DrainRequest"> & {
  * Use `create(DrainRequestSchema)` to create a new message.
  */
 export const DrainRequestSchema: GenMessage<DrainRequest> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_state, 48);
+  messageDesc(file_mobula_v1_state, 49);
 
 /**
  * DrainResponse says what a node that is about to leave still has.
@@ -2515,7 +2670,7 @@ export type DrainResponse = Message<"mobula.v1.DrainResponse"> & {
  * Use `create(DrainResponseSchema)` to create a new message.
  */
 export const DrainResponseSchema: GenMessage<DrainResponse> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_state, 49);
+  messageDesc(file_mobula_v1_state, 50);
 
 /**
  * ShutdownRequest ends a node.
@@ -2536,7 +2691,7 @@ export type ShutdownRequest = Message<"mobula.v1.ShutdownRequest"> & {
  * Use `create(ShutdownRequestSchema)` to create a new message.
  */
 export const ShutdownRequestSchema: GenMessage<ShutdownRequest> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_state, 50);
+  messageDesc(file_mobula_v1_state, 51);
 
 /**
  * ShutdownResponse says that the node ends.
@@ -2557,7 +2712,7 @@ export type ShutdownResponse = Message<"mobula.v1.ShutdownResponse"> & {
  * Use `create(ShutdownResponseSchema)` to create a new message.
  */
 export const ShutdownResponseSchema: GenMessage<ShutdownResponse> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_state, 51);
+  messageDesc(file_mobula_v1_state, 52);
 
 /**
  * Scope is whose part of a cluster's state is asked for.
@@ -2928,6 +3083,13 @@ export enum EventSeverity {
    * @generated from enum value: EVENT_SEVERITY_ERROR = 2;
    */
   ERROR = 2,
+
+  /**
+   * Nothing is lost, but work may be slow or stuck.
+   *
+   * @generated from enum value: EVENT_SEVERITY_WARNING = 3;
+   */
+  WARNING = 3,
 }
 
 /**
@@ -2935,6 +3097,54 @@ export enum EventSeverity {
  */
 export const EventSeveritySchema: GenEnum<EventSeverity> = /*@__PURE__*/
   enumDesc(file_mobula_v1_state, 7);
+
+/**
+ * EventKind marks the events that a page shows as problems.
+ *
+ * @generated from enum mobula.v1.EventKind
+ */
+export enum EventKind {
+  /**
+   * Any other event.
+   *
+   * @generated from enum value: EVENT_KIND_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED = 0,
+
+  /**
+   * A worker was killed because memory was short.
+   *
+   * @generated from enum value: EVENT_KIND_OUT_OF_MEMORY = 1;
+   */
+  OUT_OF_MEMORY = 1,
+
+  /**
+   * A node has spilled objects to disk. There is at most one such event a minute for each node.
+   *
+   * @generated from enum value: EVENT_KIND_SPILLING = 2;
+   */
+  SPILLING = 2,
+
+  /**
+   * A node has begun to drain.
+   *
+   * @generated from enum value: EVENT_KIND_DRAINING = 3;
+   */
+  DRAINING = 3,
+
+  /**
+   * A driver was warned, for example of a deadlock or of a task that no node can run.
+   *
+   * @generated from enum value: EVENT_KIND_DRIVER_WARNING = 4;
+   */
+  DRIVER_WARNING = 4,
+}
+
+/**
+ * Describes the enum mobula.v1.EventKind.
+ */
+export const EventKindSchema: GenEnum<EventKind> = /*@__PURE__*/
+  enumDesc(file_mobula_v1_state, 8);
 
 /**
  * LogStream is one of a worker's two outputs.
@@ -2968,7 +3178,90 @@ export enum LogStream {
  * Describes the enum mobula.v1.LogStream.
  */
 export const LogStreamSchema: GenEnum<LogStream> = /*@__PURE__*/
-  enumDesc(file_mobula_v1_state, 8);
+  enumDesc(file_mobula_v1_state, 9);
+
+/**
+ * WaitReason is why a task has not finished.
+ *
+ * @generated from enum mobula.v1.WaitReason
+ */
+export enum WaitReason {
+  /**
+   * It does not wait: it runs or has finished, or the line is not about a task.
+   *
+   * @generated from enum value: WAIT_REASON_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED = 0,
+
+  /**
+   * Arguments are missing.
+   *
+   * @generated from enum value: WAIT_REASON_ARGUMENTS = 1;
+   */
+  ARGUMENTS = 1,
+
+  /**
+   * Its runtime environment is being set up.
+   *
+   * @generated from enum value: WAIT_REASON_RUNTIME_ENV = 2;
+   */
+  RUNTIME_ENV = 2,
+
+  /**
+   * The resources that it needs are in use.
+   *
+   * @generated from enum value: WAIT_REASON_RESOURCES = 3;
+   */
+  RESOURCES = 3,
+
+  /**
+   * No live node has the resources or the labels that it needs.
+   *
+   * @generated from enum value: WAIT_REASON_INFEASIBLE = 4;
+   */
+  INFEASIBLE = 4,
+
+  /**
+   * Its placement group does not have its resources yet.
+   *
+   * @generated from enum value: WAIT_REASON_PLACEMENT_GROUP = 5;
+   */
+  PLACEMENT_GROUP = 5,
+
+  /**
+   * A worker process has to start first.
+   *
+   * @generated from enum value: WAIT_REASON_WORKER = 6;
+   */
+  WORKER = 6,
+
+  /**
+   * Its actor is being placed, constructed or restarted.
+   *
+   * @generated from enum value: WAIT_REASON_ACTOR_STARTING = 7;
+   */
+  ACTOR_STARTING = 7,
+
+  /**
+   * Its actor is busy with earlier calls.
+   *
+   * @generated from enum value: WAIT_REASON_ACTOR_BUSY = 8;
+   */
+  ACTOR_BUSY = 8,
+
+  /**
+   * It runs, and waits in a get.
+   *
+   * @generated from enum value: WAIT_REASON_GET = 9;
+   */
+  GET = 9,
+}
+
+/**
+ * Describes the enum mobula.v1.WaitReason.
+ */
+export const WaitReasonSchema: GenEnum<WaitReason> = /*@__PURE__*/
+  enumDesc(file_mobula_v1_state, 10);
 
 /**
  * NodeService tells what a node does, and ends it. A list is a copy that is taken in pieces while the node works on: each row was
