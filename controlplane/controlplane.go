@@ -1,12 +1,12 @@
 // Package controlplane stores the cluster's metadata: nodes, jobs, actors, names, functions, keys, and the lineage from which lost tasks
 // are run again. This data survives when everything else restarts.
 //
-// The package wires the layers together. Package state is the pure state machine. Package shard makes it durable and replicates it with
-// Raft. Package members tracks the nodes' heartbeats and, with package placement, selects nodes for work. Package service provides the gRPC
+// The package wires the layers together. Package state is the pure state machine. Package shardcore applies log entries to it, and
+// package shard makes the log durable and replicates it with Raft. Package members tracks the nodes' heartbeats and, with package placement, selects nodes for work. Package service provides the gRPC
 // API.
 //
-// Open starts a standalone control plane with one server and one shard, which is what a program embeds. Package replica supports several
-// servers and shards.
+// Open starts a standalone control plane in memory, which is what a program embeds. Package replica stores the data in a directory, and
+// supports several servers and shards.
 package controlplane
 
 import (
@@ -14,7 +14,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"path/filepath"
 	"time"
 
 	"google.golang.org/grpc"
@@ -22,18 +21,16 @@ import (
 
 	"github.com/mobula-dev/mobula/controlplane/members"
 	"github.com/mobula-dev/mobula/controlplane/service"
-	"github.com/mobula-dev/mobula/controlplane/shard"
+	"github.com/mobula-dev/mobula/controlplane/shardcore"
 	"github.com/mobula-dev/mobula/controlplane/state"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// Config says how to run the control plane. The zero value needs a Dir and a Disk, or InMemory.
+// Config says how to run the control plane. The zero value needs a Dir or InMemory.
 type Config struct {
 	// Dir is where the control plane stores its data. It is created if necessary, and only one process may use it at a time. It is required
 	// unless InMemory is set.
 	Dir string
-	// Disk reads and writes Dir. Open requires it unless InMemory is set. Package replica provides its own.
-	Disk *shard.Disk
 	// InMemory keeps everything in memory.
 	InMemory bool
 	// Logger receives the log; nil discards it.
@@ -68,8 +65,8 @@ func (c Config) Validate() error {
 	return nil
 }
 
-// limits returns the limits with their defaults filled in, or nil to keep the stored limits.
-func (c Config) limits() *mobulav1.StateLimits {
+// FullLimits returns the limits with their defaults filled in, or nil to keep the stored limits.
+func (c Config) FullLimits() *mobulav1.StateLimits {
 	if c.Limits == nil {
 		return nil
 	}
@@ -78,42 +75,25 @@ func (c Config) limits() *mobulav1.StateLimits {
 	return limits
 }
 
-// Shard returns the configuration of the shard with the given number.
-func (c Config) Shard(number int) shard.Config {
-	return shard.Config{
-		Dir:           filepath.Join(c.Dir, fmt.Sprint("shard-", number)),
-		Disk:          c.Disk,
-		InMemory:      c.InMemory,
-		Number:        uint32(number),
-		Logger:        c.Logger,
-		Limits:        c.limits(),
-		QueueBytes:    c.QueueBytes,
-		HistoryBytes:  c.HistoryBytes,
-		SnapshotBytes: c.SnapshotBytes,
-		DiskReserve:   c.DiskReserve,
-		DiskTimeout:   c.DiskTimeout,
-	}
-}
-
 // Server is a running control plane.
 type Server struct {
-	shard   *shard.Shard
+	shard   *shardcore.Memory
 	members *members.Members
 	handler *service.Handler
 }
 
-// Open starts the control plane and returns when it is serving. It fails with a shard.LockedError if another process uses the directory,
-// with a shard.CorruptError if the directory is damaged, and with shard.ErrDiskFull or shard.ErrDiskStalled if it cannot write.
+// Open starts a control plane in memory. The settings for a disk and for the queue of writes do not apply to it.
 func Open(ctx context.Context, cfg Config) (*Server, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	s, err := shard.Open(ctx, cfg.Shard(0))
-	if err != nil {
-		return nil, fmt.Errorf("open control plane: %w", err)
+	if !cfg.InMemory {
+		return nil, errors.New("open control plane: only package replica can store it in a directory")
 	}
-	if l := s.Stale().Layout(); len(l.GetServers()) > 1 || len(l.GetShards()) > 0 {
-		return nil, errors.Join(fmt.Errorf("open control plane: %w", shard.ErrNotAlone), s.Close())
+	s := shardcore.NewMemory(cfg.HistoryBytes)
+	if err := shardcore.SetLimits(ctx, s, cfg.FullLimits()); err != nil {
+		s.Close()
+		return nil, fmt.Errorf("open control plane: %w", err)
 	}
 	m := members.Open(s, cfg.Lease, cfg.Logger)
 	return &Server{shard: s, members: m, handler: service.New(service.Alone(s), m, cfg.MaxStreams)}, nil
@@ -124,9 +104,10 @@ func (s *Server) Register(r grpc.ServiceRegistrar) {
 	mobulav1.RegisterControlPlaneServiceServer(r, s.handler)
 }
 
-// Close stops the control plane. It closes the streams and answers the writes in progress. It may be called more than once, and gives up
-// after five seconds if the disk hangs. The caller must also stop the gRPC server, before or after Close.
+// Close stops the control plane. It closes the streams, and may be called more than once.
+// The caller must also stop the gRPC server, before or after Close.
 func (s *Server) Close() error {
 	s.members.Close()
-	return s.shard.Close()
+	s.shard.Close()
+	return nil
 }

@@ -13,20 +13,31 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/mobula-dev/mobula/controlplane"
-	"github.com/mobula-dev/mobula/controlplane/boltlog"
+	"github.com/mobula-dev/mobula/controlplane/replica"
 	"github.com/mobula-dev/mobula/controlplane/shard"
 	"github.com/mobula-dev/mobula/controlplane/state"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-var disk = shard.NewDisk(boltlog.Open)
+type server interface {
+	Register(grpc.ServiceRegistrar)
+	Close() error
+}
+
+// open opens a standalone control plane as a node does: in memory, or with package replica in a directory.
+func open(ctx context.Context, cfg controlplane.Config) (server, error) {
+	if cfg.InMemory {
+		return controlplane.Open(ctx, cfg)
+	}
+	return replica.Open(ctx, replica.Config{Config: cfg})
+}
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // serve opens a control plane and serves it on a Unix socket, as a node does. The returned function stops both.
 func serve(t *testing.T, cfg controlplane.Config) (mobulav1.ControlPlaneServiceClient, func()) {
 	t.Helper()
-	s, err := controlplane.Open(t.Context(), cfg)
+	s, err := open(t.Context(), cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -81,7 +92,7 @@ func register() *mobulav1.Command {
 func TestNodeThatStartsAgainOnItsDirectory(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	client, stop := serve(t, controlplane.Config{Disk: disk, Dir: dir})
+	client, stop := serve(t, controlplane.Config{Dir: dir})
 	node := &mobulav1.NodeRef{NodeId: id16(1), Epoch: 1}
 	apply(t, client, 1, register(),
 		&mobulav1.Command{Kind: &mobulav1.Command_StartJob{StartJob: &mobulav1.StartJob{JobId: id16(2), Namespace: "ns", Program: "p", Node: node}}},
@@ -92,7 +103,7 @@ func TestNodeThatStartsAgainOnItsDirectory(t *testing.T) {
 	)
 	stop()
 
-	client, stop = serve(t, controlplane.Config{Disk: disk, Dir: dir})
+	client, stop = serve(t, controlplane.Config{Dir: dir})
 	defer stop()
 	if got := apply(t, client, 2, register())[0].GetEpoch(); got != 2 {
 		t.Errorf("epoch %d after a restart", got)
@@ -120,10 +131,10 @@ func TestNodeThatStartsAgainOnItsDirectory(t *testing.T) {
 func TestSecondControlPlaneOnADirectoryIsRefused(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	_, stop := serve(t, controlplane.Config{Disk: disk, Dir: dir})
+	_, stop := serve(t, controlplane.Config{Dir: dir})
 	defer stop()
 	var locked *shard.LockedError
-	if _, err := controlplane.Open(t.Context(), controlplane.Config{Disk: disk, Dir: dir}); !errors.As(err, &locked) {
+	if _, err := open(t.Context(), controlplane.Config{Dir: dir}); !errors.As(err, &locked) {
 		t.Errorf("second: %v", err)
 	}
 }
@@ -154,7 +165,7 @@ func TestOpenEndsWithItsContext(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if s, err := controlplane.Open(ctx, controlplane.Config{Disk: disk, Dir: t.TempDir()}); err == nil {
+	if s, err := open(ctx, controlplane.Config{Dir: t.TempDir()}); err == nil {
 		t.Errorf("opened: %v", s.Close())
 	} else if !errors.Is(err, context.Canceled) {
 		t.Errorf("error: %v", err)

@@ -5,13 +5,13 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/mobula-dev/mobula/controlplane/shard"
+	"github.com/mobula-dev/mobula/controlplane/shardcore"
 )
 
 const (
 	// roundBytes is the weight at which a round accepts no more callers.
 	roundBytes = 1 << 20
-	// maxRounds bounds the rounds that wait; beyond it callers get shard.ErrBusy.
+	// maxRounds bounds the rounds that wait; beyond it callers get shardcore.ErrBusy.
 	maxRounds = 64
 	// readWeight lets 16,384 readers share a round.
 	readWeight = 64
@@ -72,7 +72,7 @@ func (q *gatherer[In, Out]) seal(r *round[In, Out]) {
 func (q *gatherer[In, Out]) do(ctx context.Context, in In, weight int) (out Out, err error) {
 	r, place := q.join(in, weight)
 	if r == nil {
-		return out, shard.ErrBusy
+		return out, shardcore.ErrBusy
 	}
 	select {
 	case <-r.done:

@@ -20,6 +20,7 @@ import (
 
 	"github.com/mobula-dev/mobula/controlplane/peer"
 	"github.com/mobula-dev/mobula/controlplane/shard"
+	"github.com/mobula-dev/mobula/controlplane/shardcore"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/backoff"
 )
@@ -58,9 +59,9 @@ type Group struct {
 	writes       *gatherer[*mobulav1.Batch, *mobulav1.BatchResult] // Writes that are forwarded to the leader.
 	reads        *gatherer[struct{}, struct{}]
 	confirms     *gatherer[struct{}, position]
-	appended     shard.Signal  // Fires when a leader's entries have been stored.
-	caughtUp     atomic.Bool   // Every committed entry is applied here, or was proposed here.
-	resignedTerm atomic.Uint64 // The last term in which this server resigned because its disk hung.
+	appended     shardcore.Signal // Fires when a leader's entries have been stored.
+	caughtUp     atomic.Bool      // Every committed entry is applied here, or was proposed here.
+	resignedTerm atomic.Uint64    // The last term in which this server resigned because its disk hung.
 
 	closing context.Context
 	close   context.CancelCauseFunc
@@ -79,7 +80,7 @@ type leaderTenure struct {
 	end    context.CancelCauseFunc
 }
 
-// NoMajorityError says that a shard has had no leader, or none that answers, for longer than an election takes. It matches shard.ErrNoLeader.
+// NoMajorityError says that a shard has had no leader, or none that answers, for longer than an election takes. It matches shardcore.ErrNoLeader.
 type NoMajorityError struct {
 	shard  uint32
 	silent string
@@ -91,8 +92,8 @@ func (e *NoMajorityError) Error() string {
 		"names, keys, placement and new nodes wait. Start the missing servers, or if they are lost, run \"mobula controlplane recover\"", e.shard, e.silent)
 }
 
-// Unwrap returns shard.ErrNoLeader.
-func (e *NoMajorityError) Unwrap() error { return shard.ErrNoLeader }
+// Unwrap returns shardcore.ErrNoLeader.
+func (e *NoMajorityError) Unwrap() error { return shardcore.ErrNoLeader }
 
 // Open opens this server's replica. It waits for no other server.
 func Open(ctx context.Context, cfg Config) (*Group, error) {
@@ -119,7 +120,7 @@ func Open(ctx context.Context, cfg Config) (*Group, error) {
 
 // Close stops the replica.
 func (g *Group) Close() error {
-	g.close(shard.ErrClosed)
+	g.close(shardcore.ErrClosed)
 	g.wg.Wait()
 	return g.local.Close()
 }
@@ -132,7 +133,7 @@ func (g *Group) noteLeader() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.leaderTenure.end != nil {
-		g.leaderTenure.end(shard.ErrNoLeader)
+		g.leaderTenure.end(shardcore.ErrNoLeader)
 	}
 	_, leader := g.local.Raft().LeaderWithID()
 	ctx, end := context.WithCancelCause(g.closing)
@@ -175,9 +176,9 @@ func (g *Group) LeaderWait() time.Duration { return g.timeouts(leaderWait) }
 func (g *Group) Err() error {
 	switch r := g.current(); {
 	case g.closing.Err() != nil:
-		return shard.ErrClosed
+		return shardcore.ErrClosed
 	case g.Stalled() && !g.Alone():
-		return shard.ErrDiskStalled
+		return shardcore.ErrDiskStalled
 	case r.leader == "" && time.Since(r.since) > g.LeaderWait() && !g.Alone():
 		return g.noMajority()
 	}
@@ -186,10 +187,10 @@ func (g *Group) Err() error {
 
 func (g *Group) noMajority() error { return &NoMajorityError{g.cfg.Shard.Number, g.cfg.Silent()} }
 
-// WithLeader calls try with the leader, and retries for up to LeaderWait while try returns shard.ErrNoLeader. When the leader changes, the
+// WithLeader calls try with the leader, and retries for up to LeaderWait while try returns shardcore.ErrNoLeader. When the leader changes, the
 // context of the current attempt is canceled with that error as its cause.
 func (g *Group) WithLeader(ctx context.Context, try func(ctx context.Context, leader string) error) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, g.LeaderWait(), shard.ErrNoLeader)
+	ctx, cancel := context.WithTimeoutCause(ctx, g.LeaderWait(), shardcore.ErrNoLeader)
 	defer cancel()
 	retry := backoff.New(time.Millisecond, g.cfg.ElectionTimeout/5)
 	for ctx.Err() == nil {
@@ -198,7 +199,7 @@ func (g *Group) WithLeader(ctx context.Context, try func(ctx context.Context, le
 		}
 		r := g.current()
 		if r.leader != "" {
-			if err := r.during(ctx, try); !errors.Is(err, shard.ErrNoLeader) {
+			if err := r.during(ctx, try); !errors.Is(err, shardcore.ErrNoLeader) {
 				return err
 			}
 		}
@@ -208,7 +209,7 @@ func (g *Group) WithLeader(ctx context.Context, try func(ctx context.Context, le
 		case <-ctx.Done():
 		}
 	}
-	if err := context.Cause(ctx); !errors.Is(err, shard.ErrNoLeader) {
+	if err := context.Cause(ctx); !errors.Is(err, shardcore.ErrNoLeader) {
 		return err
 	}
 	return g.noMajority()
@@ -217,6 +218,6 @@ func (g *Group) WithLeader(ctx context.Context, try func(ctx context.Context, le
 func (r leaderTenure) during(ctx context.Context, try func(context.Context, string) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	defer context.AfterFunc(r.ctx, func() { cancel(shard.ErrNoLeader) })()
+	defer context.AfterFunc(r.ctx, func() { cancel(shardcore.ErrNoLeader) })()
 	return try(ctx, r.leader)
 }

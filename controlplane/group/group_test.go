@@ -13,6 +13,7 @@ import (
 
 	"github.com/mobula-dev/mobula/controlplane/peer"
 	"github.com/mobula-dev/mobula/controlplane/shard"
+	"github.com/mobula-dev/mobula/controlplane/shardcore"
 	"github.com/mobula-dev/mobula/controlplane/state"
 	peerv1 "github.com/mobula-dev/mobula/gen/mobula/peer/v1"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -159,7 +160,7 @@ func TestWaitingRoundsAreBounded(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	for i := range maxRounds + 1 {
-		if _, err := q.do(ctx, i, roundBytes); errors.Is(err, shard.ErrBusy) != (i == maxRounds) {
+		if _, err := q.do(ctx, i, roundBytes); errors.Is(err, shardcore.ErrBusy) != (i == maxRounds) {
 			t.Errorf("round %d: %v", i, err)
 		}
 	}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/mobula-dev/mobula/controlplane/shard"
+	"github.com/mobula-dev/mobula/controlplane/shardcore"
 	"github.com/mobula-dev/mobula/controlplane/state"
 	peerv1 "github.com/mobula-dev/mobula/gen/mobula/peer/v1"
 )
@@ -39,7 +39,7 @@ func (g *Group) Linearizable(ctx context.Context) (*state.View, error) {
 }
 
 // Confirm returns nil if this server led the group at a moment during the call, and has applied all that was committed then.
-// Otherwise it returns shard.ErrNoLeader.
+// Otherwise it returns shardcore.ErrNoLeader.
 func (g *Group) Confirm(ctx context.Context) error {
 	if g.Alone() && g.caughtUp.Load() {
 		return nil
@@ -48,7 +48,7 @@ func (g *Group) Confirm(ctx context.Context) error {
 	defer cancel()
 	at, err := g.confirms.do(ctx, struct{}{}, readWeight)
 	if err != nil {
-		return shard.ErrNoLeader
+		return shardcore.ErrNoLeader
 	}
 	return g.awaitApplied(ctx, at.index)
 }
@@ -66,7 +66,7 @@ func (g *Group) catchUp() (none struct{}, err error) {
 	defer cancel()
 	answer, err := g.call(ctx, r.leader, g.timeouts(2), &peerv1.Request{Method: peerv1.Method_METHOD_READ_INDEX})
 	if err != nil || g.commit(ctx, r.leader, position{answer.GetTerm(), answer.GetIndex()}) != nil {
-		return none, shard.ErrNoLeader
+		return none, shardcore.ErrNoLeader
 	}
 	return none, g.awaitApplied(ctx, answer.GetIndex())
 }
@@ -114,7 +114,7 @@ func (g *Group) awaitApplied(ctx context.Context, index uint64) error {
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return shard.ErrNoLeader
+			return shardcore.ErrNoLeader
 		}
 	}
 }
@@ -123,7 +123,7 @@ func (g *Group) awaitApplied(ctx context.Context, index uint64) error {
 func (g *Group) confirm() (position, error) {
 	at := position{g.local.Raft().CurrentTerm(), g.local.Raft().CommitIndex()}
 	if l, err := g.local.Entry(at.index); err != nil || l.Term != at.term || !g.leadsIn(at.term) {
-		return at, shard.ErrNoLeader
+		return at, shardcore.ErrNoLeader
 	}
 	voters, _ := g.local.Members()
 	lacking := len(voters) / 2 // Not counting this server.
@@ -136,7 +136,7 @@ func (g *Group) confirm() (position, error) {
 	}
 	for asked := len(others); lacking > 0; asked-- {
 		if asked < lacking {
-			return at, shard.ErrNoLeader
+			return at, shardcore.ErrNoLeader
 		}
 		if <-answers {
 			lacking--

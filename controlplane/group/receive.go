@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/mobula-dev/mobula/controlplane/shard"
+	"github.com/mobula-dev/mobula/controlplane/shardcore"
 	peerv1 "github.com/mobula-dev/mobula/gen/mobula/peer/v1"
 )
 
@@ -35,7 +35,7 @@ func (g *Group) handleRaft(ctx context.Context, from string, r *peerv1.Request, 
 		return nil, err
 	}
 	if g.Stalled() {
-		return nil, shard.ErrDiskStalled
+		return nil, shardcore.ErrDiskStalled
 	}
 	present := r.GetTerm() == g.local.Raft().CurrentTerm()
 	switch message.(type) {

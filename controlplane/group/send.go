@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/mobula-dev/mobula/controlplane/shard"
+	"github.com/mobula-dev/mobula/controlplane/shardcore"
 	peerv1 "github.com/mobula-dev/mobula/gen/mobula/peer/v1"
 )
 
@@ -38,10 +38,10 @@ func (g *Group) maySend(term uint64) error {
 	select {
 	case <-g.opened:
 	default:
-		return shard.ErrNoLeader
+		return shardcore.ErrNoLeader
 	}
 	if !g.leadsIn(term) || g.fenced(term) {
-		return shard.ErrNoLeader
+		return shardcore.ErrNoLeader
 	}
 	return nil
 }
@@ -72,7 +72,7 @@ func (t transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, in *raf
 		select {
 		case <-time.After(g.cfg.ElectionTimeout / 5):
 		case <-g.closing.Done():
-			return shard.ErrClosed
+			return shardcore.ErrClosed
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/mobula-dev/mobula/controlplane/shard"
+	"github.com/mobula-dev/mobula/controlplane/shardcore"
 	"github.com/mobula-dev/mobula/controlplane/state"
 	peerv1 "github.com/mobula-dev/mobula/gen/mobula/peer/v1"
 )
@@ -37,7 +38,7 @@ func decodeEntry(e *peerv1.Entry) (l *raft.Log, err error) {
 	switch e.GetType() {
 	case uint32(raft.LogNoop), uint32(raft.LogBarrier):
 	case uint32(raft.LogCommand):
-		l.Data, err = e.GetData(), shard.CheckData(e.GetData())
+		l.Data, err = e.GetData(), shardcore.CheckData(e.GetData())
 	case uint32(raft.LogConfiguration):
 		l.Data, err = decodeMembers(e.GetMembers())
 	default:

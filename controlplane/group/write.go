@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/mobula-dev/mobula/controlplane/peer"
-	"github.com/mobula-dev/mobula/controlplane/shard"
+	"github.com/mobula-dev/mobula/controlplane/shardcore"
 	"github.com/mobula-dev/mobula/controlplane/state"
 	peerv1 "github.com/mobula-dev/mobula/gen/mobula/peer/v1"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -32,14 +32,14 @@ func (g *Group) Apply(ctx context.Context, batch *mobulav1.Batch) (*mobulav1.Bat
 			return err
 		}
 		result, err = g.local.Apply(ctx, batch)
-		if _, unknown := errors.AsType[*shard.UnknownError](err); unknown {
+		if _, unknown := errors.AsType[*shardcore.UnknownError](err); unknown {
 			maybe = true
-			return shard.ErrNoLeader
+			return shardcore.ErrNoLeader
 		}
 		return err
 	})
 	if err != nil && maybe {
-		return nil, shard.Unknown(err)
+		return nil, shardcore.Unknown(err)
 	}
 	return result, err
 }
@@ -52,10 +52,10 @@ func (g *Group) forward(batches []*mobulav1.Batch) ([]*mobulav1.BatchResult, err
 	}
 	r := g.current()
 	answer, err := g.call(r.ctx, r.leader, g.timeouts(4), &peerv1.Request{Method: peerv1.Method_METHOD_APPLY, Payload: payload})
-	if errors.Is(err, shard.ErrBusy) || errors.Is(err, shard.ErrDiskFull) {
+	if errors.Is(err, shardcore.ErrBusy) || errors.Is(err, shardcore.ErrDiskFull) {
 		return nil, err
 	} else if err != nil {
-		return nil, fmt.Errorf("%w: %w", shard.ErrNoLeader, err)
+		return nil, fmt.Errorf("%w: %w", shardcore.ErrNoLeader, err)
 	}
 	return splitResults(answer.GetPayload(), batches)
 }

@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/mobula-dev/mobula/controlplane/placement"
-	"github.com/mobula-dev/mobula/controlplane/shard"
+	"github.com/mobula-dev/mobula/controlplane/shardcore"
 	"github.com/mobula-dev/mobula/controlplane/state"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
@@ -31,7 +31,7 @@ const (
 
 // Members holds the state of the live nodes. Its methods may be called from any goroutine.
 type Members struct {
-	shard *shard.Shard
+	shard shardcore.Local
 	lease time.Duration
 	log   *slog.Logger
 	stop  context.CancelFunc
@@ -59,7 +59,7 @@ type member struct {
 
 // Open starts watching the nodes of a shard. A node that sends no heartbeat for a lease is marked dead. A lease of 0 turns that off, for a
 // standalone node.
-func Open(s *shard.Shard, lease time.Duration, log *slog.Logger) *Members {
+func Open(s shardcore.Local, lease time.Duration, log *slog.Logger) *Members {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}

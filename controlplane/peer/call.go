@@ -6,7 +6,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/mobula-dev/mobula/controlplane/shard"
+	"github.com/mobula-dev/mobula/controlplane/shardcore"
 	peerv1 "github.com/mobula-dev/mobula/gen/mobula/peer/v1"
 )
 
@@ -67,7 +67,7 @@ func (m *Mesh) during(ctx context.Context, c *conn, use func() error) error {
 		err = context.Cause(ctx)
 	}
 	if !running() {
-		err = shard.ErrClosed
+		err = shardcore.ErrClosed
 	}
 	if err != nil {
 		c.drop()

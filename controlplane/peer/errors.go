@@ -7,7 +7,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/mobula-dev/mobula/controlplane/shard"
+	"github.com/mobula-dev/mobula/controlplane/shardcore"
 	peerv1 "github.com/mobula-dev/mobula/gen/mobula/peer/v1"
 )
 
@@ -32,8 +32,8 @@ var kinds = map[peerv1.FailureKind]error{
 	peerv1.FailureKind_FAILURE_KIND_OLD_DIRECTORY: ErrOldDirectory,
 	peerv1.FailureKind_FAILURE_KIND_TWIN:          ErrDuplicate,
 	peerv1.FailureKind_FAILURE_KIND_OTHER_CLUSTER: ErrOtherCluster,
-	peerv1.FailureKind_FAILURE_KIND_BUSY:          shard.ErrBusy,
-	peerv1.FailureKind_FAILURE_KIND_DISK_FULL:     shard.ErrDiskFull,
+	peerv1.FailureKind_FAILURE_KIND_BUSY:          shardcore.ErrBusy,
+	peerv1.FailureKind_FAILURE_KIND_DISK_FULL:     shardcore.ErrDiskFull,
 }
 
 // remoteError is an error that another server returned.

@@ -64,7 +64,6 @@ func (c Config) withDefaults() (Config, Network, error) {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
-	c.Disk = disk
 	if c.intercept == nil {
 		c.intercept = func(h peer.Handler) peer.Handler { return h }
 	}
@@ -81,4 +80,21 @@ func (c Config) withDefaults() (Config, Network, error) {
 		return c, n, fmt.Errorf("the election timeout is %v, the least is %v", n.ElectionTimeout, leastElection)
 	}
 	return c, n, c.Validate()
+}
+
+// shard returns the configuration of the shard with the given number.
+func (c Config) shard(number int) shard.Config {
+	return shard.Config{
+		Dir:           shardDir(c.Dir, number),
+		Disk:          disk,
+		InMemory:      c.InMemory,
+		Number:        uint32(number),
+		Logger:        c.Logger,
+		Limits:        c.FullLimits(),
+		QueueBytes:    c.QueueBytes,
+		HistoryBytes:  c.HistoryBytes,
+		SnapshotBytes: c.SnapshotBytes,
+		DiskReserve:   c.DiskReserve,
+		DiskTimeout:   c.DiskTimeout,
+	}
 }

@@ -54,7 +54,7 @@ type directory struct {
 // disk stores the shards of every server.
 var disk = shard.NewDisk(boltlog.Open)
 
-func shardDir(dir string, number int) string { return controlplane.Config{Dir: dir}.Shard(number).Dir }
+func shardDir(dir string, number int) string { return filepath.Join(dir, fmt.Sprint("shard-", number)) }
 
 // openDirectory locks and reads a directory. An empty directory gets a new server, which joins or creates a cluster.
 func openDirectory(cfg controlplane.Config, join bool) (*directory, error) {

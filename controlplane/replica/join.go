@@ -142,7 +142,7 @@ func (s *Server) finishStart(ctx context.Context) error {
 	if err := s.await(ctx, func() bool { return recordOf(s.layout(), s.mesh.Self()).GetStatus() != joining }); err != nil {
 		return fmt.Errorf("catch up with the other servers: %w", err)
 	}
-	if limits := s.cfg.Shard(0).Limits; limits != nil && !proto.Equal(limits, s.zero().Stale().Limits()) {
+	if limits := s.cfg.FullLimits(); limits != nil && !proto.Equal(limits, s.zero().Stale().Limits()) {
 		err := router.ApplyOwn(ctx, s.zero(), &mobulav1.Command{Kind: &mobulav1.Command_SetLimits{SetLimits: &mobulav1.SetLimits{Limits: limits}}})
 		if _, invalid := errors.AsType[*state.InvalidError](err); invalid {
 			return status.Errorf(codes.InvalidArgument, "set limits: %v", err)

@@ -30,6 +30,7 @@ import (
 	"github.com/mobula-dev/mobula/controlplane/router"
 	"github.com/mobula-dev/mobula/controlplane/service"
 	"github.com/mobula-dev/mobula/controlplane/shard"
+	"github.com/mobula-dev/mobula/controlplane/shardcore"
 	serversv1 "github.com/mobula-dev/mobula/gen/mobula/servers/v1"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/backoff"
@@ -59,13 +60,13 @@ type Server struct {
 	dir     *directory
 	mesh    *peer.Mesh
 	set     atomic.Pointer[shardSet] // Only grows; written by Open and then by the reconciler.
-	changed shard.Signal
+	changed shardcore.Signal
 	router  *router.Router
 	members *members.Members
 	handler *service.Handler
 	health  healthBook
-	wake    shard.Signal // Wakes the two goroutines.
-	backing atomic.Bool  // Whether a backup is being written.
+	wake    shardcore.Signal // Wakes the two goroutines.
+	backing atomic.Bool      // Whether a backup is being written.
 
 	failed    context.Context // Canceled, with the cause, when the server fails.
 	fail      context.CancelCauseFunc
@@ -80,7 +81,7 @@ type Server struct {
 type shardSet struct {
 	groups []*group.Group
 	routed []router.Shard
-	local  []*shard.Shard
+	local  []shardcore.Local
 }
 
 // Open starts a server. A sole server is serving when Open returns. Any other server returns without waiting for its peers: the caller must
@@ -123,7 +124,7 @@ func (s *Server) open(ctx context.Context) error {
 	}
 	alone := s.zero().Leads() && len(s.layout().GetServers()) <= 1
 	if !alone && s.cfg.Network == nil {
-		return fmt.Errorf("%w: the server needs an address at which the others reach it", shard.ErrNotAlone)
+		return fmt.Errorf("%w: the server needs an address at which the others reach it", shardcore.ErrNotAlone)
 	}
 	s.router = router.New(func() []router.Shard { return s.set.Load().routed }, s.zero().LeaderWait())
 	s.members = members.Open(s.zero().Local(), s.cfg.Lease, s.cfg.Logger)
@@ -140,7 +141,7 @@ func (s *Server) open(ctx context.Context) error {
 // openShard opens the next shard. It records the shard in server.json before other servers can learn of it.
 func (s *Server) openShard(ctx context.Context, founders []string) error {
 	old := s.set.Load()
-	cfg := s.cfg.Shard(len(old.groups))
+	cfg := s.cfg.shard(len(old.groups))
 	cfg.Limits, cfg.Changed, cfg.Fault = nil, &s.changed, s.cfg.DiskFault // Limits are set when there is a majority.
 	if s.cfg.adjust != nil {
 		s.cfg.adjust(&cfg)
@@ -216,14 +217,14 @@ func (s *Server) Close() error {
 		case s.closeErr = <-done:
 		case <-time.After(closeTimeout + s.net.ElectionTimeout):
 			s.mesh.Stop()
-			s.closeErr = fmt.Errorf("close control plane: %w", shard.ErrDiskStalled)
+			s.closeErr = fmt.Errorf("close control plane: %w", shardcore.ErrDiskStalled)
 		}
 	})
 	return s.closeErr
 }
 
 func (s *Server) shutdown() error {
-	s.stop(shard.ErrClosed)
+	s.stop(shardcore.ErrClosed)
 	s.wg.Wait()
 	if s.members != nil {
 		s.members.Close()

@@ -11,7 +11,7 @@ import (
 
 	"github.com/mobula-dev/mobula/controlplane/router"
 	"github.com/mobula-dev/mobula/controlplane/service"
-	"github.com/mobula-dev/mobula/controlplane/shard"
+	"github.com/mobula-dev/mobula/controlplane/shardcore"
 	peerv1 "github.com/mobula-dev/mobula/gen/mobula/peer/v1"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
@@ -26,7 +26,7 @@ type store struct {
 }
 
 // Local implements service.Store.
-func (st store) Local() []*shard.Shard { return st.s.set.Load().local }
+func (st store) Local() []shardcore.Local { return st.s.set.Load().local }
 
 // Err implements service.Store.
 func (st store) Err() error { return st.s.unavailable() }
@@ -110,7 +110,7 @@ func atLeader[In proto.Message, M any, Out message[M]](ctx context.Context, s *S
 		out = new(M)
 		err = s.call(ctx, leader, there, in, out)
 		if _, answered := status.FromError(err); !answered {
-			return shard.ErrNoLeader
+			return shardcore.ErrNoLeader
 		}
 		return err
 	})

@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/mobula-dev/mobula/controlplane"
-	"github.com/mobula-dev/mobula/controlplane/shard"
+	"github.com/mobula-dev/mobula/controlplane/shardcore"
 	serversv1 "github.com/mobula-dev/mobula/gen/mobula/servers/v1"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
@@ -180,11 +180,8 @@ func TestDirectoryOfSeveralIsNotOpenedAlone(t *testing.T) {
 		r := newRig(t)
 		all := r.cluster(2, 1)
 		r.kill(all...)
-		cfg := controlplane.Config{Dir: all[0].dir, Disk: disk}
-		if _, err := controlplane.Open(t.Context(), cfg); !errors.Is(err, shard.ErrNotAlone) {
-			t.Errorf("embedded: %v", err)
-		}
-		if _, err := Open(t.Context(), Config{Config: cfg}); !errors.Is(err, shard.ErrNotAlone) {
+		cfg := controlplane.Config{Dir: all[0].dir}
+		if _, err := Open(t.Context(), Config{Config: cfg}); !errors.Is(err, shardcore.ErrNotAlone) {
 			t.Errorf("without a network: %v", err)
 		}
 		if got := Peers(cfg.Dir); !slices.Equal(got, []string{"b:1"}) {

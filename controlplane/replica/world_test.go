@@ -11,12 +11,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/mobula-dev/mobula/controlplane/shard"
+	"github.com/mobula-dev/mobula/controlplane/shardcore"
 )
 
 // world is the network between machines, in memory and in the virtual time of synctest.
 type world struct {
-	changed shard.Signal // Fires when a fault begins or ends.
+	changed shardcore.Signal // Fires when a fault begins or ends.
 	wg      sync.WaitGroup
 
 	mu        sync.Mutex

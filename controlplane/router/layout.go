@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/mobula-dev/mobula/controlplane/shard"
+	"github.com/mobula-dev/mobula/controlplane/shardcore"
 	"github.com/mobula-dev/mobula/controlplane/state"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
@@ -50,7 +50,7 @@ func (r *Router) Split(ctx context.Context) error {
 	}
 	number := zero.Shards()
 	if number >= len(shards) {
-		return shard.ErrMoving
+		return shardcore.ErrMoving
 	}
 	parent, child := shards[state.ParentOf(number)], shards[number]
 	v, err := child.Linearizable(ctx) // No slot is frozen before the child has a leader.

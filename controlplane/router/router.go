@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mobula-dev/mobula/controlplane/shard"
+	"github.com/mobula-dev/mobula/controlplane/shardcore"
 	"github.com/mobula-dev/mobula/controlplane/state"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/backoff"
@@ -58,14 +58,14 @@ func (r *Router) Read(ctx context.Context, spread bool) (views state.Views, err 
 			return err
 		})
 		if err == nil && !views.Whole() {
-			return shard.ErrMoving
+			return shardcore.ErrMoving
 		}
 		return err
 	})
 	return views, err
 }
 
-// withLayout calls try with a fresh view of shard 0, and retries for up to moveTimeout while try returns shard.ErrMoving.
+// withLayout calls try with a fresh view of shard 0, and retries for up to moveTimeout while try returns shardcore.ErrMoving.
 func (r *Router) withLayout(ctx context.Context, try func(zero *state.View) error) error {
 	began, retry := time.Now(), backoff.New(time.Millisecond, r.moveTimeout/32)
 	for {
@@ -73,10 +73,10 @@ func (r *Router) withLayout(ctx context.Context, try func(zero *state.View) erro
 		if err != nil {
 			return err
 		}
-		if err = shard.ErrMoving; zero.Shards() <= len(r.shards()) {
+		if err = shardcore.ErrMoving; zero.Shards() <= len(r.shards()) {
 			err = try(zero)
 		}
-		if !errors.Is(err, shard.ErrMoving) || time.Since(began) > r.moveTimeout {
+		if !errors.Is(err, shardcore.ErrMoving) || time.Since(began) > r.moveTimeout {
 			return err
 		}
 		if !retry.Wait(ctx) {
@@ -134,7 +134,7 @@ var errConflict = errors.New("conflict")
 // ApplyOwn applies an internal command of the control plane, and returns a refusal as an error.
 func ApplyOwn(ctx context.Context, s Shard, c *mobulav1.Command) error {
 	results, err := s.Apply(ctx, state.OwnBatch(c))
-	if unknown, ok := errors.AsType[*shard.UnknownError](err); ok {
+	if unknown, ok := errors.AsType[*shardcore.UnknownError](err); ok {
 		return unknown.Unwrap() // It is not the caller's write that may have happened.
 	} else if err != nil {
 		return err

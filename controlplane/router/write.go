@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/mobula-dev/mobula/controlplane/shard"
+	"github.com/mobula-dev/mobula/controlplane/shardcore"
 	"github.com/mobula-dev/mobula/controlplane/state"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
@@ -34,7 +34,7 @@ func (r *Router) Apply(ctx context.Context, batch *mobulav1.Batch) (*mobulav1.Ba
 			return err
 		})
 		if err != nil {
-			return nil, shard.Unknown(err)
+			return nil, shardcore.Unknown(err)
 		}
 		rest = rest[n:]
 	}
@@ -80,7 +80,7 @@ func (r *Router) applyStage(ctx context.Context, zero *state.View, of *mobulav1.
 	for _, s := range shares {
 		for i, result := range s.result.GetResults() {
 			if wrongShard(result) {
-				return nil, shard.ErrMoving
+				return nil, shardcore.ErrMoving
 			}
 			// If several parts of a command are refused, the first refusal is the result.
 			if old := results[s.places[i]]; old == nil || old.GetCode() == mobulav1.ResultCode_RESULT_CODE_OK {

@@ -7,7 +7,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/mobula-dev/mobula/controlplane/shard"
+	"github.com/mobula-dev/mobula/controlplane/shardcore"
 	"github.com/mobula-dev/mobula/controlplane/state"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
@@ -21,7 +21,7 @@ func Status(err error) error {
 	code, detail := classify(err)
 	detail.Message = err.Error()
 	detail.Execution = mobulav1.Execution_EXECUTION_NOT_EXECUTED
-	if _, ok := errors.AsType[*shard.UnknownError](err); ok {
+	if _, ok := errors.AsType[*shardcore.UnknownError](err); ok {
 		detail.Execution = mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED
 		detail.Hint = "repeat the batch with the same request ids: what was applied is not applied again"
 	}
@@ -38,13 +38,13 @@ func classify(err error) (codes.Code, *mobulav1.ErrorValue) {
 	switch {
 	case invalid:
 		return codes.InvalidArgument, &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT}
-	case errors.Is(err, shard.ErrDiskFull):
+	case errors.Is(err, shardcore.ErrDiskFull):
 		return codes.ResourceExhausted, &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_OUT_OF_DISK, Hint: "make room on the control plane's disk"}
-	case errors.Is(err, shard.ErrDiskStalled):
+	case errors.Is(err, shardcore.ErrDiskStalled):
 		return codes.Unavailable, &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE, Hint: "look after the control plane's disk"}
-	case errors.Is(err, shard.ErrBusy):
+	case errors.Is(err, shardcore.ErrBusy):
 		return codes.ResourceExhausted, &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_QUEUE_FULL, Hint: "try again later"}
-	case errors.Is(err, shard.ErrForgotten):
+	case errors.Is(err, shardcore.ErrForgotten):
 		return codes.OutOfRange, &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_NOT_FOUND, Hint: "watch again with include_existing"}
 	case errors.Is(err, state.ErrHalt):
 		return codes.FailedPrecondition, &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_INTERNAL, Hint: "run a newer version of mobula"}

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/mobula-dev/mobula/controlplane/members"
-	"github.com/mobula-dev/mobula/controlplane/shard"
+	"github.com/mobula-dev/mobula/controlplane/shardcore"
 	"github.com/mobula-dev/mobula/controlplane/state"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
@@ -97,13 +97,13 @@ func (h *Handler) stale(spread bool) (state.Views, error) {
 		views = append(views, s.Stale())
 	}
 	if !views.Whole() {
-		return nil, shard.ErrMoving
+		return nil, shardcore.ErrMoving
 	}
 	return views, nil
 }
 
 // local returns this server's replica of a shard that a client names.
-func (h *Handler) local(number uint32) (*shard.Shard, error) {
+func (h *Handler) local(number uint32) (shardcore.Local, error) {
 	shards := h.store.Local()
 	if number >= uint32(len(shards)) {
 		return nil, status.Errorf(codes.InvalidArgument, "there is no shard %d: the last is %d", number, len(shards)-1)

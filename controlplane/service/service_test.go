@@ -21,6 +21,7 @@ import (
 
 	"github.com/mobula-dev/mobula/controlplane/members"
 	"github.com/mobula-dev/mobula/controlplane/shard"
+	"github.com/mobula-dev/mobula/controlplane/shardcore"
 	"github.com/mobula-dev/mobula/controlplane/state"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
@@ -398,12 +399,12 @@ func TestDeadlineSaysWhetherTheWriteMayHaveHappened(t *testing.T) {
 		execution mobulav1.Execution
 	}{
 		{context.DeadlineExceeded, codes.DeadlineExceeded, mobulav1.Execution_EXECUTION_NOT_EXECUTED},
-		{fmt.Errorf("write: %w", shard.ErrBusy), codes.ResourceExhausted, mobulav1.Execution_EXECUTION_NOT_EXECUTED},
-		{shard.ErrDiskFull, codes.ResourceExhausted, mobulav1.Execution_EXECUTION_NOT_EXECUTED},
-		{shard.ErrNoLeader, codes.Unavailable, mobulav1.Execution_EXECUTION_NOT_EXECUTED},
-		{shard.ErrDiskStalled, codes.Unavailable, mobulav1.Execution_EXECUTION_NOT_EXECUTED},
-		{shard.ErrClosed, codes.Unavailable, mobulav1.Execution_EXECUTION_NOT_EXECUTED},
-		{&shard.UnknownError{}, codes.Unavailable, mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED},
+		{fmt.Errorf("write: %w", shardcore.ErrBusy), codes.ResourceExhausted, mobulav1.Execution_EXECUTION_NOT_EXECUTED},
+		{shardcore.ErrDiskFull, codes.ResourceExhausted, mobulav1.Execution_EXECUTION_NOT_EXECUTED},
+		{shardcore.ErrNoLeader, codes.Unavailable, mobulav1.Execution_EXECUTION_NOT_EXECUTED},
+		{shardcore.ErrDiskStalled, codes.Unavailable, mobulav1.Execution_EXECUTION_NOT_EXECUTED},
+		{shardcore.ErrClosed, codes.Unavailable, mobulav1.Execution_EXECUTION_NOT_EXECUTED},
+		{&shardcore.UnknownError{}, codes.Unavailable, mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED},
 	} {
 		st := status.Convert(Status(c.err))
 		detail, ok := st.Details()[0].(*mobulav1.ErrorValue)

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/mobula-dev/mobula/controlplane/shard"
+	"github.com/mobula-dev/mobula/controlplane/shardcore"
 	"github.com/mobula-dev/mobula/controlplane/state"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
@@ -58,7 +58,7 @@ func (h *Handler) WatchRecords(req *mobulav1.WatchRecordsRequest, stream grpc.Se
 // watch is one open watch.
 type watch struct {
 	store  Store
-	shard  *shard.Shard
+	shard  shardcore.Local
 	stream grpc.ServerStreamingServer[mobulav1.WatchRecordsResponse]
 	key    *mobulav1.RecordKey
 	prefix string
@@ -100,7 +100,7 @@ func (w *watch) follow(ctx context.Context) error {
 	for {
 		changed := w.shard.Changed()
 		events, next, err := w.shard.Changes(w.at, w.key.GetTable(), w.prefix, pieceBytes)
-		if errors.Is(err, shard.ErrForgotten) {
+		if errors.Is(err, shardcore.ErrForgotten) {
 			return w.send(&mobulav1.WatchRecordsResponse{Revision: w.at, Cut: true})
 		}
 		if err != nil {
@@ -150,7 +150,7 @@ func wait(ctx context.Context, s Store, changed <-chan struct{}) error {
 	case <-ctx.Done():
 		return status.FromContextError(ctx.Err()).Err()
 	case <-s.Local()[0].Closing():
-		return Status(shard.ErrClosed)
+		return Status(shardcore.ErrClosed)
 	}
 }
 

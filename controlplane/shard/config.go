@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/mobula-dev/mobula/controlplane/shardcore"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
@@ -42,7 +43,7 @@ type Config struct {
 	// Now is the clock that entries carry; nil is time.Now.
 	Now func() time.Time
 	// Changed is fired after each entry. Shards may share one signal; if it is nil, the shard creates its own.
-	Changed *Signal
+	Changed *shardcore.Signal
 	// Replica makes the shard one of several replicas; nil means a standalone shard.
 	Replica *Replica
 	// Fault is called before a term or vote is written ("save"), and before and after entries are ("store logs", "stored logs"). It may block,
@@ -77,14 +78,14 @@ func (c Config) withDefaults() (Config, error) {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
 	if c.Changed == nil {
-		c.Changed = new(Signal)
+		c.Changed = new(shardcore.Signal)
 	}
 	if c.Now == nil {
 		c.Now = time.Now
 	}
 	c.QueueBytes = or(c.QueueBytes, 64<<20)
 	c.QueueBatches = or(c.QueueBatches, 1<<16)
-	c.HistoryBytes = or(c.HistoryBytes, 16<<20)
+	c.HistoryBytes = or(c.HistoryBytes, shardcore.DefaultHistoryBytes)
 	c.SnapshotBytes = or(c.SnapshotBytes, 64<<20)
 	c.DiskReserve = or(c.DiskReserve, 32<<20)
 	c.DiskTimeout = or(c.DiskTimeout, 3*time.Second)

@@ -6,8 +6,8 @@
 // disk syncs that entry, the next one collects batches. A thousand callers thus share one sync, and a single caller waits for only one. The
 // entry carries the proposer's time, because the state machine has no clock.
 //
-// The outcome of a write is exact: a result, an error that says that nothing was executed ([ErrBusy], [ErrNoLeader], [ErrDiskFull], [ErrDiskStalled],
-// [ErrClosed], [state.InvalidError]), or an [UnknownError], after which the caller repeats the batch with the same request ids.
+// The outcome of a write is exact: a result, an error that says that nothing was executed ([shardcore.ErrBusy], [shardcore.ErrNoLeader], [shardcore.ErrDiskFull], [shardcore.ErrDiskStalled],
+// [shardcore.ErrClosed], [state.InvalidError]), or an [shardcore.UnknownError], after which the caller repeats the batch with the same request ids.
 //
 // # Reads
 //
@@ -30,6 +30,6 @@
 //
 // # Goroutines and locks
 //
-// Open starts the commit loop and the snapshot loop, and Close stops them and waits for them. fsm.mu guards the state, and the history has
-// its own mutex. The lock order is fsm.mu before the history's mutex, and a watch's mutex before the queue's.
+// Open starts the commit loop and the snapshot loop, and Close stops them and waits for them. A shardcore.Machine guards the state.
+// A watch's mutex is taken before the queue's.
 package shard

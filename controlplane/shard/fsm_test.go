@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mobula-dev/mobula/controlplane/shardcore"
 	"github.com/mobula-dev/mobula/controlplane/state"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
@@ -20,7 +21,7 @@ func TestUnknownCommandInTheLogStopsTheShard(t *testing.T) {
 	if _, err := s.Apply(t.Context(), unknown); !errors.As(err, &invalid) {
 		t.Fatalf("at the edge: %v", err)
 	}
-	data, err := encodeEntry(&mobulav1.LogEntry{Version: state.EntryVersion, Batches: []*mobulav1.Batch{unknown}})
+	data, err := shardcore.EncodeEntry(&mobulav1.LogEntry{Version: state.EntryVersion, Batches: []*mobulav1.Batch{unknown}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -43,23 +44,23 @@ func TestUnknownCommandInTheLogStopsTheShard(t *testing.T) {
 }
 
 func FuzzDecodeEntry(f *testing.F) {
-	data, err := encodeEntry(&mobulav1.LogEntry{Version: 1, Batches: []*mobulav1.Batch{putBatch(1, 1, "k", "v")}})
+	data, err := shardcore.EncodeEntry(&mobulav1.LogEntry{Version: 1, Batches: []*mobulav1.Batch{putBatch(1, 1, "k", "v")}})
 	if err != nil {
 		f.Fatal(err)
 	}
 	f.Add(data)
 	f.Add(data[:4])
-	f.Add([]byte{dataFormat, 0, 0, 0, 0})
+	f.Add([]byte{data[0], 0, 0, 0, 0})
 	f.Fuzz(func(t *testing.T, data []byte) {
-		e, err := decodeEntry(data)
+		e, err := shardcore.DecodeEntry(data)
 		if err != nil {
 			return
 		}
-		again, err := encodeEntry(e)
+		again, err := shardcore.EncodeEntry(e)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := decodeEntry(again); err != nil {
+		if _, err := shardcore.DecodeEntry(again); err != nil {
 			t.Fatal(err)
 		}
 	})

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/mobula-dev/mobula/controlplane/shardcore"
 	"github.com/mobula-dev/mobula/controlplane/state"
 )
 
@@ -75,7 +76,7 @@ func replayAll(logs raft.LogStore, from recovered, last uint64) (*OfflineState, 
 		if r.Term = l.Term; l.Type != raft.LogCommand {
 			continue
 		}
-		entry, err := decodeEntry(l.Data)
+		entry, err := shardcore.DecodeEntry(l.Data)
 		if err == nil {
 			_, err = from.state.Apply(entry)
 		}

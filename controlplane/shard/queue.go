@@ -3,6 +3,7 @@ package shard
 import (
 	"sync"
 
+	"github.com/mobula-dev/mobula/controlplane/shardcore"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
@@ -54,11 +55,11 @@ func (q *queue) push(r *request) error {
 	defer q.mu.Unlock()
 	switch {
 	case q.closed:
-		return ErrClosed
+		return shardcore.ErrClosed
 	case q.stalled:
-		return ErrDiskStalled
+		return shardcore.ErrDiskStalled
 	case len(q.pending) >= q.maxRequests, len(q.pending) > 0 && q.bytes+r.size > q.maxBytes:
-		return ErrBusy
+		return shardcore.ErrBusy
 	}
 	q.pending = append(q.pending, r)
 	q.bytes += r.size
@@ -113,7 +114,7 @@ func (q *queue) stall() {
 	pending := q.empty()
 	q.mu.Unlock()
 	for _, r := range pending {
-		r.finish(nil, ErrDiskStalled)
+		r.finish(nil, shardcore.ErrDiskStalled)
 	}
 }
 
@@ -131,7 +132,7 @@ func (q *queue) close() {
 	pending := q.empty()
 	q.mu.Unlock()
 	for _, r := range pending {
-		r.finish(nil, ErrClosed)
+		r.finish(nil, shardcore.ErrClosed)
 	}
 }
 

@@ -47,7 +47,7 @@ func (s *Shard) Broken() error {
 	if err := s.store.damage.Load(); err != nil {
 		return &CorruptError{Path: s.cfg.Dir, Err: *err}
 	}
-	return s.fsm.haltedBy()
+	return s.fsm.Halted()
 }
 
 // snapshots tells the state machine up to which entry a snapshot reaches, which Raft does not, and notes one that is damaged: Raft would

@@ -7,7 +7,11 @@ import (
 	"hash/crc32"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/mobula-dev/mobula/controlplane/shardcore"
 )
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // seal returns the checksum of a whole entry, which is stored as its extension. The checksum in a command's data does not cover the
 // entry's type, in which one bit makes a command an entry that is passed over, and configurations have none.
@@ -32,7 +36,7 @@ func unseal(l *raft.Log) error {
 	l.Extensions = nil
 	switch {
 	case len(stored) == 0 && l.Type == raft.LogCommand:
-		return CheckData(l.Data)
+		return shardcore.CheckData(l.Data)
 	case len(stored) > 0 && !bytes.Equal(stored, seal(l)):
 		return errors.New("checksum does not match")
 	}

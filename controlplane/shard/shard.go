@@ -10,10 +10,9 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"google.golang.org/protobuf/proto"
 
+	"github.com/mobula-dev/mobula/controlplane/shardcore"
 	"github.com/mobula-dev/mobula/controlplane/state"
-	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
 const (
@@ -103,13 +102,13 @@ func (s *Shard) open() error {
 	if s.cfg.InMemory {
 		d, snaps, err = s.openMemory(conf)
 	} else {
-		d, snaps, err = s.cfg.Disk.openDir(s, conf)
+		d, snaps, err = s.openDir(conf)
 	}
 	if err != nil {
 		return err
 	}
 	s.store = newStore(d, s.cfg.Logger, s.cfg.Fault)
-	s.log, s.fsm.changed, s.fsm.snapshotBytes = s.store, s.cfg.Changed, s.cfg.SnapshotBytes
+	s.log = s.store
 	if s.cfg.Replica != nil { // Each entry is read again for each follower.
 		if s.log, err = raft.NewLogCache(MaxAppend/2, s.store); err != nil {
 			return fmt.Errorf("cache log: %w", err)
@@ -149,7 +148,7 @@ func (s *Shard) empty() *state.State { return state.Empty(s.cfg.Number) }
 func (s *Shard) openMemory(conf *raft.Config) (Log, raft.SnapshotStore, error) {
 	s.id = s.newIdentity()
 	s.connect(conf)
-	s.fsm = newFSM(s.empty(), s.cfg.HistoryBytes)
+	s.fsm = newFSM(s.empty(), 0, &s.cfg)
 	d, snaps := memory{raft.NewInmemStore()}, raft.NewInmemSnapshotStore()
 	return d, snaps, s.bootstrap(conf, d, snaps)
 }
@@ -207,8 +206,7 @@ func (s *Shard) reopen(snaps raft.SnapshotStore) (Log, error) {
 			return nil, err
 		}
 	}
-	s.fsm = newFSM(from.state, s.cfg.HistoryBytes)
-	s.fsm.index = from.index
+	s.fsm = newFSM(from.state, from.index, &s.cfg)
 	d, err := s.cfg.Disk.openLog(dir, logFile, false)
 	if err != nil {
 		return nil, err
@@ -240,7 +238,7 @@ func (s *Shard) fill(conf *raft.Config, snaps raft.SnapshotStore, logged bool) (
 	if err := s.room(0); err != nil {
 		return nil, err
 	}
-	s.fsm = newFSM(s.empty(), s.cfg.HistoryBytes)
+	s.fsm = newFSM(s.empty(), 0, &s.cfg)
 	d, err := s.createLog(conf, snaps)
 	if err != nil {
 		return nil, err
@@ -254,7 +252,7 @@ func (s *Shard) fill(conf *raft.Config, snaps raft.SnapshotStore, logged bool) (
 // lead makes the only voter the leader, waits until the log is replayed, and proposes limits that differ.
 func (s *Shard) lead(ctx context.Context) error {
 	if !s.onlyVoter() {
-		return ErrNotAlone
+		return shardcore.ErrNotAlone
 	}
 	leading := s.raft.LeaderCh()
 	s.campaign()
@@ -264,21 +262,7 @@ func (s *Shard) lead(ctx context.Context) error {
 	if err := s.replay(ctx); err != nil {
 		return err
 	}
-	view, _ := s.fsm.current()
-	if s.cfg.Limits == nil || proto.Equal(view.Limits(), s.cfg.Limits) {
-		return nil
-	}
-	client := []byte(RandomID()[:16])
-	result, err := s.Apply(ctx, &mobulav1.Batch{ClientId: client, Acked: 0, Commands: []*mobulav1.Command{{
-		Sequence: 1, Kind: &mobulav1.Command_SetLimits{SetLimits: &mobulav1.SetLimits{Limits: s.cfg.Limits}},
-	}}})
-	if err != nil {
-		return fmt.Errorf("set limits: %w", err)
-	}
-	if r := result.GetResults()[0]; r.GetCode() != mobulav1.ResultCode_RESULT_CODE_OK {
-		return fmt.Errorf("set limits: %s", r.GetMessage())
-	}
-	return nil
+	return shardcore.SetLimits(ctx, s, s.cfg.Limits)
 }
 
 // campaign makes the sole voter start an election now. Waiting for the timeout is pointless, because no other server can appear.
@@ -309,16 +293,9 @@ func Await(ctx context.Context, f raft.Future) error {
 	}
 }
 
-// Status is the state of the Raft group, as GetShard reports it.
-type Status struct {
-	Applied uint64 // Index of the last entry applied here.
-	Term    uint64
-	Leader  bool
-}
-
 // Status returns the state of the Raft group.
-func (s *Shard) Status() Status {
-	return Status{Applied: s.fsm.applied(), Term: s.raft.CurrentTerm(), Leader: s.raft.State() == raft.Leader}
+func (s *Shard) Status() shardcore.Status {
+	return shardcore.Status{Applied: s.fsm.Applied(), Term: s.raft.CurrentTerm(), Leader: s.raft.State() == raft.Leader}
 }
 
 // Close stops the shard. Writes that are under way end with an UnknownError or with ErrClosed. It may be called more than once, and

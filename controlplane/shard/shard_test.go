@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/mobula-dev/mobula/controlplane/shardcore"
 	"github.com/mobula-dev/mobula/controlplane/state"
 )
 
@@ -75,10 +76,10 @@ func TestCloseEndsEverythingOnce(t *testing.T) {
 	s := open(t, Config{Disk: disk, Dir: t.TempDir()})
 	closeShard(t, s)
 	closeShard(t, s)
-	if _, err := s.Apply(t.Context(), putBatch(1, 1, "k", "v")); !errors.Is(err, ErrClosed) {
+	if _, err := s.Apply(t.Context(), putBatch(1, 1, "k", "v")); !errors.Is(err, shardcore.ErrClosed) {
 		t.Errorf("write: %v", err)
 	}
-	if _, err := s.Linearizable(t.Context()); !errors.Is(err, ErrClosed) {
+	if _, err := s.Linearizable(t.Context()); !errors.Is(err, shardcore.ErrClosed) {
 		t.Errorf("read: %v", err)
 	}
 }

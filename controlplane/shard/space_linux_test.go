@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/mobula-dev/mobula/controlplane/shardcore"
 )
 
 // TestRealFullDisk fills a small file system and empties it again.
@@ -27,8 +29,8 @@ func TestRealFullDisk(t *testing.T) {
 	if err := os.WriteFile(ballast, make([]byte, 9<<20), 0o600); !errors.Is(err, unix.ENOSPC) {
 		t.Fatalf("fill: %v", err)
 	}
-	var unknown *UnknownError
-	if _, err := s.Apply(t.Context(), putBatch(1, 2, "during", "v")); !errors.Is(err, ErrDiskFull) || errors.As(err, &unknown) {
+	var unknown *shardcore.UnknownError
+	if _, err := s.Apply(t.Context(), putBatch(1, 2, "during", "v")); !errors.Is(err, shardcore.ErrDiskFull) || errors.As(err, &unknown) {
 		t.Errorf("write: %v", err)
 	}
 	if v, err := s.Linearizable(t.Context()); err != nil || get(t, v, "before") != "v" {

@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+
+	"github.com/mobula-dev/mobula/controlplane/shardcore"
 )
 
 // TestFullDiskRefusesWritesAndServesReads fails the log as a full disk does, through the library's own step-down, and lets the
@@ -21,13 +23,13 @@ func TestFullDiskRefusesWritesAndServesReads(t *testing.T) {
 	}})
 	mustPut(t, s, 1, 1, "before", "v")
 	full.Store(true)
-	if _, err := s.Apply(t.Context(), putBatch(1, 2, "during", "v")); !errors.Is(err, ErrDiskFull) {
+	if _, err := s.Apply(t.Context(), putBatch(1, 2, "during", "v")); !errors.Is(err, shardcore.ErrDiskFull) {
 		t.Errorf("write that meets the full disk: %v", err)
 	}
 	waitFor(t, func() bool {
 		_, err := s.Apply(t.Context(), putBatch(1, 3, "during", "v"))
-		var unknown *UnknownError
-		return errors.Is(err, ErrDiskFull) && !errors.As(err, &unknown)
+		var unknown *shardcore.UnknownError
+		return errors.Is(err, shardcore.ErrDiskFull) && !errors.As(err, &unknown)
 	})
 	v, err := s.Linearizable(t.Context())
 	if err != nil || get(t, v, "before") != "v" || get(t, v, "during") != "" {

@@ -7,12 +7,14 @@ import (
 	"path/filepath"
 	"sync"
 	"time"
+
+	"github.com/mobula-dev/mobula/controlplane/shardcore"
 )
 
 // This file is the disk watchdog. The Raft library writes to the disk on its main goroutine, and its futures have no timeout. A write that
 // hangs, for example on a dead network disk, therefore blocks everything that waits for the library. Callers of a Shard must not hang, so
 // the watchdog monitors the commit loop. When that loop has waited for Config.DiskTimeout, all waiting and new writes fail with
-// [ErrDiskStalled] until the disk responds. For writes that were already proposed, the error is wrapped in an [UnknownError]. A sole voter
+// [shardcore.ErrDiskStalled] until the disk responds. For writes that were already proposed, the error is wrapped in an [shardcore.UnknownError]. A sole voter
 // still serves reads from its applied state.
 //
 // A stuck write cannot be canceled. When the disk responds, the write completes and the shard resumes. The reads that Open makes before
@@ -86,10 +88,10 @@ func (s *Shard) elected(ctx context.Context, leading <-chan bool) error {
 		case <-tick.C:
 		}
 		if err := s.store.failure(); isFull(err) {
-			return fmt.Errorf("wait for election: %w: %w", ErrDiskFull, err)
+			return fmt.Errorf("wait for election: %w: %w", shardcore.ErrDiskFull, err)
 		}
 	}
-	return fmt.Errorf("wait for election: %w", errors.Join(ErrDiskStalled, s.store.failure()))
+	return fmt.Errorf("wait for election: %w", errors.Join(shardcore.ErrDiskStalled, s.store.failure()))
 }
 
 // replay waits until the log is applied, which may take its time as long as it makes progress.
@@ -99,11 +101,11 @@ func (s *Shard) replay(ctx context.Context) error {
 	tick := time.NewTicker(startWaits * s.cfg.DiskTimeout)
 	defer tick.Stop()
 	path := filepath.Join(s.cfg.Dir, logFile)
-	for _, last := s.fsm.current(); ; {
+	for last := s.fsm.Applied(); ; {
 		select {
 		case err := <-done:
 			if err == nil {
-				err = s.fsm.haltedBy()
+				err = s.fsm.Halted()
 			}
 			if err != nil {
 				return fmt.Errorf("replay log %s: %w", path, err)
@@ -112,9 +114,9 @@ func (s *Shard) replay(ctx context.Context) error {
 		case <-ctx.Done():
 			return fmt.Errorf("replay log %s: %w", path, context.Cause(ctx))
 		case <-tick.C:
-			_, index := s.fsm.current()
+			index := s.fsm.Applied()
 			if index == last {
-				return fmt.Errorf("replay log %s: no progress after entry %d: %w", path, index, ErrDiskStalled)
+				return fmt.Errorf("replay log %s: no progress after entry %d: %w", path, index, shardcore.ErrDiskStalled)
 			}
 			last = index
 		}

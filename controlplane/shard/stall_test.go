@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/mobula-dev/mobula/controlplane/shardcore"
 )
 
 // outcome is how a call ended, and when.
@@ -64,11 +66,11 @@ func TestHungDiskKeepsNobodyWaiting(t *testing.T) {
 		synctest.Wait()
 		second := read(t, s, "before")
 
-		var unknown *UnknownError
-		if o := <-proposed; !errors.Is(o.err, ErrDiskStalled) || !errors.As(o.err, &unknown) || o.took != limit {
+		var unknown *shardcore.UnknownError
+		if o := <-proposed; !errors.Is(o.err, shardcore.ErrDiskStalled) || !errors.As(o.err, &unknown) || o.took != limit {
 			t.Errorf("proposed write ended after %v with %v", o.took, o.err)
 		}
-		if o := <-queued; !errors.Is(o.err, ErrDiskStalled) || errors.As(o.err, &unknown) || o.took != limit {
+		if o := <-queued; !errors.Is(o.err, shardcore.ErrDiskStalled) || errors.As(o.err, &unknown) || o.took != limit {
 			t.Errorf("queued write ended after %v with %v", o.took, o.err)
 		}
 		for _, c := range []<-chan outcome{reader, second} {
@@ -76,7 +78,7 @@ func TestHungDiskKeepsNobodyWaiting(t *testing.T) {
 				t.Errorf("read ended after %v with %q, %v", o.took, o.value, o.err)
 			}
 		}
-		if o := <-write(t, s, 3, "queued"); !errors.Is(o.err, ErrDiskStalled) || errors.As(o.err, &unknown) || o.took != 0 {
+		if o := <-write(t, s, 3, "queued"); !errors.Is(o.err, shardcore.ErrDiskStalled) || errors.As(o.err, &unknown) || o.took != 0 {
 			t.Errorf("later write ended after %v with %v", o.took, o.err)
 		}
 		if o := <-read(t, s, "before"); o.value != "v" || o.err != nil || o.took != 0 {
@@ -115,7 +117,7 @@ func TestHungDiskStopsNoReadAfterAnElection(t *testing.T) {
 		defer closeShard(t, s)
 		mustPut(t, s, 1, 1, "k", "v")
 		full.Store(true)
-		var unknown *UnknownError
+		var unknown *shardcore.UnknownError
 		if o := <-write(t, s, 2, "k"); !errors.As(o.err, &unknown) {
 			t.Errorf("write that fails: %v", o.err)
 		}
@@ -145,7 +147,7 @@ func TestCloseGivesUpOnAHungDisk(t *testing.T) {
 		if err := s.Close(); !errors.Is(err, context.DeadlineExceeded) || time.Since(begin) != closeTimeout {
 			t.Errorf("close after %v: %v", time.Since(begin), err)
 		}
-		if o := <-proposed; !errors.Is(o.err, ErrDiskStalled) {
+		if o := <-proposed; !errors.Is(o.err, shardcore.ErrDiskStalled) {
 			t.Errorf("proposed write: %v", o.err)
 		}
 		close(stall.release) // What it left behind ends when the disk answers.
@@ -166,7 +168,7 @@ func TestStartOnAHungDiskFails(t *testing.T) {
 					}
 					return nil
 				}})
-				if !errors.Is(err, ErrDiskStalled) || time.Since(begin) > 40*time.Second {
+				if !errors.Is(err, shardcore.ErrDiskStalled) || time.Since(begin) > 40*time.Second {
 					t.Errorf("open after %v: %v", time.Since(begin), err)
 				}
 				close(release)
@@ -181,7 +183,7 @@ func TestStartOnAFullDiskSaysSo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		begin := time.Now()
 		_, err := Open(t.Context(), Config{InMemory: true, Fault: func(string) error { return syscall.ENOSPC }})
-		if !errors.Is(err, ErrDiskFull) || time.Since(begin) > 4*time.Second {
+		if !errors.Is(err, shardcore.ErrDiskFull) || time.Since(begin) > 4*time.Second {
 			t.Errorf("open after %v: %v", time.Since(begin), err)
 		}
 	})

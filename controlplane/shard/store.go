@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/mobula-dev/mobula/controlplane/shardcore"
 	"github.com/mobula-dev/mobula/internal/backoff"
 )
 
@@ -93,7 +94,7 @@ func (s *store) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l})
 // StoreLogs stores entries, all or none.
 func (s *store) StoreLogs(logs []*raft.Log) error {
 	if s.stopped() {
-		return ErrClosed
+		return shardcore.ErrClosed
 	}
 	s.began.Store(new(time.Now()))
 	defer s.began.Store(nil)
@@ -184,5 +185,5 @@ func (s *store) GetUint64(key []byte) (uint64, error) {
 
 // isFull reports whether an error says that there is no room on the disk.
 func isFull(err error) bool {
-	return errors.Is(err, ErrDiskFull) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, syscall.EFBIG)
+	return errors.Is(err, shardcore.ErrDiskFull) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, syscall.EFBIG)
 }

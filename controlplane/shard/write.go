@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/mobula-dev/mobula/controlplane/shardcore"
 	"github.com/mobula-dev/mobula/controlplane/state"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
@@ -78,7 +79,7 @@ func (s *Shard) answer(ctx context.Context, r *request) (*mobulav1.BatchResult, 
 	case <-r.done:
 		return r.result, r.err
 	default:
-		return nil, &UnknownError{context.Cause(ctx)}
+		return nil, shardcore.Unknown(context.Cause(ctx))
 	}
 }
 
@@ -101,7 +102,7 @@ func (s *Shard) commit(group []*request) {
 	s.watch.begin(func() {
 		s.queue.stall()
 		for _, r := range group {
-			r.finish(nil, &UnknownError{ErrDiskStalled}) // It may be applied when the disk goes on.
+			r.finish(nil, shardcore.Unknown(shardcore.ErrDiskStalled)) // It may be applied when the disk goes on.
 		}
 	})
 	results, err := s.propose(group)
@@ -116,14 +117,14 @@ func (s *Shard) commit(group []*request) {
 }
 
 func (s *Shard) propose(group []*request) ([]*mobulav1.BatchResult, error) {
-	if err := s.fsm.haltedBy(); err != nil {
+	if err := s.fsm.Halted(); err != nil {
 		return nil, err
 	}
 	entry := &mobulav1.LogEntry{Version: state.EntryVersion, TimeUnixNs: s.cfg.Now().UnixNano()}
 	for _, r := range group {
 		entry.Batches = append(entry.Batches, r.batch)
 	}
-	data, err := encodeEntry(entry)
+	data, err := shardcore.EncodeEntry(entry)
 	if err != nil {
 		return nil, err
 	}
@@ -143,7 +144,7 @@ func (s *Shard) propose(group []*request) ([]*mobulav1.BatchResult, error) {
 	case *applied:
 		return a.results, a.err
 	default:
-		return nil, &UnknownError{fmt.Errorf("unexpected response %T", a)}
+		return nil, shardcore.Unknown(fmt.Errorf("unexpected response %T", a))
 	}
 }
 
@@ -152,9 +153,9 @@ func (s *Shard) propose(group []*request) ([]*mobulav1.BatchResult, error) {
 func (s *Shard) ready(bytes int) error {
 	if s.raft.State() != raft.Leader {
 		if isFull(s.store.failure()) {
-			return ErrDiskFull
+			return shardcore.ErrDiskFull
 		}
-		return ErrNoLeader
+		return shardcore.ErrNoLeader
 	}
 	return s.room(bytes)
 }
@@ -169,7 +170,7 @@ func (s *Shard) room(bytes int) error {
 		return err
 	}
 	if free < s.cfg.DiskReserve+uint64(bytes) {
-		return fmt.Errorf("%w: %d bytes are free in %s, %d must stay", ErrDiskFull, free, s.cfg.Dir, s.cfg.DiskReserve)
+		return fmt.Errorf("%w: %d bytes are free in %s, %d must stay", shardcore.ErrDiskFull, free, s.cfg.Dir, s.cfg.DiskReserve)
 	}
 	return nil
 }
@@ -178,12 +179,12 @@ func (s *Shard) room(bytes int) error {
 func (s *Shard) outcome(err error) error {
 	switch {
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):
-		return ErrNoLeader
+		return shardcore.ErrNoLeader
 	case isFull(err):
 		// The transaction was rolled back, but whether the disk agrees only a restart would tell.
-		return &UnknownError{errors.Join(ErrDiskFull, err)}
+		return shardcore.Unknown(errors.Join(shardcore.ErrDiskFull, err))
 	default:
-		return &UnknownError{err}
+		return shardcore.Unknown(err)
 	}
 }
 

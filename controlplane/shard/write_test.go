@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+
+	"github.com/mobula-dev/mobula/controlplane/shardcore"
 )
 
 func TestManyCallersShareEntries(t *testing.T) {
@@ -56,11 +58,11 @@ func TestOutcomeOfAnAbandonedWriteIsExact(t *testing.T) {
 		}
 	}
 	waitFor(t, func() bool { return s.queue.len() == 2 })
-	if _, err := s.Apply(t.Context(), putBatch(2, 1, "k", "v")); !errors.Is(err, ErrBusy) {
+	if _, err := s.Apply(t.Context(), putBatch(2, 1, "k", "v")); !errors.Is(err, shardcore.ErrBusy) {
 		t.Errorf("full queue: %v", err)
 	}
 	cancel()
-	var unknown *UnknownError
+	var unknown *shardcore.UnknownError
 	if err := <-errs[0]; !errors.As(err, &unknown) || !errors.Is(err, context.Canceled) {
 		t.Errorf("proposed: %v", err)
 	}

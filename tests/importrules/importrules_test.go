@@ -189,13 +189,13 @@ var violations = []violation{
 	{
 		rule: "the Go client links only what an embedded node needs", name: "the disk store, through its package and directly",
 		files: map[string]string{
-			"clients/go/mobula/node.go":      "mobula ./controlplane/shard",
+			"clients/go/mobula/node.go":      "mobula ./controlplane/members",
 			"clients/go/mobula/cluster/c.go": "cluster ./agent/cluster",
 			"agent/cluster/c.go":             "cluster",
 			"controlplane/boltlog/b.go":      "boltlog go.etcd.io/bbolt",
-			"controlplane/shard/s.go":        "shard ./controlplane/boltlog go.etcd.io/bbolt",
+			"controlplane/members/s.go":        "members ./controlplane/boltlog go.etcd.io/bbolt",
 		},
-		want: []string{"every program would link controlplane/boltlog", "controlplane/shard/s.go imports bbolt"},
+		want: []string{"every program would link controlplane/boltlog", "controlplane/members/s.go imports bbolt"},
 	},
 	{
 		rule: "the Go client links the node role in one file", name: "two files, a wrong place, no tag, a detour",

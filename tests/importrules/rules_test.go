@@ -197,7 +197,7 @@ func linksNode(m *module, f file) []string {
 }
 
 // standingOnly lists the packages that an embedded node never runs. Each would make every user's program larger.
-var standingOnly = []string{"agent/cluster", "agent/fault", "controlplane/boltlog", "controlplane/replica"}
+var standingOnly = []string{"agent/cluster", "agent/fault", "controlplane/boltlog", "controlplane/replica", "controlplane/shard"}
 
 func clientLinksEmbeddedNodeOnly(m *module) []string {
 	var bad []string

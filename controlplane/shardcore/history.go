@@ -1,4 +1,4 @@
-package shard
+package shardcore
 
 import (
 	"sort"
@@ -34,6 +34,9 @@ func (s *Signal) Fire() {
 		s.ch = nil
 	}
 }
+
+// DefaultHistoryBytes is how many bytes of changes a shard keeps for watchers, unless it is told otherwise.
+const DefaultHistoryBytes = 16 << 20
 
 // changeOverhead is what a change costs in memory beside its record, roughly.
 const changeOverhead = 256
