@@ -26,6 +26,7 @@ import (
 	clusterv1 "github.com/mobula-dev/mobula/gen/mobula/cluster/v1"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/keyspace"
 )
 
 var quiet = slog.New(slog.DiscardHandler)
@@ -140,7 +141,7 @@ func TestMemberCannotMakeItselfAServer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	apply(t, member, &mobulav1.Command{Kind: &mobulav1.Command_PutKey{PutKey: &mobulav1.PutKey{Namespace: tokenNamespace, Key: firstToken, Value: unsealed}}})
+	apply(t, member, &mobulav1.Command{Kind: &mobulav1.Command_PutKey{PutKey: &mobulav1.PutKey{Namespace: keyspace.JoinTokens, Key: firstToken, Value: unsealed}}})
 	if _, err := access.Enlist(t.Context(), &clusterv1.EnlistRequest{Secret: secret[:]}); status.Code(err) != codes.PermissionDenied {
 		t.Errorf("with a token that it has written itself: %v", err)
 	}

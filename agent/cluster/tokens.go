@@ -17,13 +17,13 @@ import (
 	"github.com/mobula-dev/mobula/agent/authority"
 	clusterv1 "github.com/mobula-dev/mobula/gen/mobula/cluster/v1"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/keyspace"
 )
 
-// Join tokens are stored as keys in the control plane, so that all servers agree on them. Programs can read and write keys. A key therefore
-// holds only the hash of the secret, and is valid only if the certificate authority has signed it.
+// Join tokens are stored as keys in the control plane, so that all servers agree on them. Every member can read and write keys. A key
+// therefore holds only the hash of the secret, and is valid only if the certificate authority has signed it.
 
 const (
-	tokenNamespace = "mobula.dev/join-tokens"
 	// firstToken is the id of the token that was created with the cluster.
 	firstToken = "first"
 	// tokensMax limits the number of valid tokens, and tokenLifetimeMax their lifetime.
@@ -69,7 +69,7 @@ func (s *server) grantOf(key *mobulav1.KeyRecord) (g grant) {
 
 func (s *server) getGrant(ctx context.Context, name string) (grant, error) {
 	got, err := s.cluster.records.GetRecords(ctx, &mobulav1.GetRecordsRequest{
-		Keys: []*mobulav1.RecordKey{{Table: mobulav1.Table_TABLE_KEYS, Namespace: tokenNamespace, Name: name}},
+		Keys: []*mobulav1.RecordKey{{Table: mobulav1.Table_TABLE_KEYS, Namespace: keyspace.JoinTokens, Name: name}},
 	})
 	if err != nil {
 		return grant{}, err
@@ -82,14 +82,14 @@ func (s *server) putGrant(ctx context.Context, name string, g grant, spent ...st
 	if g.Seal, err = s.authority.Sign(g.text()); err != nil {
 		return err
 	}
-	put := &mobulav1.PutKey{Namespace: tokenNamespace, Key: name}
+	put := &mobulav1.PutKey{Namespace: keyspace.JoinTokens, Key: name}
 	if put.Value, err = json.Marshal(g); err != nil {
 		return err
 	}
 	b := &mobulav1.Batch{ClientId: make([]byte, 16), Commands: []*mobulav1.Command{{Sequence: 1, Kind: &mobulav1.Command_PutKey{PutKey: put}}}}
 	_, _ = rand.Read(b.ClientId) // never fails: crypto/rand ends the process instead
 	for i, key := range spent[:min(len(spent), tokensMax)] {
-		drop := &mobulav1.DeleteKey{Namespace: tokenNamespace, Key: key}
+		drop := &mobulav1.DeleteKey{Namespace: keyspace.JoinTokens, Key: key}
 		b.Commands = append(b.Commands, &mobulav1.Command{Sequence: uint64(i + 2), Kind: &mobulav1.Command_DeleteKey{DeleteKey: drop}})
 	}
 	got, err := s.cluster.records.ApplyCommands(ctx, &mobulav1.ApplyCommandsRequest{Batch: b})
@@ -108,7 +108,7 @@ func (s *server) listGrants(ctx context.Context) (valid []*clusterv1.TokenInfo, 
 	if err := s.cluster.awaitServed(ctx); err != nil {
 		return nil, nil, err
 	}
-	r := &mobulav1.ListRecordsRequest{Prefix: &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_KEYS, Namespace: tokenNamespace}}
+	r := &mobulav1.ListRecordsRequest{Prefix: &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_KEYS, Namespace: keyspace.JoinTokens}}
 	for {
 		page, err := s.cluster.records.ListRecords(ctx, r)
 		if err != nil {

@@ -1,6 +1,11 @@
 // Package keyspace names the namespaces of the keys that nodes keep in the control plane for themselves.
 package keyspace
 
+import "strings"
+
+// Prefix begins the namespaces of the nodes and of Mobula's libraries. The keys of a job cannot be in such a namespace.
+const Prefix = "mobula.dev/"
+
 const (
 	// DurableActors has the spec of each durable actor, a mobulav1.DetachedActor, under the actor's id.
 	DurableActors = "mobula.dev/detached"
@@ -10,4 +15,21 @@ const (
 	DetachedGroups = "mobula.dev/detached-groups"
 	// Fences has the requests to stop the actors of a lost link.
 	Fences = "mobula.dev/fences"
+	// GroupNames has the owner and the id of each named placement group, under a hash of the name and its namespace.
+	GroupNames = "mobula.dev/groups"
+	// JoinTokens has the tokens with which machines join the cluster.
+	JoinTokens = "mobula.dev/join-tokens"
 )
+
+// IsReserved reports whether a namespace belongs to the nodes or to a library.
+func IsReserved(namespace string) bool { return strings.HasPrefix(namespace, Prefix) }
+
+// IsInternal reports whether a namespace belongs to the nodes, so that no client may use it.
+func IsInternal(namespace string) bool {
+	switch namespace {
+	case DurableActors, Snapshots, DetachedGroups, Fences, GroupNames, JoinTokens:
+		return true
+	default:
+		return false
+	}
+}

@@ -174,7 +174,7 @@ func (dg *detachedGroups) claimIfOwnerless(ctx context.Context, key *mobulav1.Ke
 		return err
 	}
 	group := [16]byte(m.GetRequest().GetPlacementGroupId())
-	name, err := readKey(ctx, dg.shared, groupNamespace, groupKey(m.GetNamespace(), m.GetRequest().GetName()))
+	name, err := readKey(ctx, dg.shared, keyspace.GroupNames, groupKey(m.GetNamespace(), m.GetRequest().GetName()))
 	if err != nil {
 		return err
 	}

@@ -11,14 +11,12 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/keyspace"
 )
 
 // Only the owner of a placement group knows its state. Other nodes find the owner in one of three ways. The name of a group is a key in the
 // control plane, whose value holds the ids of the owner and of the group. Also, the owner reports each new group over the job's driver
 // link. If neither helps, groupSearch asks all nodes. A name is taken while its key leads to a group that has not been removed.
-
-// groupNamespace is the control plane's namespace for the names of groups.
-const groupNamespace = "mobula.dev/groups"
 
 // groupKey returns the key for a group's name. It is a hash, because the namespace and the name may each be as long as a key.
 func groupKey(namespace, name string) string {
@@ -100,7 +98,7 @@ func (pg *placementGroups) reportAllToDriverNode(j *job) {
 // namedGroup returns the group with a name, if there is one, and the version of the name's key. The version is 0 if there is no key.
 func (pg *placementGroups) namedGroup(ctx context.Context, s *session, name string) ([]*mobulav1.PlacementGroupInfo, uint64, error) {
 	resp, err := pg.cfg.ControlPlane.GetRecords(ctx, &mobulav1.GetRecordsRequest{Keys: []*mobulav1.RecordKey{
-		{Table: mobulav1.Table_TABLE_KEYS, Namespace: groupNamespace, Name: groupKey(s.job.namespace, name)},
+		{Table: mobulav1.Table_TABLE_KEYS, Namespace: keyspace.GroupNames, Name: groupKey(s.job.namespace, name)},
 	}})
 	if err != nil {
 		return nil, 0, err
@@ -169,7 +167,7 @@ func (pg *placementGroups) claimGroupName(ctx context.Context, s *session, q *mo
 			return 0, nil
 		}
 		put := &mobulav1.PutKey{
-			Namespace: groupNamespace, Key: groupKey(s.job.namespace, q.GetName()), Value: slices.Concat(pg.id[:], q.GetPlacementGroupId()),
+			Namespace: keyspace.GroupNames, Key: groupKey(s.job.namespace, q.GetName()), Value: slices.Concat(pg.id[:], q.GetPlacementGroupId()),
 			Condition: mobulav1.PutKey_CONDITION_VERSION, Version: version,
 		}
 		if version == 0 {
@@ -187,7 +185,7 @@ func (pg *placementGroups) claimGroupName(ctx context.Context, s *session, q *mo
 func (pg *placementGroups) freeGroupName(p *placementGroup) {
 	if p.nameVersion != 0 {
 		pg.recorder.Note(&mobulav1.Command{Kind: &mobulav1.Command_DeleteKey{DeleteKey: &mobulav1.DeleteKey{
-			Namespace: groupNamespace, Key: groupKey(p.job.namespace, p.info.GetName()), Version: p.nameVersion,
+			Namespace: keyspace.GroupNames, Key: groupKey(p.job.namespace, p.info.GetName()), Version: p.nameVersion,
 		}}})
 	}
 }

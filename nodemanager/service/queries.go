@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -8,6 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/keyspace"
 	"github.com/mobula-dev/mobula/internal/wire"
 	"github.com/mobula-dev/mobula/nodemanager/recorder"
 	"github.com/mobula-dev/mobula/nodemanager/resource"
@@ -105,9 +107,13 @@ func (qs *queryServer) answer(s *session, x *pendingQuery) (next *pendingQuery) 
 
 // keyValue does one operation on the key-value store. The caller must not hold the lock.
 func (qs *queryServer) keyValue(ctx context.Context, s *session, q *mobulav1.KeyValue, r *mobulav1.Reply) error {
-	namespace := q.GetNamespace()
-	if namespace == "" {
-		namespace = s.job.namespace
+	namespace := cmp.Or(q.GetNamespace(), s.job.namespace) // A library names its reserved namespace explicitly.
+	if keyspace.IsInternal(namespace) || q.GetNamespace() == "" && keyspace.IsReserved(namespace) {
+		r.Error = &mobulav1.ErrorValue{
+			Kind: mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, Message: fmt.Sprintf("the keys of namespace %q are reserved for Mobula", namespace),
+			Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED, Hint: fmt.Sprintf("use a namespace that does not begin with %q", keyspace.Prefix),
+		}
+		return nil
 	}
 	key := &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_KEYS, Namespace: namespace, Name: q.GetKey()}
 	put := &mobulav1.PutKey{Namespace: namespace, Key: q.GetKey(), Value: q.GetValue()}

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/keyspace"
 	"github.com/mobula-dev/mobula/internal/wire"
 	"github.com/mobula-dev/mobula/nodemanager/stateapi"
 	"github.com/mobula-dev/mobula/nodemanager/workerpool"
@@ -51,6 +52,30 @@ func TestKeysAreWrittenAndRead(t *testing.T) {
 	for _, q := range []*mobulav1.Query{key(0, "k", ""), {}} {
 		if r := d.ask(q); r.GetError().GetKind() != mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT {
 			t.Errorf("%v", r)
+		}
+	}
+}
+
+func TestAProgramCannotUseTheKeysOfNodesOrLibraries(t *testing.T) {
+	t.Parallel()
+	const library = "mobula.dev/serve"
+	w := open(t)
+	in := func(namespace string, q *mobulav1.Query) *mobulav1.Query {
+		q.GetKeyValue().Namespace = namespace
+		return q
+	}
+	ordinary := w.driver()
+	for _, namespace := range []string{
+		keyspace.DurableActors, keyspace.Snapshots, keyspace.DetachedGroups, keyspace.Fences, keyspace.GroupNames, keyspace.JoinTokens, library,
+	} {
+		d := w.driver(func(h *mobulav1.Hello) { h.Namespace = namespace })
+		for op := mobulav1.KeyValue_OP_GET; op <= mobulav1.KeyValue_OP_LIST; op++ {
+			if e := d.ask(key(op, "k", "v")).GetError(); !strings.Contains(e.GetMessage(), "reserved") {
+				t.Errorf("%v by a job in %s: %v", op, namespace, e)
+			}
+			if e := ordinary.ask(in(namespace, key(op, "k", "v"))).GetError(); strings.Contains(e.GetMessage(), "reserved") != (namespace != library) {
+				t.Errorf("%v that names %s: %v", op, namespace, e)
+			}
 		}
 	}
 }

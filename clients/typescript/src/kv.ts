@@ -8,6 +8,7 @@ import type { WaitOptions } from "./session.js";
 
 const KEYS = 10_000; // the node cuts a longer list
 const VALUE_BYTES = 1_000_000; // with its key, a value must fit a frame
+const RESERVED = "mobula.dev/"; // the node lets a client name the namespace of a library, such as Serve's
 
 /** The value of a key. */
 export interface Entry {
@@ -18,7 +19,7 @@ export interface Entry {
 
 /** Options of every access to the table. */
 export interface Options extends WaitOptions {
-  /** The namespace of the key; by default that of the program. */
+  /** The namespace of the key; by default that of the program. It may not begin with "mobula.dev/". */
   readonly namespace?: string;
 }
 
@@ -66,6 +67,7 @@ async function access(request: { op: KeyValue_Op; key: string; value?: Uint8Arra
   refuseUnknown(options, ["namespace", "signal", "timeoutMs"]);
   if (!isText(request.key)) throw new TypeError("a key must be a well-formed string");
   const { namespace = "", ...limits } = options;
+  if (namespace.startsWith(RESERVED)) throw invalid(`the namespaces that begin with "${RESERVED}" are reserved for Mobula`);
   limits.signal?.throwIfAborted();
   return (await session().query({ case: "keyValue", value: { ...request, namespace } }, limits)).entries;
 }

@@ -122,6 +122,7 @@ test("options that cannot be honoured are refused", async () => {
     () => mobula.listActors({ limit: 0 }),
     () => kv.put("k", "v", { ttl: 1 } as never),
     () => kv.put("k", Buffer.alloc(2 << 20)),
+    () => kv.delete("state", { namespace: "mobula.dev/serve" }),
     () => metrics.counter("two words"),
     () => [metrics.counter("twice"), metrics.gauge("twice")],
     () => metrics.gauge("tagged", { tags: ["a"] }).set(1, { b: "x" } as never),
