@@ -23,9 +23,13 @@ func (s *State) putKey(c *mobulav1.PutKey) *mobulav1.CommandResult {
 	if exists {
 		bytes -= keySize(old)
 	}
+	limit := s.limits.GetKeyBytes()
+	if c.GetUseReserve() {
+		limit = max(limit, limit+KeyReserve) // The sum may overflow.
+	}
 	// A write that makes the table no larger is let through, so that a full table can be made smaller.
-	if bytes > s.limits.GetKeyBytes() && bytes > s.keyBytes {
-		return refuse(mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED, "keys and values would take %d bytes, the most is %d", bytes, s.limits.GetKeyBytes())
+	if bytes > limit && bytes > s.keyBytes {
+		return refuse(mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED, "keys and values would take %d bytes, the most is %d", bytes, limit)
 	}
 	next.Version = s.advance()
 	s.put(&mobulav1.Record{Kind: &mobulav1.Record_Key{Key: next}})

@@ -54,3 +54,18 @@ func TestBytesOfKeysAndLineageAreBounded(t *testing.T) {
 	r.ok(&mobulav1.Command{Kind: &mobulav1.Command_DeleteLineage{DeleteLineage: &mobulav1.DeleteLineage{TaskIds: append(id16(1), id16(9)...)}}})
 	r.ok(putLineage(10, 3))
 }
+
+func TestAFullTableOfKeysHasABoundedReserve(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	inReserve := func(c *mobulav1.Command) *mobulav1.Command {
+		c.GetPutKey().UseReserve = true
+		return c
+	}
+	r.ok(setLimits(func(l *mobulav1.StateLimits) { l.KeyBytes = 20 }))
+	r.ok(putKey("a", "0123456789"))
+	r.want(codeLimit, putKey("b", "0123456789"))
+	r.ok(inReserve(putKey("b", "0123456789")))
+	r.want(codeLimit, putKey("c", ""))
+	r.want(codeLimit, inReserve(putKey("c", string(make([]byte, KeyReserve)))))
+}

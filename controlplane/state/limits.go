@@ -11,6 +11,8 @@ const (
 	MaxName = 256
 	// MaxValue is the longest value of a key in bytes.
 	MaxValue = 1 << 20
+	// KeyReserve is by how many bytes a write with PutKey.use_reserve may exceed the limit of all keys. It is room for 10,000 fences.
+	KeyReserve = 1 << 20
 	// MaxLineageSpec is the longest lineage spec in bytes; larger arguments become objects.
 	MaxLineageSpec = 4 << 10
 	// MaxActorSpec is the longest actor spec in bytes.

@@ -132,18 +132,7 @@ func (da *durableActors) separateHandles(ctx context.Context, o *ownerlessActor)
 // serversSpareShutdowns reports whether all servers are known to apply InheritActor.spare_shutdown. A server of an earlier version would
 // ignore the field, and its state would then differ from that of the others. So the field is not used during a rolling upgrade.
 func (da *durableActors) serversSpareShutdowns(ctx context.Context) (bool, error) {
-	servers, others := 0, 0
-	err := da.recorder.List(ctx, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NODES}, nil, func(records []*mobulav1.Record) {
-		for _, r := range records {
-			node := r.GetNode()
-			isServer := slices.ContainsFunc(node.GetLabels(), func(l *mobulav1.NodeLabel) bool { return l.GetName() == "mobula.dev/role" && l.GetValue() == "head" })
-			if isServer && node.GetStatus() != mobulav1.NodeStatus_NODE_STATUS_DEAD {
-				if servers++; node.GetBuild() != da.cfg.Build {
-					others++
-				}
-			}
-		}
-	})
+	servers, others, err := countServers(ctx, da.recorder, da.cfg.Build)
 	return servers == 1 || others == 0, err
 }
 

@@ -54,6 +54,14 @@ type linkFence struct {
 	restarts []*task // the constructors that wait for the fence
 }
 
+// fenceKey is the progress of writing the key of a fence. The node's lock guards it.
+type fenceKey struct {
+	name     string
+	queued   bool // a write waits for its outcome
+	written  bool
+	refusals int // the writes for which the key-value table had no room
+}
+
 // actorsAt returns the actors of this node that the peer of a link runs or is creating.
 func actorsAt(l *link) []*actor {
 	var actors []*actor
@@ -126,24 +134,48 @@ func (fe *fencer) await(ctx context.Context, l *link) error {
 
 // awaitPeer writes the key of a fence, and waits until the fence is complete. It returns false if ctx ends first.
 func (fe *fencer) awaitPeer(ctx context.Context, l *link, name string) bool {
-	lost, queued, written := time.Now(), false, false // The node's lock guards the last two.
+	lost, key := time.Now(), &fenceKey{name: name}
 	for retry := backoff.New(fencePause, fencePauseMax); ; {
-		check := false
-		fe.loop.locked(func() {
-			if check = written; !queued && !written {
-				queued = true
-				fe.recorder.Record(putKeyCommand(keyspace.Fences, name, l.job.id[:], 0), func(r *mobulav1.CommandResult, _ *mobulav1.ErrorValue) {
-					queued, written = false, r.GetCode() == mobulav1.ResultCode_RESULT_CODE_OK
-				})
-			}
-		})
-		if check && fe.isConfirmed(ctx, name) || fe.isGone(ctx, l, lost) {
+		var seen fenceKey
+		fe.loop.locked(func() { seen = *key })
+		if !seen.queued && !seen.written {
+			useReserve := seen.refusals > 0 && fe.serversHaveReserve(ctx)
+			fe.loop.locked(func() { fe.write(l, key, useReserve) })
+		}
+		if seen.written && fe.isConfirmed(ctx, name) || fe.isGone(ctx, l, lost) {
 			return true
 		}
 		if !retry.Wait(ctx) {
 			return false
 		}
 	}
+}
+
+// write queues a write of the key of a fence. It warns the driver if the key-value table has no room at the second attempt, which is the
+// first that may use the reserve.
+func (fe *fencer) write(l *link, key *fenceKey, useReserve bool) {
+	c := putKeyCommand(keyspace.Fences, key.name, l.job.id[:], 0)
+	c.GetPutKey().UseReserve, key.queued = useReserve, true
+	fe.recorder.Record(c, func(r *mobulav1.CommandResult, _ *mobulav1.ErrorValue) {
+		key.queued, key.written = false, r.GetCode() == mobulav1.ResultCode_RESULT_CODE_OK
+		if r.GetCode() != mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED {
+			return
+		}
+		if key.refusals++; key.refusals == 2 {
+			fe.jobs.warn(l.job,
+				fmt.Sprintf("The actors that ran on %s wait for their restart, because the cluster's key-value table is full: %s.", l.name(), r.GetMessage()),
+				"Delete some keys, or stop that node.")
+		}
+	})
+}
+
+// serversHaveReserve reports whether all servers are known to apply PutKey.use_reserve. The state of a server that ignores the field would
+// differ from that of the others.
+func (fe *fencer) serversHaveReserve(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, fenceCallTimeout)
+	defer cancel()
+	_, others, err := countServers(ctx, fe.recorder, fe.cfg.Build)
+	return err == nil && others == 0
 }
 
 // isConfirmed reports whether the key of a fence has been deleted.

@@ -1,7 +1,9 @@
 package service
 
 import (
+	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -69,6 +71,52 @@ func TestAnActorRestartsOnlyAfterTheNodeThatWasCutOffHasStoppedIt(t *testing.T) 
 	})
 	if deaths := there.control.sent(func(c *mobulav1.Command) bool { return c.GetMarkActorDead() != nil }); len(deaths) > 0 {
 		t.Errorf("the node that was cut off has recorded %v", deaths)
+	}
+}
+
+// cutWithFullKeys breaks the link to a node that runs an actor, while the key-value table is full and the only server has the given build.
+func cutWithFullKeys(t *testing.T, build func(own string) string) (here *world, d *peer) {
+	t.Helper()
+	here, there := openTwo(t, onlyThere, func(here, there *Config) { here.HeartbeatInterval, there.HeartbeatInterval = time.Hour, time.Hour })
+	d = here.driver()
+	actor := d.submit(d.template(anActor, onFarNode, alwaysRestarts))
+	there.worker().resumes(actor)
+	d.result(actor, 0)
+	server := nodeRecord(here.n.id)
+	server.GetNode().Build, server.GetNode().Labels = build(here.n.cfg.Build), []*mobulav1.NodeLabel{{Name: "mobula.dev/role", Value: "head"}}
+	here.control.locked(func() { here.control.full, here.control.servers = true, []*mobulav1.Record{server} })
+	here.cut()
+	return here, d
+}
+
+// awaitFence waits until the control plane has the key of a fence.
+func (w *world) awaitFence() {
+	w.t.Helper()
+	await(w.t, func() string {
+		if keys, err := keysOf(w.t.Context(), w.n.shared, keyspace.Fences, false); len(keys) == 0 {
+			return fmt.Sprintf("there is no fence (error: %v)", err)
+		}
+		return ""
+	})
+}
+
+func TestAFenceIsWrittenAlthoughProgramsHaveFilledTheKeys(t *testing.T) {
+	t.Parallel()
+	here, d := cutWithFullKeys(t, func(own string) string { return own })
+	here.awaitFence()
+	d.silence()
+}
+
+func TestAFenceThatHasNoRoomDuringAnUpgradeWarnsAndWaits(t *testing.T) {
+	t.Parallel()
+	here, d := cutWithFullKeys(t, func(string) string { return "another version" })
+	if text := d.warning(); !strings.Contains(text, "key-value table is full") {
+		t.Errorf("the warning is %q", text)
+	}
+	here.control.locked(func() { here.control.full = false })
+	here.awaitFence()
+	if unsafe := here.control.sent(func(c *mobulav1.Command) bool { return c.GetPutKey().GetUseReserve() }); len(unsafe) > 0 {
+		t.Errorf("a server of another version was sent %v", unsafe)
 	}
 }
 

@@ -28,6 +28,8 @@ type control struct {
 	names    map[string]*mobulav1.ActorRecord
 	actors   map[string]*mobulav1.ActorRecord
 	keys     map[string]*mobulav1.KeyRecord
+	full     bool // only the reserve has room for keys
+	servers  []*mobulav1.Record
 	ended    map[string]bool // jobs
 	gate     chan struct{}   // calls are answered when it is closed; nil: at once
 }
@@ -37,6 +39,13 @@ func newControl() *control {
 		effects: make(chan *mobulav1.Effect, 16), deaths: make(chan id.Node, 1), names: make(map[string]*mobulav1.ActorRecord),
 		actors: make(map[string]*mobulav1.ActorRecord), keys: make(map[string]*mobulav1.KeyRecord), ended: make(map[string]bool), lineage: new(sync.Map),
 	}
+}
+
+// locked calls f while the control plane handles no call.
+func (c *control) locked(f func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	f()
 }
 
 // hold makes calls wait until the returned function is called.
@@ -145,6 +154,9 @@ func (c *control) endActor(aid string) {
 
 func (c *control) putKey(m *mobulav1.PutKey, ok *mobulav1.CommandResult) *mobulav1.CommandResult {
 	key := m.GetNamespace() + "\x00" + m.GetKey()
+	if c.full && !m.GetUseReserve() {
+		return &mobulav1.CommandResult{Code: mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED, Message: "there is no room"}
+	}
 	if c.keys[key] != nil && m.GetCondition() == mobulav1.PutKey_CONDITION_ABSENT {
 		return &mobulav1.CommandResult{Code: mobulav1.ResultCode_RESULT_CODE_ALREADY_EXISTS}
 	}
@@ -204,6 +216,7 @@ func (c *control) ListRecords(ctx context.Context, r *mobulav1.ListRecordsReques
 		for _, node := range c.others {
 			resp.Records = append(resp.Records, nodeRecord(node))
 		}
+		resp.Records = append(resp.Records, c.servers...)
 		return resp, nil
 	}
 	if r.GetPrefix().GetTable() == mobulav1.Table_TABLE_NAMES {

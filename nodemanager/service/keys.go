@@ -135,3 +135,19 @@ func actorRecords(ctx context.Context, sh *shared, objects []id.Object) (map[id.
 	}
 	return records, nil
 }
+
+// countServers returns the number of live servers, and how many of them have another build than the given one.
+func countServers(ctx context.Context, r *recorder.Recorder, build string) (servers, others int, err error) {
+	err = r.List(ctx, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NODES}, nil, func(records []*mobulav1.Record) {
+		for _, record := range records {
+			node := record.GetNode()
+			isServer := slices.ContainsFunc(node.GetLabels(), func(l *mobulav1.NodeLabel) bool { return l.GetName() == "mobula.dev/role" && l.GetValue() == "head" })
+			if isServer && node.GetStatus() != mobulav1.NodeStatus_NODE_STATUS_DEAD {
+				if servers++; node.GetBuild() != build {
+					others++
+				}
+			}
+		}
+	})
+	return servers, others, err
+}

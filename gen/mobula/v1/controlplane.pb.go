@@ -3369,7 +3369,10 @@ type PutKey struct {
 	// What must hold.
 	Condition PutKey_Condition `protobuf:"varint,4,opt,name=condition,proto3,enum=mobula.v1.PutKey_Condition" json:"condition,omitempty"`
 	// The version for CONDITION_VERSION.
-	Version       uint64 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"`
+	Version uint64 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"`
+	// Whether the write may exceed StateLimits.key_bytes by up to 1 MiB. It is for fences. A server of an earlier version ignores the field,
+	// so a node sets it only if all servers have the node's own version.
+	UseReserve    bool `protobuf:"varint,6,opt,name=use_reserve,json=useReserve,proto3" json:"use_reserve,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3437,6 +3440,13 @@ func (x *PutKey) GetVersion() uint64 {
 		return x.Version
 	}
 	return 0
+}
+
+func (x *PutKey) GetUseReserve() bool {
+	if x != nil {
+		return x.UseReserve
+	}
+	return false
 }
 
 // DeleteKey deletes a key. A key that does not exist is NOT_FOUND.
@@ -7413,13 +7423,15 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"no_restart\x18\x02 \x01(\bR\tnoRestart\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\"G\n" +
 	"\fPutFunctions\x127\n" +
-	"\tfunctions\x18\x01 \x03(\v2\x19.mobula.v1.FunctionRecordR\tfunctions\"\xf8\x01\n" +
+	"\tfunctions\x18\x01 \x03(\v2\x19.mobula.v1.FunctionRecordR\tfunctions\"\x99\x02\n" +
 	"\x06PutKey\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x03 \x01(\fR\x05value\x129\n" +
 	"\tcondition\x18\x04 \x01(\x0e2\x1b.mobula.v1.PutKey.ConditionR\tcondition\x12\x18\n" +
-	"\aversion\x18\x05 \x01(\x04R\aversion\"S\n" +
+	"\aversion\x18\x05 \x01(\x04R\aversion\x12\x1f\n" +
+	"\vuse_reserve\x18\x06 \x01(\bR\n" +
+	"useReserve\"S\n" +
 	"\tCondition\x12\x19\n" +
 	"\x15CONDITION_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10CONDITION_ABSENT\x10\x01\x12\x15\n" +

@@ -2232,6 +2232,16 @@ func (m *PutKey) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.UseReserve {
+		i--
+		if m.UseReserve {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x30
+	}
 	if m.Version != 0 {
 		i = writeVarint(dAtA, i, uint64(m.Version))
 		i--
@@ -6322,6 +6332,9 @@ func (m *PutKey) SizeVT() (n int) {
 	}
 	if m.Version != 0 {
 		n += 1 + varintSize(uint64(m.Version))
+	}
+	if m.UseReserve {
+		n += 2
 	}
 	n += len(m.unknownFields)
 	return n
@@ -10947,6 +10960,18 @@ func (m *PutKey) UnmarshalVT(dAtA []byte) error {
 				m.Version |= uint64(varint)
 				iNdEx = next
 			}
+		case 6:
+			if wireType != 0 {
+				return wrongWireType("UseReserve", wireType)
+			}
+			var v int
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
+			}
+			m.UseReserve = bool(v != 0)
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {

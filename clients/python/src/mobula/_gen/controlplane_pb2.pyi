@@ -570,7 +570,7 @@ class PutFunctions(_message.Message):
     def __init__(self, functions: _Optional[_Iterable[_Union[FunctionRecord, _Mapping]]] = ...) -> None: ...
 
 class PutKey(_message.Message):
-    __slots__ = ("namespace", "key", "value", "condition", "version")
+    __slots__ = ("namespace", "key", "value", "condition", "version", "use_reserve")
     class Condition(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         CONDITION_UNSPECIFIED: _ClassVar[PutKey.Condition]
@@ -584,12 +584,14 @@ class PutKey(_message.Message):
     VALUE_FIELD_NUMBER: _ClassVar[int]
     CONDITION_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
+    USE_RESERVE_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     key: str
     value: bytes
     condition: PutKey.Condition
     version: int
-    def __init__(self, namespace: _Optional[str] = ..., key: _Optional[str] = ..., value: _Optional[bytes] = ..., condition: _Optional[_Union[PutKey.Condition, str]] = ..., version: _Optional[int] = ...) -> None: ...
+    use_reserve: bool
+    def __init__(self, namespace: _Optional[str] = ..., key: _Optional[str] = ..., value: _Optional[bytes] = ..., condition: _Optional[_Union[PutKey.Condition, str]] = ..., version: _Optional[int] = ..., use_reserve: _Optional[bool] = ...) -> None: ...
 
 class DeleteKey(_message.Message):
     __slots__ = ("namespace", "key", "version")
