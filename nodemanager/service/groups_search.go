@@ -3,11 +3,15 @@ package service
 import (
 	"bytes"
 	"context"
+	"fmt"
+	"maps"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/keyspace"
 	"github.com/mobula-dev/mobula/nodemanager/stateapi"
 )
 
@@ -15,7 +19,9 @@ import (
 //
 // Its methods run without the lock, and may block.
 type groupSearch struct {
+	*shared
 	loop   *eventLoop
+	jobs   *jobTable
 	fanout *stateapi.Peers
 	peers  *peerLinks
 }
@@ -27,12 +33,21 @@ func (j *job) mayUse(g stateapi.OwnedGroup) bool {
 	return bytes.Equal(g.GetJobId(), j.id[:]) || open && (g.GetNamespace() == j.namespace || g.GetNamespace() == "")
 }
 
-// listPeers returns the groups that other nodes own and a job may use.
+// listPeers returns the groups that other nodes own and a job may use. It waits for a node that does not answer only if that node is known to
+// own such a group. It warns the driver of each other node that it leaves out.
 func (gs *groupSearch) listPeers(ctx context.Context, j *job) ([]*mobulav1.PlacementGroupInfo, error) {
-	groups, err := gs.fanout.Groups(ctx, nil)
+	groups, omitted, err := gs.fanout.Groups(ctx, nil, func(silent []id.Node) bool {
+		owners, err := gs.knownOwners(ctx, j)
+		return err != nil || slices.ContainsFunc(silent, func(node id.Node) bool { return slices.Contains(owners, node) })
+	})
 	if err != nil {
 		return nil, err
 	}
+	gs.loop.locked(func() {
+		for _, node := range omitted {
+			gs.jobs.warnOnce(j, fmt.Sprintf("The list of placement groups may be incomplete, because node %v does not answer.", node))
+		}
+	})
 	var found []*mobulav1.PlacementGroupInfo
 	for _, g := range slices.DeleteFunc(groups, func(g stateapi.OwnedGroup) bool { return !j.mayUse(g) }) {
 		if g.GetNamespace() != "" || bytes.Equal(g.GetJobId(), j.id[:]) {
@@ -48,9 +63,38 @@ func (gs *groupSearch) listPeers(ctx context.Context, j *job) ([]*mobulav1.Place
 	return found, nil
 }
 
+// knownOwners returns the nodes that own a group which a job may use, as far as this node and the control plane know. The key of a name does not
+// show its namespace, so the owner of every named group that is not detached is included.
+func (gs *groupSearch) knownOwners(ctx context.Context, j *job) ([]id.Node, error) {
+	names, err := keysOf(ctx, gs.shared, keyspace.GroupNames, true)
+	if err != nil {
+		return nil, err
+	}
+	records, err := keysOf(ctx, gs.shared, keyspace.DetachedGroups, true)
+	if err != nil {
+		return nil, err
+	}
+	var owners []id.Node
+	gs.loop.locked(func() { owners = append(slices.Collect(maps.Values(j.groups)), j.driverNode.node) })
+	detached := make(map[string]bool)
+	for _, key := range records {
+		m := decodeDetachedGroup(key)
+		detached[string(m.GetRequest().GetPlacementGroupId())] = true
+		if m != nil && m.GetNamespace() == j.namespace {
+			owners = append(owners, id.Node(m.GetOwner().GetNodeId()))
+		}
+	}
+	for _, key := range names {
+		if ids := key.GetValue(); len(ids) == 2*len(gs.id) && !detached[string(ids[len(gs.id):])] {
+			owners = append(owners, id.Node(ids))
+		}
+	}
+	return owners, nil
+}
+
 // findOwner looks for a group on the other nodes. If there is one that the job may use, it records the owner in the job and returns it.
 func (gs *groupSearch) findOwner(ctx context.Context, j *job, group []byte) (*stateapi.OwnedGroup, error) {
-	groups, err := gs.fanout.Groups(ctx, group)
+	groups, _, err := gs.fanout.Groups(ctx, group, func([]id.Node) bool { return true })
 	if len(groups) == 0 || !j.mayUse(groups[0]) {
 		return nil, err
 	}

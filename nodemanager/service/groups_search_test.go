@@ -3,11 +3,16 @@ package service
 import (
 	"context"
 	"net"
+	"slices"
+	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/keyspace"
 	"github.com/mobula-dev/mobula/nodemanager/stateapi"
 )
 
@@ -60,6 +65,44 @@ func TestADetachedGroupIsListedUsedAndRemovedFromAnotherNode(t *testing.T) {
 	there.driver(inShop).ungroup(gid)
 	if g := creator.groups(&mobulav1.ListPlacementGroups{PlacementGroupId: gid}); len(g) != 1 || g[0].GetState() != groupRemoved {
 		t.Errorf("after its removal the group is %v", g)
+	}
+}
+
+func TestAListingOfGroupsLeavesOutASilentNodeThatOwnsNone(t *testing.T) {
+	t.Parallel()
+	here, there := openTwo(t)
+	d := here.driver(inShop)
+	if _, e := d.group(1, nil, 1); e != nil {
+		t.Fatal(e)
+	}
+	there.close() // The control plane of here still lists it as alive.
+	d.send(&mobulav1.Query{Kind: &mobulav1.Query_ListPlacementGroups{ListPlacementGroups: new(mobulav1.ListPlacementGroups)}})
+	if text := d.warning(); !strings.Contains(text, there.n.id.String()) {
+		t.Errorf("the warning does not name the node: %s", text)
+	}
+	if r := expect[*mobulav1.Reply](d); len(r.GetPlacementGroups()) != 1 {
+		t.Errorf("the reply is %v", r)
+	}
+}
+
+func TestAListingOfGroupsDoesNotLeaveOutASilentOwner(t *testing.T) {
+	t.Parallel()
+	owner, group := id.Node{2}, make([]byte, 16)
+	for namespace, value := range map[string][]byte{
+		keyspace.GroupNames: slices.Concat(owner[:], group),
+		keyspace.DetachedGroups: mustEncode(&mobulav1.DetachedGroup{
+			Request: &mobulav1.CreatePlacementGroup{PlacementGroupId: group}, Namespace: "shop", Owner: &mobulav1.NodeRef{NodeId: owner[:], Epoch: 1},
+		}),
+	} {
+		here, there := openTwo(t)
+		here.locked(func(n *Node) { n.limits.answer = 200 * time.Millisecond })
+		d := here.driver(inShop)
+		here.control.locked(func() { here.control.keys[namespace+"\x00k"] = &mobulav1.KeyRecord{Key: "k", Value: value} })
+		there.close()
+		r := d.ask(&mobulav1.Query{Kind: &mobulav1.Query_ListPlacementGroups{ListPlacementGroups: new(mobulav1.ListPlacementGroups)}})
+		if r.GetError().GetKind() != mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE {
+			t.Errorf("with a key in %s, the reply is %v", namespace, r)
+		}
 	}
 }
 

@@ -91,6 +91,13 @@ func (jt *jobTable) warn(j *job, lines ...string) {
 	}
 }
 
+// warnOnce is warn for a warning that may recur. Warnings with the same first line are sent once.
+func (jt *jobTable) warnOnce(j *job, lines ...string) {
+	if j.firstWarning(lines[0]) {
+		jt.warn(j, lines...)
+	}
+}
+
 // infeasibleReason says why a task can never run.
 func (jt *jobTable) infeasibleReason(t *scheduler.Task) string {
 	if short, ok := jt.sched.Reason(t); ok {

@@ -38,7 +38,7 @@ func (n *Node) wire(stop context.CancelFunc) {
 	n.actors = &actorTable{shared: n.shared, loop: n.loop, recorder: n.recorder, jobs: n.jobs, objects: n.objects, templates: n.templates, tasks: n.tasks, byID: make(map[id.Actor]*actor), created: make(chan struct{}, 1)}
 	n.peers = &peerLinks{shared: n.shared, loop: n.loop, storage: n.storage, jobs: n.jobs, unavailable: make(map[id.Node]string), bulk: make(map[id.Node]bulkClient)}
 	n.shipper = &codeShipper{shared: n.shared, loop: n.loop, artifacts: n.artifacts, queries: n.queries, peers: n.peers}
-	n.groupSearch = &groupSearch{loop: n.loop, fanout: n.fanout, peers: n.peers}
+	n.groupSearch = &groupSearch{shared: n.shared, loop: n.loop, jobs: n.jobs, fanout: n.fanout, peers: n.peers}
 	n.locations = &locationTracker{shared: n.shared, loop: n.loop, objects: n.objects, peers: n.peers, byID: make(map[id.Object]*trackedValue), downloads: make(map[*pull]struct{})}
 	n.remote = &remoteObjects{shared: n.shared, loop: n.loop, storage: n.storage, objects: n.objects, actors: n.actors, peers: n.peers, locations: n.locations, byID: make(map[id.Object]*remoteObject)}
 	n.remoteActors = &remoteActors{shared: n.shared, loop: n.loop, objects: n.objects, actors: n.actors, remote: n.remote}

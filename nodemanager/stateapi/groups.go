@@ -62,9 +62,11 @@ type OwnedGroup struct {
 	Owner id.Node
 }
 
-// Groups returns the placement groups that the peers own. If group is not empty, it returns at most the group with that id. While a peer that
-// may matter does not answer, it asks again, until that peer is declared dead or ctx is done.
-func (ps *Peers) Groups(ctx context.Context, group []byte) ([]OwnedGroup, error) {
+// Groups returns the placement groups that the peers own. If group is not empty, it returns at most the group with that id.
+//
+// If some peers do not answer, Groups asks mustAnswer whether the result needs any of them. If so, it asks the peers again, until those that
+// are needed have answered or are declared dead, or ctx is done. It returns the peers whose groups are left out.
+func (ps *Peers) Groups(ctx context.Context, group []byte, mustAnswer func(silent []id.Node) bool) ([]OwnedGroup, []id.Node, error) {
 	for retry := backoff.New(50*time.Millisecond, time.Second); ; {
 		var mu sync.Mutex // guards found
 		var found []OwnedGroup
@@ -76,12 +78,26 @@ func (ps *Peers) Groups(ctx context.Context, group []byte) ([]OwnedGroup, error)
 			return err
 		})
 		if len(coverage.GetMissing()) == 0 || len(group) > 0 && len(found) > 0 {
-			return found, nil
+			return found, nil, nil
+		}
+		if silent := missingNodes(coverage); len(silent) > 0 && !mustAnswer(silent) {
+			return found, silent, nil
 		}
 		if !retry.Wait(ctx) {
-			return nil, errors.New(strings.TrimPrefix(missingNodesText(coverage), "; "))
+			return nil, nil, errors.New(strings.TrimPrefix(missingNodesText(coverage), "; "))
 		}
 	}
+}
+
+// missingNodes returns the peers that did not answer. It returns none if the peers could not be listed.
+func missingNodes(c *mobulav1.Coverage) []id.Node {
+	var nodes []id.Node
+	for _, m := range c.GetMissing() {
+		if node, err := id.FromBytes[id.Node](m.GetNodeId()); err == nil {
+			nodes = append(nodes, node)
+		}
+	}
+	return nodes
 }
 
 // groups returns the placement groups that the peer owns, or the one with an id.
