@@ -78,6 +78,7 @@ type Actor struct {
 	restartTask       *Task  // the constructor task of a restart in progress, or nil
 	executor          *Executor
 	lane              *scheduler.Lane // the lane in which the actor was last created; nil if it never ran on this node
+	killedStart       killedStart
 	death             *mobulav1.ErrorValue
 	diedAt            int64
 	unreachable       bool // no handle to the actor remains
@@ -86,6 +87,13 @@ type Actor struct {
 	outlivesDriver    bool // the actor is detached, or descends from a detached actor
 	blocked           int  // number of calls at the executor that are blocked in a get
 	calls
+}
+
+// killedStart records that an incarnation was killed while an executor ran its constructor. That incarnation gets no calls, even if the
+// constructor returns.
+type killedStart struct {
+	executor *Executor // nil if there was no such kill
+	cause    *mobulav1.ErrorValue
 }
 
 // Init initializes an actor whose creation task is t. The node manager calls Schedule once it knows that the actor may have its name.
@@ -174,6 +182,11 @@ func (l *Machine) actorStarted(a *Actor, x *Executor) {
 	a.state, a.executor, a.restartTask = Alive, x, nil
 	x.actors = append(x.actors, a)
 	l.emit(Effect{Kind: ActorStarted, Actor: a, Executor: x})
+	killed := a.killedStart
+	if a.killedStart = (killedStart{}); killed.executor == x {
+		l.KillActor(a, killed.cause, true, l.now)
+		return
+	}
 	l.sendCalls(a)
 	if a.unreachable {
 		l.TerminateActor(a, a.Record.Identity().OutOfScope(), false, l.now)
@@ -193,18 +206,37 @@ func (l *Machine) Unreachable(a *Actor, now int64) {
 	}
 }
 
-// KillActor kills the actor's current incarnation. If restart is set and the actor is alive and has restarts left, it restarts.
-// Otherwise it dies permanently.
+// KillActor kills the actor's current incarnation. If restart is set and the actor has restarts left, it restarts. Otherwise it dies
+// permanently.
 func (l *Machine) KillActor(a *Actor, death *mobulav1.ErrorValue, restart bool, now int64) {
 	l.now = now
-	if !restart || a.restarts == 0 || a.state != Alive {
+	switch {
+	case !restart || a.restarts == 0 || a.state == Dead:
 		l.TerminateActor(a, death, true, now)
-		return
+	case a.state != Alive:
+		l.killConstructor(a, death)
+	default:
+		if l.removeActor(a, true); !a.executor.isolated {
+			l.sched.ActorGone(a.lane, now)
+		}
+		l.crashed(a, death)
 	}
-	if l.removeActor(a, true); !a.executor.isolated {
-		l.sched.ActorGone(a.lane, now)
+}
+
+// killConstructor kills an incarnation that is starting, so that the actor restarts. If no executor has received the constructor, there is
+// nothing to kill. A shared executor is not killed, so the actor restarts when the constructor has returned.
+func (l *Machine) killConstructor(a *Actor, cause *mobulav1.ErrorValue) {
+	t := a.CreationTask()
+	switch {
+	case t.phase != sent:
+	case t.executor.remote:
+		l.emit(Effect{Kind: RestartRemotely, Actor: a, Executor: t.executor})
+	default:
+		a.killedStart = killedStart{t.executor, cause}
+		if t.executor.isolated {
+			l.emit(Effect{Kind: Kill, Executor: t.executor, Why: fmt.Sprintf("actor %s was killed", a.Record)})
+		}
 	}
-	l.crashed(a, death)
 }
 
 // removeActor removes an actor from its executor. If kill is set and the executor is isolated, the executor is killed.

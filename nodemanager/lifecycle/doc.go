@@ -32,6 +32,8 @@
 //	Creating ──constructor returned──► Alive ──process died, restarts left──► Restarting ──constructor returned──► Alive
 //	    └── constructor failed, killed ──► Dead ◄── process died, killed, exited, no handle left ──┘
 //
+// A kill that allows a restart counts as the death of the process, also while the constructor runs.
+//
 // An actor has one queue per caller. Calls wait there in the caller's order until their arguments are ready. Calls that were running
 // when the actor died, and that may be retried, are sent before all others.
 package lifecycle

@@ -69,6 +69,8 @@ const (
 	ActorStarted
 	// RestartActor: create a new constructor task for Actor, and pass it to ScheduleRestart.
 	RestartActor
+	// RestartRemotely: tell Executor, a remote node that runs the constructor of Actor, to kill that incarnation and start the next.
+	RestartRemotely
 	// ActorCrashed: the process of Actor has died because of Error. RestartActor follows.
 	ActorCrashed
 	// ForgetActor: tell Executor to discard Actor. If StillRunning is set, calls of the actor are still at the executor. In that case,

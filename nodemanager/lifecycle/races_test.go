@@ -118,7 +118,7 @@ func TestAnActorThatIsKilledWhileItRestartsStaysDead(t *testing.T) {
 		t.Fatalf("it is %v", a.State())
 	}
 	p, r = w.begun() // its constructor
-	w.kill(a, true)
+	w.kill(a, false)
 	w.finish(p, r, nil)
 	w.rest()
 	if a.State() != Dead || len(p.Actors()) > 0 {
@@ -126,6 +126,37 @@ func TestAnActorThatIsKilledWhileItRestartsStaysDead(t *testing.T) {
 	}
 	w.expect(running, mobulav1.ErrorKind_ERROR_KIND_ACTOR_UNAVAILABLE, mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED)
 	w.expect(waiting, mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED, mobulav1.Execution_EXECUTION_NOT_EXECUTED)
+}
+
+func TestAnActorThatIsKilledWhileItStartsMayRestart(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		kind           scheduler.Kind
+		begun, returns bool // how far the constructor is at the kill
+		incarnation    uint32
+	}{
+		"not yet scheduled":              {kind: scheduler.Isolated, incarnation: 1},
+		"running in its own process":     {kind: scheduler.Isolated, begun: true, incarnation: 2},
+		"returning from its own process": {kind: scheduler.Isolated, begun: true, returns: true, incarnation: 2},
+		"running in a shared process":    {kind: scheduler.Shared, begun: true, incarnation: 2},
+	} {
+		w := newWorld(t, c.kind)
+		a := w.claim(&w.creation)
+		call := w.callActor(a, &w.call, 1, 0)
+		if c.begun {
+			w.decide(a, NameClaim{})
+			if p, r := w.begun(); c.returns {
+				w.finish(p, r, nil)
+			}
+		}
+		if w.kill(a, true); !c.begun {
+			w.decide(a, NameClaim{})
+		}
+		w.rest()
+		if a.State() != Alive || a.Incarnation() != c.incarnation || call.outcome != nil || call.began != 1 {
+			t.Errorf("%s: incarnation %d is %v, and its call began %d times and ends with %v", name, a.Incarnation(), a.State(), call.began, call.outcome)
+		}
+	}
 }
 
 func TestATaskThatDoesNotReturnIsAbandonedWithItsWorker(t *testing.T) {

@@ -277,7 +277,7 @@ func TestAnActorThatIsKilledInItsConstructorIsDead(t *testing.T) {
 	c := d.submit(d.template(aMethod), on(made))
 	wk := w.worker()
 	wk.executes(made)
-	d.send(&mobulav1.KillActor{ActorId: made.TaskId})
+	d.send(&mobulav1.KillActor{ActorId: made.TaskId, NoRestart: true})
 	wk.order()
 	for s, outcome := range d.results(made, c) {
 		if outcome != died.String() {
@@ -286,6 +286,37 @@ func TestAnActorThatIsKilledInItsConstructorIsDead(t *testing.T) {
 	}
 	d.goodbye()
 	w.quiescent()
+}
+
+func TestAnActorThatIsKilledInItsConstructorRestartsIfTheKillAllowsIt(t *testing.T) {
+	t.Parallel()
+	for name, onPeer := range map[string]bool{"on its owner's node": false, "on another node": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			here, there := openTwo(t, onlyThere)
+			ownProcess := options(func(o *mobulav1.Options) { o.Isolation = mobulav1.Isolation_ISOLATION_PROCESS })
+			d, host, class := here.driver(), here, []func(*mobulav1.Template){restarts(1), ownProcess}
+			if onPeer {
+				host, class = there, append(class, onFarNode)
+			}
+			made := d.submit(d.template(anActor, class...))
+			c := d.submit(d.template(aMethod), on(made))
+			host.worker().executes(made)
+			d.send(&mobulav1.KillActor{ActorId: made.TaskId})
+			wk := host.worker()
+			second := wk.executes(made)
+			wk.done(second, "made")
+			wk.done(wk.executes(c), "called")
+			if got := d.results(made, c); second.GetIncarnation() != 2 || got[c.GetSequence()] != "called" {
+				t.Errorf("incarnation %d gives %v", second.GetIncarnation(), got)
+			}
+			here.locked(func(n *Node) {
+				if n.actors.get(made.id).MayRestart() {
+					t.Error("the owner has not counted the restart")
+				}
+			})
+		})
+	}
 }
 
 func TestAnActorMayEndItself(t *testing.T) {

@@ -79,6 +79,8 @@ func (n *Node) linkEffect(l *link, e lifecycle.Effect) bool {
 		n.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_CONSUMED, &mobulav1.Consumed{ObjectId: oid[:], Items: e.Count})
 	case lifecycle.ActorStarted: // The peer records where the actor runs.
 		n.durable.persist(actorOf(e.Actor))
+	case lifecycle.RestartRemotely:
+		n.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_KILL_ACTOR, &mobulav1.KillActor{ActorId: actorOf(e.Actor).id[:]})
 	case lifecycle.ForgetActor:
 		n.remoteActors.killAt(l, actorOf(e.Actor).id)
 	default:

@@ -116,13 +116,14 @@ func (ra *remoteActors) onActorGone(s *session, m *mobulav1.ActorGone) error {
 		return &wire.ProtocolError{Reason: err.Error()}
 	}
 	a := ra.actors.get(aid)
-	if a == nil || a.Remote() || a.Executor() != &s.link.Executor {
+	if a == nil || a.Remote() {
 		return nil
 	}
-	if m.GetIncarnation() > a.Incarnation() {
+	hosts, starts := a.Executor() == &s.link.Executor, a.CreationTask().Executor() == &s.link.Executor
+	if (hosts || starts) && m.GetIncarnation() > a.Incarnation() {
 		a.SetIncarnation(m.GetIncarnation())
 	}
-	if m.GetDeath() != nil {
+	if hosts && m.GetDeath() != nil { // The death of an actor that starts arrives as the outcome of its constructor.
 		a.deathRecordedByPeer = true
 		ra.actors.end(a, m.GetDeath(), false)
 	}

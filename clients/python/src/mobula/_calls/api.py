@@ -269,7 +269,7 @@ class _StubActor(Protocol):
 def kill(actor: ActorHandle[Any] | type[Actor] | _StubActor, *, no_restart: bool = True) -> None:
     """Kills an actor immediately. Running calls fail, and exit handlers do not run. ``no_restart=False`` uses one of the actor's restarts.
 
-    An actor that is still starting or restarting is not restarted, even with ``no_restart=False``.
+    That also holds while the constructor runs. With ``no_restart=False``, nothing happens to an actor that still waits for its process.
 
     Raises ValueError if the argument is not an actor handle.
     """
