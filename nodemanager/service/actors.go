@@ -69,7 +69,9 @@ type recordRevoker interface {
 // actorPersister stores the spec of a durable actor once its constructor has returned, and deletes the spec when no node must restart the
 // actor.
 type actorPersister interface {
+	checkSize(a *actor)
 	persist(a *actor)
+	onFirstCheckpoint(a *actor)
 	forget(aid id.Actor)
 }
 
@@ -141,6 +143,7 @@ func (ab *actorTable) create(t *task) {
 			ab.dir.Retain(r)
 		}
 		a.takeCheckpoint()
+		ab.durable.checkSize(a)
 	}
 	switch {
 	case t.from.link != nil || t.HasRun(): // The actor's owner, or its previous owner, has recorded it and claimed its name.

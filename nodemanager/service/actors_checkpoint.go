@@ -72,7 +72,7 @@ func (ab *actorTable) keepCheckpoint(a *actor, o *ownership.Object) {
 		return
 	}
 	if a.checkpoint.saved == nil && ab.isDurable(a) {
-		ab.durable.forget(a.id)
+		ab.durable.onFirstCheckpoint(a)
 	}
 	ab.dropCheckpoint(&a.checkpoint.saved)
 	a.checkpoint.saved, a.lineage.hasRecord = o, false

@@ -3,6 +3,7 @@ package service
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -29,6 +30,7 @@ const (
 // Invariants:
 //   - An owner stores a spec at most once, and only if it contains the actor's code and all of its arguments. A ref inside an argument may
 //     be stored as an id only.
+//   - The owner warns the driver if a durable actor cannot survive it.
 //   - This node restarts an actor only after the control plane has granted its claim.
 //
 // flush, and the methods that take a context, run without the lock.
@@ -69,9 +71,13 @@ func (da *durableActors) persist(a *actor) {
 		}
 		switch {
 		case m == nil || m.SizeVT() > durableRecordMax:
-			da.log.Warn("a detached actor will not survive this node: its arguments or its code are too large", "actor", a.String())
+			da.warnTooLarge(a)
 		case (a.State() != lifecycle.Dead || da.loop.closing() && !a.killed) && a.checkpoint.saved == nil:
-			da.recorder.Record(putKeyCommand(keyspace.DurableActors, a.id.String(), mustEncode(m), 0), nil)
+			da.recorder.Record(putKeyCommand(keyspace.DurableActors, a.id.String(), mustEncode(m), 0), func(r *mobulav1.CommandResult, _ *mobulav1.ErrorValue) {
+				if r.GetCode() == mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED {
+					da.warnNotDurable(a, "the cluster's key-value table is full", "Delete some keys, and create the actor again.")
+				}
+			})
 		}
 	}
 	if !hello.GetSendsExecutable() {
@@ -85,10 +91,51 @@ func (da *durableActors) persist(a *actor) {
 			da.loop.locked(record)
 			da.files.keepProgram(j, hello)
 		}
-		if m != nil {
-			da.files.storeSnapshots(da.ctx, environment)
+		if m == nil {
+			return
+		}
+		if err := da.files.storeSnapshots(da.ctx, environment); err != nil && da.ctx.Err() == nil {
+			da.loop.locked(func() {
+				da.jobs.warnOnce(j,
+					fmt.Sprintf("Detached actors of class %s can restart only on nodes that already have their directories: %v.", a.tmpl.name, err),
+					"Leave large files out of working_dir and py_modules.")
+			})
 		}
 	})
+}
+
+// checkSize warns at the creation of a durable actor if its code or an argument is known to be too large. The driver may exit before the
+// constructor returns, and would then miss the warning of persist.
+func (da *durableActors) checkSize(a *actor) {
+	isStored := func(o *ownership.Object) bool { return o != nil && o.Value() != nil && o.Value().Stored }
+	if da.actors.isDurable(a) && !a.creation.forwardedHere() && slices.ContainsFunc(a.codeAndArguments(), isStored) {
+		da.warnTooLarge(a)
+	}
+}
+
+// onFirstCheckpoint deletes the spec of a durable actor. Checkpoints are not stored in the control plane, and a restart from the spec alone
+// would silently reset the actor's state.
+func (da *durableActors) onFirstCheckpoint(a *actor) {
+	da.forget(a.id)
+	if !a.creation.forwardedHere() {
+		da.warnNotDurable(a, "their checkpoints are kept only there", "To outlive those nodes, save the state in a file or in a key, and load it in the constructor.")
+	}
+}
+
+func (da *durableActors) warnTooLarge(a *actor) {
+	da.warnNotDurable(a, "their code or an argument has more than 100 KiB, or all together have more than 1 MiB",
+		"Define the class in a module that the workers import, and load large data in the constructor.")
+}
+
+// warnNotDurable warns the driver, once for each class and reason, that no other node can take an actor over.
+func (da *durableActors) warnNotDurable(a *actor, why, hint string) {
+	da.jobs.warnOnce(a.job,
+		fmt.Sprintf("Detached actors of class %s are lost with the nodes that own and run them, in spite of max_restarts, because %s.", a.tmpl.name, why), hint)
+}
+
+// codeAndArguments returns the objects without which an actor's constructor cannot run. The code may be nil.
+func (a *actor) codeAndArguments() []*ownership.Object {
+	return append(slices.Clone(a.spec.refs[:a.spec.args]), a.tmpl.code)
 }
 
 // save runs f in the background, and makes flush wait for it. The node must not be closing.
@@ -107,7 +154,7 @@ func environmentOf(job *mobulav1.Hello, actor *mobulav1.Template) string {
 
 // describe returns the spec of an actor without its Hello. It returns nil if the code or an argument cannot be stored.
 func (da *durableActors) describe(a *actor) *mobulav1.DetachedActor {
-	if slices.ContainsFunc(append(slices.Clone(a.spec.refs[:a.spec.args]), a.tmpl.code), func(o *ownership.Object) bool { return o != nil && !da.isInline(o) }) {
+	if slices.ContainsFunc(a.codeAndArguments(), func(o *ownership.Object) bool { return o != nil && !da.isInline(o) }) {
 		return nil
 	}
 	m := &mobulav1.DetachedActor{Template: mustEncode(a.tmpl.frame), Submit: a.spec.raw}

@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -68,14 +69,15 @@ func (df *durableFiles) keepProgram(j *job, hello *mobulav1.Hello) {
 }
 
 // storeSnapshots stores the snapshots of a runtime environment in the control plane. The spec that needs them must have been queued.
-func (df *durableFiles) storeSnapshots(ctx context.Context, environment string) {
+// It tries all of them, and returns the first error.
+func (df *durableFiles) storeSnapshots(ctx context.Context, environment string) error {
 	df.storing.Lock()
 	defer df.storing.Unlock()
+	var first error
 	for _, name := range artifact.SnapshotsOf(environment) {
-		if err := df.storeSnapshot(ctx, name); err != nil && ctx.Err() == nil {
-			df.log.Warn("cannot store a directory of a detached actor, so only nodes that have the directory can restart the actor", "directory", name, "error", err)
-		}
+		first = cmp.Or(first, df.storeSnapshot(ctx, name))
 	}
+	return first
 }
 
 func (df *durableFiles) storeSnapshot(ctx context.Context, name string) error {
