@@ -1,6 +1,7 @@
 package state
 
 import (
+	"bytes"
 	"fmt"
 
 	"google.golang.org/protobuf/proto"
@@ -130,8 +131,24 @@ func (s *State) putFunctions(c *mobulav1.PutFunctions) *mobulav1.CommandResult {
 	}
 	for _, f := range c.GetFunctions() {
 		if key := string(id) + f.GetName(); added[key] == f {
-			s.put(&mobulav1.Record{Kind: &mobulav1.Record_Function{Function: f}})
+			s.put(&mobulav1.Record{Kind: &mobulav1.Record_Function{Function: s.sharedWithLastJob(f)}})
 		}
 	}
 	return ok()
+}
+
+// sharedWithLastJob returns a record that equals f. If the job that ended last had the same function, the two records share the memory of
+// their signature and schema. The jobs of a cluster are often runs of one program, and those fields are most of what a finished job leaves.
+func (s *State) sharedWithLastJob(f *mobulav1.FunctionRecord) *mobulav1.FunctionRecord {
+	last := s.endedJobs.last()
+	if last == "" {
+		return f
+	}
+	old, _ := s.functions.get(last[len(last)-idSize:] + f.GetName())
+	if old == nil || old.GetSignature() != f.GetSignature() || !bytes.Equal(old.GetSchema(), f.GetSchema()) {
+		return f
+	}
+	shared := proto.CloneOf(f)
+	shared.Name, shared.Signature, shared.Schema = old.GetName(), old.GetSignature(), old.GetSchema()
+	return shared
 }

@@ -2,7 +2,10 @@ package state
 
 import (
 	"fmt"
+	"strconv"
 	"testing"
+
+	"google.golang.org/protobuf/proto"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
@@ -49,6 +52,29 @@ func TestFunctionsOfAJobDoNotChange(t *testing.T) {
 	r.want(codeLimit, put(&mobulav1.FunctionRecord{Name: "g", Fingerprint: 1}, &mobulav1.FunctionRecord{Name: "h", Fingerprint: 1}))
 	if got := r.s.View().Counts()[mobulav1.Table_TABLE_FUNCTIONS-1]; got != 1 {
 		t.Errorf("%d functions, want 1", got)
+	}
+}
+
+func TestRunsOfOneProgramShareTheMemoryOfTheirSchemas(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	r.ok(register(1, 1))
+	run := func(job int, schema string) []byte {
+		r.ok(startJob(job, 1, 1))
+		functions := []*mobulav1.FunctionRecord{{JobId: id16(job), Name: "f", Schema: []byte(schema)}}
+		r.ok(&mobulav1.Command{Kind: &mobulav1.Command_PutFunctions{PutFunctions: &mobulav1.PutFunctions{Functions: functions}}})
+		r.ok(finishJob(job))
+		kept, _ := r.s.functions.get(string(id16(job)) + "f")
+		if !proto.Equal(kept, functions[0]) {
+			t.Errorf("job %d has the record %v", job, kept)
+		}
+		return kept.GetSchema()
+	}
+	for job := 10; job < 200; job += 2 { // The index of ended jobs gets several levels.
+		schema := strconv.Itoa(job)
+		if first, second := run(job, schema), run(job+1, schema); &first[0] != &second[0] {
+			t.Fatalf("job %d has its own copy", job+1)
+		}
 	}
 }
 

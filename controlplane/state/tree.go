@@ -160,6 +160,18 @@ func (t *tree[V]) first() string {
 	return ""
 }
 
+// last returns the highest key, or "" if the tree is empty.
+func (t *tree[V]) last() string {
+	if t.size == 0 {
+		return ""
+	}
+	n := t.root
+	for !n.leaf() {
+		n = n.children[len(n.children)-1]
+	}
+	return n.items[len(n.items)-1].key
+}
+
 func (n *treeNode[V]) leaf() bool { return len(n.children) == 0 }
 
 // find returns the position of key among the items, or the one where it would be.

@@ -114,7 +114,8 @@ func (c *Conn) DropFiles() {
 	c.received = nil
 }
 
-// DropBuffers frees the buffers of a closed connection. Only the goroutine that reads may call it, and it must not read again.
+// DropBuffers frees the buffers and the TLS state of a closed connection. Only the goroutine that reads may call it, and it must not read
+// again.
 func (c *Conn) DropBuffers() {
 	c.in, c.inAt = nil, 0
 	c.writeMu.Lock()
@@ -122,4 +123,5 @@ func (c *Conn) DropBuffers() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.out, c.tail, c.spare, c.cipher = nil, nil, nil, nil
+	c.nc, c.sealed = c.socket, nil
 }

@@ -285,6 +285,7 @@ func (p *Pool) cleanUp(pr *Process, reap func() (unix.WaitStatus, error), e exit
 		r = classify(status, e)
 	}
 	r.LastLines, r.Started, r.Ended = pr.tail.lines(), pr.started, ended
+	pr.tail.reset()
 	return r
 }
 

@@ -36,7 +36,7 @@ func isCrashHead(line []byte) bool {
 // share one tail.
 type tail struct {
 	mu    sync.Mutex
-	ring  [keptLines][]byte // guarded by mu, like the fields below; the buffers are reused
+	ring  [][]byte // guarded by mu, like the fields below; the buffers are reused
 	next  int
 	count int
 	crash [][]byte // the first lines of the crash report
@@ -48,6 +48,9 @@ func (t *tail) add(line []byte) {
 	line = line[:min(len(line), tailLineBytes)]
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if t.ring == nil {
+		t.ring = make([][]byte, keptLines)
+	}
 	t.ring[t.next] = append(t.ring[t.next][:0], line...)
 	t.next = (t.next + 1) % keptLines
 	t.count = min(t.count+1, keptLines)
@@ -82,6 +85,13 @@ func (t *tail) lines() []string {
 		lines = append(lines, text(t.last(i)))
 	}
 	return lines
+}
+
+// reset frees all lines. The records of finished tasks and exited workers refer to a process long after its exit.
+func (t *tail) reset() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.ring, t.next, t.count, t.crash, t.since = nil, 0, 0, nil, 0
 }
 
 // last returns the ith line from the end, counted from 1; mu is held.

@@ -34,7 +34,10 @@ const (
 	heapMax      = 384 << 20
 	diskMax      = 384 << 20
 	snapshotsMax = 2 * 16
-	recordsMax   = 1000
+	// jobsKept and actorsKept are how many finished jobs and dead actors the control plane keeps. functionsMax is per job.
+	jobsKept, actorsKept, functionsMax = 1000, 10_000, 200
+	// After jobsToFill jobs, every list is full except that of the dead actors. The heap may then grow by growthMax bytes for each job.
+	jobsToFill, growthMax = 2500, 4 << 10
 	// spare is how many more goroutines and descriptors there may be than after the first job.
 	spare = 20
 )
@@ -89,14 +92,18 @@ func runJob(ctx context.Context, address, dir string, number int) error {
 // usage is what the nodes hold.
 type usage struct{ heap, disk, snapshots, goroutines, descriptors int64 }
 
+func openDescriptors() int64 {
+	descriptors, _ := os.ReadDir("/dev/fd") // The directory exists on Linux and macOS.
+	return int64(len(descriptors))
+}
+
 func measure(root string) usage {
 	runtime.GC()
 	runtime.GC() // The first run starts the finalizers that close files.
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
-	descriptors, _ := os.ReadDir("/dev/fd")
 	snapshots, _ := filepath.Glob(filepath.Join(root, "*", "runtime", "[0-9a-f]*"))
-	u := usage{heap: int64(m.HeapAlloc), snapshots: int64(len(snapshots)), goroutines: int64(runtime.NumGoroutine()), descriptors: int64(len(descriptors))}
+	u := usage{heap: int64(m.HeapAlloc), snapshots: int64(len(snapshots)), goroutines: int64(runtime.NumGoroutine()), descriptors: openDescriptors()}
 	_ = filepath.WalkDir(root, func(_ string, e fs.DirEntry, err error) error { // Files may be deleted during the walk.
 		if err == nil {
 			if info, err := e.Info(); err == nil {
@@ -124,34 +131,55 @@ func TestFinishedJobsLeaveABoundedAmountBehind(t *testing.T) { //nolint:parallel
 	start(t, filepath.Join(root, "member"), head.JoinInfo(), map[string]float64{"far": 2})
 
 	dir := t.TempDir()
-	var first usage
+	var first, half usage
 	for i := 1; i <= *jobs; i++ {
 		check(t, runJob(t.Context(), head.Address(), dir, i))
-		if i == 1 {
+		switch i {
+		case 1:
 			first = measure(root)
+		case *jobs / 2:
+			half = measure(root)
 		}
 		if i == 1 || i%max(1, *jobs/10) == 0 {
 			t.Logf("after %d jobs: %v", i, measure(root))
 		}
 	}
+	// The archive of a working directory stays open for a minute. This wait does not call measure, which collects garbage.
+	harness.Eventually(t, 3*time.Minute, "the goroutines and descriptors of finished jobs are gone", func() bool {
+		return int64(runtime.NumGoroutine()) <= first.goroutines+spare && openDescriptors() <= first.descriptors+spare
+	})
+	last := measure(root)
+	t.Logf("at the end: %v", last)
 	if *heapProfile != "" {
 		f, err := os.Create(*heapProfile)
 		check(t, err)
 		check(t, errors.Join(pprof.WriteHeapProfile(f), f.Close()))
 	}
-	var last usage
-	defer func() { t.Logf("at the end: %v", last) }()
-	harness.Eventually(t, 3*time.Minute, "the nodes are within their bounds", func() bool {
-		last = measure(root)
-		return last.heap <= heapMax && last.disk <= diskMax && last.snapshots <= snapshotsMax &&
-			last.goroutines <= first.goroutines+spare && last.descriptors <= first.descriptors+spare
-	})
+	if last.heap > heapMax || last.disk > diskMax || last.snapshots > snapshotsMax {
+		t.Errorf("the bounds are %d MiB of heap, %d MiB on disk and %d snapshots", heapMax>>20, diskMax>>20, snapshotsMax)
+	}
+	if *jobs >= 2*jobsToFill && last.heap-half.heap > int64(*jobs/2)*growthMax {
+		t.Errorf("the heap has grown by %d bytes for each job of the second half", (last.heap-half.heap)/int64(*jobs/2))
+	}
+	checkRecords(t, head)
+}
 
+// checkRecords checks how many records the control plane keeps of finished jobs.
+func checkRecords(t *testing.T, head *agent.Agent) {
+	t.Helper()
 	client, err := agent.Dial(t.Context(), head.Address())
 	check(t, err)
 	defer func() { check(t, client.Close()) }()
-	harness.Eventually(t, time.Minute, "the control plane has forgotten the oldest jobs", func() bool {
-		listed, err := client.ListJobs(t.Context(), &mobulav1.ListJobsRequest{Limit: 1})
-		return err == nil && listed.GetTotal() <= recordsMax
-	})
+	shard, err := mobulav1.NewControlPlaneServiceClient(client.Conn()).GetShard(t.Context(), new(mobulav1.GetShardRequest))
+	check(t, err)
+	for table, most := range map[mobulav1.Table]uint64{
+		mobulav1.Table_TABLE_JOBS: jobsKept, mobulav1.Table_TABLE_FUNCTIONS: jobsKept * functionsMax, mobulav1.Table_TABLE_ACTORS: actorsKept,
+		mobulav1.Table_TABLE_KEYS:  1, // the join token
+		mobulav1.Table_TABLE_NAMES: 0, mobulav1.Table_TABLE_LINEAGE: 0,
+	} {
+		count := shard.GetRecords()[table-1]
+		if t.Logf("%v: %d records", table, count); count > most {
+			t.Errorf("%v may have %d records", table, most)
+		}
+	}
 }
