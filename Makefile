@@ -10,12 +10,12 @@ SHELL := bash
 # The tests start thousands of Python processes. Without bytecode files, each of them would compile the whole client again.
 unexport PYTHONDONTWRITEBYTECODE
 # The tests must not join the user's nodes, and the user's programs must not find the nodes of tests.
-TEST_TARGETS := unit go-test race-test types-test typescript-test package-test slow
+TEST_TARGETS := unit go-test tools-test race-test types-test typescript-test package-test slow
 $(TEST_TARGETS): export MOBULA_ADDRESS :=
 $(TEST_TARGETS): export RAY_ADDRESS :=
 $(TEST_TARGETS): export XDG_STATE_HOME := $(CURDIR)/.bin/state
 # The property tests draw the same examples in every run. Only `make slow` looks for new ones.
-unit go-test race-test: export RAPID_SEED ?= 1
+unit go-test tools-test race-test: export RAPID_SEED ?= 1
 
 # Packages that unit, test and slow run; `make unit PKG=./nodemanager/...` for some of them.
 PKG ?= ./...
@@ -145,7 +145,7 @@ PYTHON_LINTERS ?= .venv/linters
 .venv-libraries/dependencies: $(PYTHON_PINS) $(wildcard clients/python/*-libraries.txt)
 	@echo "==> .venv-libraries: install torch and the other dependencies of the libraries' tests (once)"
 	@$(PYTHON) -m venv --clear .venv-libraries
-	@.venv-libraries/bin/python $(PIP_INSTALL) -r clients/python/requirements-libraries.txt
+	@.venv-libraries/bin/python $(PIP_INSTALL) --no-compile -r clients/python/requirements-libraries.txt
 	@touch $@
 
 # This also builds the extension, which serves every Python.
@@ -188,7 +188,7 @@ package-test: python typescript ## Build the Python and npm packages, check type
 	@MOBULA_PYTHON="$(CURDIR)/.venv/bin/python" npm --prefix clients/typescript run --silent test-package
 
 .PHONY: conda-test
-conda-test: build ## Run a smoke test on a Python from conda-forge, if micromamba is installed.
+conda-test: python ## Run a smoke test on a Python from conda-forge, if micromamba is installed.
 	@tools/conda-test.sh smoke
 
 # The S3 server against which Tune and Train are tested. Without micromamba the tests look for minio on PATH, or are skipped.
@@ -263,13 +263,15 @@ unit: ## Run the short tests, without the race detector.
 	@go test -short -timeout 5m $(PKG)
 
 # The Go tests of everything but the runtime and the clients: the generator, the command line, the libraries, the examples, the benchmark, the
-# docs and the import rules. `make race-test` runs them.
+# docs and the import rules. `make check` runs them.
 NOT_RUNTIME := /mobula/(cmd|codegen|examples|tools|serve|tune|(internal|services)/serve|services/tunereport|tests/(bench|docs|importrules|manyjobs|newuser|serving))(/|$$)
+# Tests that spend their time in the compiler or in other processes. Only `make slow` runs them under the race detector.
+NO_RACE := /mobula/(codegen|tests/(bench|docs|importrules|languages|newuser|servers))(/|$$)
 HIDE_EMPTY = | { grep -v --line-buffered 'no test files' || true; }
 
 # Programs that the tests build link twice as fast without debug information.
-go-test python-test race-test types-test: export GOFLAGS += -ldflags=-w
-go-test race-test types-test: GO_BUILD = go build
+go-test python-test tools-test race-test types-test: export GOFLAGS += -ldflags=-w
+go-test tools-test race-test types-test: GO_BUILD = go build
 # The tests themselves run with the usual garbage collector, and use bin/mobula instead of linking their own. Without the GORACE option,
 # every process that has the race detector sleeps for a second when it exits. The packages that only drive other processes compile a third
 # faster without inlining and debug information.
@@ -284,10 +286,15 @@ go-test: python typescript ## Run the short Go tests of the runtime and the Go c
 	@echo "==> go test -short"
 	@$(GO_TEST) -short -skip TestTheDeclaredTypeArrives $$($(PACKAGES) | grep -vE '$(NOT_RUNTIME)') $(call label,go) $(HIDE_EMPTY)
 
+.PHONY: tools-test
+tools-test: python typescript ## Run the short Go tests of the generator, the docs, a new user's module, the benchmark and the import rules.
+	@echo "==> go test -short: tools and docs"
+	@$(GO_TEST) -short -p 2 $$($(PACKAGES) | grep -E '$(NOT_RUNTIME)' | grep -E '$(NO_RACE)') $(HIDE_EMPTY)
+
 .PHONY: race-test
-race-test: python typescript ## Run all short Go tests under the race detector, including those of the commands, the generator, the libraries and the docs.
+race-test: python typescript ## Run the short Go tests of the runtime, the Go client, the commands and the libraries under the race detector.
 	@echo "==> go test -race -short"
-	@$(GO_TEST) -race -short -p 2 $$($(PACKAGES)) $(HIDE_EMPTY)
+	@$(GO_TEST) -race -short -p 2 $$($(PACKAGES) | grep -vE '$(NO_RACE)') $(HIDE_EMPTY)
 
 .PHONY: types-test
 types-test: python typescript ## Send random types and values between every pair of languages, by every route.
@@ -305,11 +312,13 @@ source-checks:
 	@$(MAKE) --no-print-directory .bin/lint.built generate-check
 	@$(MAKE) --no-print-directory lint python-lint types-test
 
-# Each step of the first line uses about one core. The steps of the second line use both cores, or rebuild files that the others read.
+# The steps that run two at a time use about one core each. The other steps use both cores, or rebuild files that the others read.
 .PHONY: check
 check: ## Run the linters, type checkers, generated-code checks, API comparison, race detector, and the tests of the docs and libraries.
 	@$(MAKE) --no-print-directory GO_BUILD='go build' --jobs 2 .venv-libraries/dependencies .venv-docs/dependencies source-checks
-	@$(MAKE) --no-print-directory GO_BUILD='go build' docs typescript-lint api-check package-test conda-test race-test libraries-test
+	@$(MAKE) --no-print-directory GO_BUILD='go build' .venv-libraries/built typescript-lint
+	@$(MAKE) --no-print-directory GO_BUILD='go build' --jobs 2 conda-test api-check docs
+	@$(MAKE) --no-print-directory GO_BUILD='go build' package-test tools-test race-test libraries-test
 	@echo "==> all checks passed"
 
 .PHONY: slow
