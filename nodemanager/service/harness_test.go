@@ -61,6 +61,7 @@ func open(t testing.TB, change ...func(*Config)) *world {
 	}
 	t.Cleanup(w.close)
 	w.locked(func(n *Node) { n.limits.claim, n.limits.answer = waitTimeout, waitTimeout }) // a test that holds the control plane may take long
+	w.locked(func(n *Node) { n.limits.refusal = refusalLifetimeMax })
 	return w
 }
 

@@ -54,6 +54,7 @@ type limits struct {
 	returns                                               uint32
 	claim                                                 time.Duration // how long an actor waits for its name before it fails
 	answer                                                time.Duration // how long a query waits for the control plane
+	refusal                                               time.Duration // how long the first refusal of a template lasts
 }
 
 // nodeRef identifies this epoch of the node.
@@ -102,7 +103,7 @@ func newShared(ctx context.Context, cfg Config) (*shared, error) {
 		cfg: cfg, id: cfg.NodeID, log: cfg.Logger, tracer: cfg.Tracer, cpus: max(1, cfg.CPUs), labels: nodeLabels(cfg), ctx: ctx, started: time.Now(),
 		limits: limits{
 			name: 256, labels: 64, templates: 65_535, maxCallSite: 4096, callSites: 65_535, args: 10_000, returns: 10_000,
-			claim: queryTimeout, answer: queryTimeout,
+			claim: queryTimeout, answer: queryTimeout, refusal: refusalLifetime,
 		},
 		dir: ownership.New(newSeed()), sched: sched, resources: set, store: store,
 		lifecycle: lifecycle.New(lifecycle.Config{

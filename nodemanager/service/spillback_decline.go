@@ -51,7 +51,7 @@ func (sb *spillback) declineWith(t *task, e *mobulav1.ErrorValue) {
 }
 
 // onDeclined queues a task again that a peer has not started. If the peer lacked resources, it is asked for a new capacity report later. If
-// it had another reason, it gets no more tasks of the template.
+// it had another reason, it gets no tasks of the template until the refusals expire.
 func (sb *spillback) onDeclined(l *link, t *task, e *mobulav1.ErrorValue) {
 	switch p := l.capacity[t.tmpl]; {
 	case e.GetKind() == mobulav1.ErrorKind_ERROR_KIND_UNSCHEDULABLE:
@@ -60,7 +60,8 @@ func (sb *spillback) onDeclined(l *link, t *task, e *mobulav1.ErrorValue) {
 		sb.onRefused(l, t.tmpl, e)
 	default:
 		p.declined = true
-		sb.log.Warn("a node cannot run a function, and gets no more of its tasks", "node", l.node, "function", t.tmpl.name, "reason", e.GetMessage())
+		sb.log.Warn("a node cannot run a function, and gets none of its tasks for a while", "node", l.node, "function", t.tmpl.name, "reason", e.GetMessage())
+		sb.expireRefusalsLater(t.tmpl)
 	}
 	sb.lifecycle.Declined(&t.Task, sb.loop.now())
 	sb.loop.applyLifecycleEffects()

@@ -4,10 +4,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/backoff"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 )
@@ -15,6 +17,19 @@ import (
 // A node refuses a template if it has the resources for its tasks but cannot run them, for example because it lacks the interpreter. The
 // tasks then go to other nodes. When every node that could run them has refused, the queued tasks fail with an error that lists the nodes
 // and their reasons. The refusals are then forgotten, so that later tasks try those nodes again.
+//
+// A refusal also expires, because its cause may pass, and the nodes that have not refused may never have room.
+
+// The refusals of a template last for refusalLifetime. That time doubles with each expiry, up to refusalLifetimeMax. So even nodes that
+// need minutes to refuse have all refused at some point, and the tasks fail.
+const refusalLifetime, refusalLifetimeMax = 5 * time.Second, 30 * time.Minute
+
+// refusalExpiry is the timer that forgets the refusals of a template.
+type refusalExpiry struct {
+	timer   *time.Timer // nil if there is no refusal
+	expired int         // how often the refusals have expired since the template's tasks last failed
+	relayed bool        // template.refused repeats the refusals of the nodes to which this node relays the tasks
+}
 
 // nodeRefusal is the reason why one node cannot run the tasks of a template.
 type nodeRefusal struct {
@@ -44,6 +59,7 @@ func (sb *spillback) onStartFailed(w *task, e *mobulav1.ErrorValue) {
 		if t.routing.startError == nil {
 			t.routing.startError, t.routing.selection.next = e, 0
 			sb.reclassify(t)
+			sb.expireRefusalsLater(t)
 		}
 		if t.refused != nil {
 			sb.tasks.fail(w, e)
@@ -57,10 +73,39 @@ func (sb *spillback) onStartFailed(w *task, e *mobulav1.ErrorValue) {
 func (sb *spillback) onRefused(l *link, t *template, e *mobulav1.ErrorValue) {
 	p := l.capacity[t]
 	if !p.declined {
-		sb.log.Warn("a node cannot run a function, and gets no more of its tasks", "node", l.node, "function", t.name, "reason", e.GetMessage())
+		sb.log.Warn("a node cannot run a function, and gets none of its tasks for a while", "node", l.node, "function", t.name, "reason", e.GetMessage())
 	}
 	p.declined, p.refusal = true, e
 	t.routing.selection.next, t.routing.selection.misses = 0, 0
+	sb.expireRefusalsLater(t)
+}
+
+// expireRefusalsLater starts the timer that lets the tasks of a template try every node again, unless it is running.
+func (sb *spillback) expireRefusalsLater(t *template) {
+	x := &t.routing.refusals
+	if x.timer != nil {
+		return
+	}
+	var timer *time.Timer
+	timer = time.AfterFunc(backoff.Delay(sb.limits.refusal, refusalLifetimeMax, x.expired+1), func() {
+		sb.loop.locked(func() {
+			if x.timer != timer || t.job.Ended() || sb.loop.closing() {
+				return
+			}
+			x.expired++
+			sb.forgetRefusals(t)
+			sb.forwardNext(t)
+		})
+	})
+	x.timer = timer
+}
+
+// stop stops the timer.
+func (x *refusalExpiry) stop() {
+	if x.timer != nil {
+		x.timer.Stop()
+		x.timer = nil
+	}
 }
 
 // refusalOf returns why a peer has refused a template or its whole job, or nil if it has not.
@@ -112,8 +157,10 @@ func (sb *spillback) failIfRefused(t *template, candidates []id.Node) bool {
 	}
 	e, queued := refusedEverywhere(t, refusals), sb.sched.TakeBacklog(c, c.Queued(), sb.loop.now())
 	sb.forgetRefusals(t)
-	if t.routing.fromPeer {
-		t.refused = e // This node only relays the tasks. Its next capacity report passes the refusal on to their owner.
+	t.routing.refusals.expired = 0
+	if t.routing.fromPeer { // This node only relays the tasks. Its next capacity report passes the refusal on to their owner.
+		t.refused, t.routing.refusals.relayed = e, true
+		sb.expireRefusalsLater(t)
 	}
 	for _, s := range queued {
 		if w := taskOf(s); !w.Done() && s.State() == scheduler.Idle {
@@ -125,9 +172,13 @@ func (sb *spillback) failIfRefused(t *template, candidates []id.Node) bool {
 
 // forgetRefusals lets the later tasks of a template try every node again.
 func (sb *spillback) forgetRefusals(t *template) {
+	x := &t.routing.refusals
+	if x.stop(); x.relayed {
+		t.refused, x.relayed = nil, false
+	}
 	clear(t.job.spillback.selection.refusedJob)
 	for _, l := range t.job.links {
-		if p := l.capacity[t]; p != nil && p.refusal != nil {
+		if p := l.capacity[t]; p != nil && p.declined {
 			p.declined, p.refusal, p.total = false, nil, 0
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
@@ -61,6 +62,42 @@ func TestATaskThatNoNodeCanStartFailsAndNamesTheNodes(t *testing.T) {
 	there.failStarts(nil)
 	again := d.submit(far)
 	there.worker().executes(again)
+}
+
+// The other node has the resource but never has room, so only the node that has refused can run the task.
+func TestANodeIsTriedAgainAfterItCouldNotStartAWorker(t *testing.T) {
+	t.Parallel()
+	for _, failing := range []string{"origin", "middle"} {
+		t.Run(failing, func(t *testing.T) {
+			t.Parallel()
+			c := openThreeNodes(t)
+			origin := c.nodes["origin"]
+			holder := c.d.submit(c.d.template(anActor, options(func(o *mobulav1.Options) {
+				o.NumCpus, o.Resources = new(int64), map[string]int64{"third": unit, "member": unit, "pump": 2 * unit}
+			})))
+			c.worker("third").done(c.worker("third").executes(holder), "created")
+			c.d.result(holder, 0)
+			origin.control.mu.Lock()
+			origin.control.others = []id.Node{relayNodes[failing], relayNodes["third"]}
+			origin.control.mu.Unlock()
+			origin.locked(func(n *Node) { n.limits.refusal = 10 * time.Millisecond })
+
+			c.nodes[failing].failStarts(errors.New("too many open files"))
+			resource := map[string]string{"origin": "pump", "middle": "member"}[failing]
+			task := c.d.submit(c.d.template(aFunction, only(resource), options(func(o *mobulav1.Options) { o.Isolation = mobulav1.Isolation_ISOLATION_PROCESS })))
+			await(t, func() (why string) {
+				why = "no refusal has expired"
+				origin.locked(func(n *Node) {
+					if o := n.dir.Lookup(task.object(0)); o != nil && taskOfObject(o).tmpl.routing.refusals.expired > 0 {
+						why = ""
+					}
+				})
+				return why
+			})
+			c.nodes[failing].failStarts(nil)
+			c.nodes[failing].worker().executes(task)
+		})
+	}
 }
 
 func TestANestedTaskGoesToAThirdNodeWhenAnActorHoldsItsResource(t *testing.T) {

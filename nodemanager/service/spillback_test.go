@@ -69,7 +69,9 @@ func (c *control) FindRoom(_ context.Context, r *mobulav1.FindRoomRequest, _ ...
 	if slices.ContainsFunc(r.GetDemand(), func(q *mobulav1.Quantity) bool { return q.GetName() == "nowhere" }) {
 		return resp, nil
 	}
+	c.mu.Lock()
 	others := c.others
+	c.mu.Unlock()
 	for _, q := range r.GetDemand() {
 		if node, ok := c.alone[q.GetName()]; ok {
 			others = []id.Node{node}

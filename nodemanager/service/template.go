@@ -58,8 +58,9 @@ type templateRouting struct {
 	selection  selectionBackoff
 
 	startError    *mobulav1.ErrorValue // set while this node counts as unable to start workers for the tasks
-	groupSearched bool                 // all nodes have been asked for the owner of the tasks' placement group
-	followsGroup  bool                 // the tasks are in a detached group, and wait for its next owner if their target is gone
+	refusals      refusalExpiry
+	groupSearched bool // all nodes have been asked for the owner of the tasks' placement group
+	followsGroup  bool // the tasks are in a detached group, and wait for its next owner if their target is gone
 }
 
 // retriable reports whether a task is retried after a user's error that has these registered names.

@@ -107,6 +107,7 @@ func (tp *templateTable) release(t *template) {
 		delete(t.job.templates.byKey, t.key)
 	}
 	delete(t.job.templates.byNumber, t.number)
+	t.routing.refusals.stop()
 	if t.class != nil {
 		tp.sched.Forget(t.class)
 		delete(t.job.spillback.selection.unplaceable, t.class)

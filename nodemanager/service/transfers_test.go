@@ -212,6 +212,9 @@ func openThreeNodes(t *testing.T) *threeNodes {
 	for _, name := range []string{"origin", "middle", "third"} {
 		w := open(t, func(c *Config) {
 			c.NodeID, c.Network, c.Resources.Custom[name] = relayNodes[name], port{e, relayNodes[name]}, 4*unit
+			if name != "origin" {
+				c.Resources.Custom["member"] = unit
+			}
 		})
 		c.nodes[name], e.nodes[w.n.id] = w, w.n
 		w.control.alone, w.control.others, w.control.lineage = relayNodes, []id.Node{{1}, {2}, {3}}, c.nodes["origin"].control.lineage
