@@ -585,7 +585,7 @@ func (x PlacementGroupInfo_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PlacementGroupInfo_State.Descriptor instead.
 func (PlacementGroupInfo_State) EnumDescriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{27, 0}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{28, 0}
 }
 
 // What to do.
@@ -654,7 +654,7 @@ func (x KeyValue_Op) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use KeyValue_Op.Descriptor instead.
 func (KeyValue_Op) EnumDescriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{31, 0}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{32, 0}
 }
 
 // FunctionInfo names a function or a method and the fingerprint of its signature.
@@ -783,7 +783,9 @@ type Hello struct {
 	// Whether the sender understands Location frames and stamps, when the role is node.
 	Locates bool `protobuf:"varint,28,opt,name=locates,proto3" json:"locates,omitempty"`
 	// Between nodes: a random id of the link, 16 bytes. A sender that sets it answers requests to fence the link.
-	LinkId        []byte `protobuf:"bytes,29,opt,name=link_id,json=linkId,proto3" json:"link_id,omitempty"`
+	LinkId []byte `protobuf:"bytes,29,opt,name=link_id,json=linkId,proto3" json:"link_id,omitempty"`
+	// Between nodes: the ids of the job's links with the receiver that the sender has closed since it last opened one, 16 bytes each, at most 8.
+	ClosedLinkIds []byte `protobuf:"bytes,40,opt,name=closed_link_ids,json=closedLinkIds,proto3" json:"closed_link_ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1017,6 +1019,13 @@ func (x *Hello) GetLocates() bool {
 func (x *Hello) GetLinkId() []byte {
 	if x != nil {
 		return x.LinkId
+	}
+	return nil
+}
+
+func (x *Hello) GetClosedLinkIds() []byte {
+	if x != nil {
+		return x.ClosedLinkIds
 	}
 	return nil
 }
@@ -2419,6 +2428,7 @@ type Query struct {
 	//	*Query_ListNamedActors
 	//	*Query_ServedModule
 	//	*Query_OfferCode
+	//	*Query_Reborrow
 	Kind          isQuery_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2567,6 +2577,15 @@ func (x *Query) GetOfferCode() *OfferCode {
 	return nil
 }
 
+func (x *Query) GetReborrow() *Reborrow {
+	if x != nil {
+		if x, ok := x.Kind.(*Query_Reborrow); ok {
+			return x.Reborrow
+		}
+	}
+	return nil
+}
+
 type isQuery_Kind interface {
 	isQuery_Kind()
 }
@@ -2626,6 +2645,11 @@ type Query_OfferCode struct {
 	OfferCode *OfferCode `protobuf:"bytes,20,opt,name=offer_code,json=offerCode,proto3,oneof"`
 }
 
+type Query_Reborrow struct {
+	// Holds on objects to which the sender has lost its route. Only nodes ask this.
+	Reborrow *Reborrow `protobuf:"bytes,30,opt,name=reborrow,proto3,oneof"`
+}
+
 func (*Query_GetActor) isQuery_Kind() {}
 
 func (*Query_KeyValue) isQuery_Kind() {}
@@ -2648,6 +2672,64 @@ func (*Query_ServedModule) isQuery_Kind() {}
 
 func (*Query_OfferCode) isQuery_Kind() {}
 
+func (*Query_Reborrow) isQuery_Kind() {}
+
+// Reborrow asks a peer which objects it can lend. The peer's route to their owner must not lead through the sender. Each object in the
+// reply comes with one hold, unless path is set.
+type Reborrow struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Concatenated object ids, at most 10,000.
+	ObjectIds []byte `protobuf:"bytes,1,opt,name=object_ids,json=objectIds,proto3" json:"object_ids,omitempty"`
+	// Set if the sender passes a query on: the concatenated ids of the nodes that have asked before it, at most 64.
+	Path          []byte `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Reborrow) Reset() {
+	*x = Reborrow{}
+	mi := &file_mobula_v1_session_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Reborrow) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Reborrow) ProtoMessage() {}
+
+func (x *Reborrow) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_session_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Reborrow.ProtoReflect.Descriptor instead.
+func (*Reborrow) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *Reborrow) GetObjectIds() []byte {
+	if x != nil {
+		return x.ObjectIds
+	}
+	return nil
+}
+
+func (x *Reborrow) GetPath() []byte {
+	if x != nil {
+		return x.Path
+	}
+	return nil
+}
+
 // ServedModule has the schema of a module kept with the job, and compared with what a caller believes. The Reply has an error of kind STALE_STUBS
 // if calls cannot work.
 type ServedModule struct {
@@ -2664,7 +2746,7 @@ type ServedModule struct {
 
 func (x *ServedModule) Reset() {
 	*x = ServedModule{}
-	mi := &file_mobula_v1_session_proto_msgTypes[20]
+	mi := &file_mobula_v1_session_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2676,7 +2758,7 @@ func (x *ServedModule) String() string {
 func (*ServedModule) ProtoMessage() {}
 
 func (x *ServedModule) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[20]
+	mi := &file_mobula_v1_session_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2689,7 +2771,7 @@ func (x *ServedModule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServedModule.ProtoReflect.Descriptor instead.
 func (*ServedModule) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{20}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ServedModule) GetSchema() string {
@@ -2727,7 +2809,7 @@ type OfferCode struct {
 
 func (x *OfferCode) Reset() {
 	*x = OfferCode{}
-	mi := &file_mobula_v1_session_proto_msgTypes[21]
+	mi := &file_mobula_v1_session_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2739,7 +2821,7 @@ func (x *OfferCode) String() string {
 func (*OfferCode) ProtoMessage() {}
 
 func (x *OfferCode) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[21]
+	mi := &file_mobula_v1_session_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2752,7 +2834,7 @@ func (x *OfferCode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferCode.ProtoReflect.Descriptor instead.
 func (*OfferCode) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{21}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *OfferCode) GetPath() string {
@@ -2782,7 +2864,7 @@ type StateCall struct {
 
 func (x *StateCall) Reset() {
 	*x = StateCall{}
-	mi := &file_mobula_v1_session_proto_msgTypes[22]
+	mi := &file_mobula_v1_session_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2794,7 +2876,7 @@ func (x *StateCall) String() string {
 func (*StateCall) ProtoMessage() {}
 
 func (x *StateCall) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[22]
+	mi := &file_mobula_v1_session_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2807,7 +2889,7 @@ func (x *StateCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateCall.ProtoReflect.Descriptor instead.
 func (*StateCall) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{22}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *StateCall) GetMethod() string {
@@ -2843,7 +2925,7 @@ type CreatePlacementGroup struct {
 
 func (x *CreatePlacementGroup) Reset() {
 	*x = CreatePlacementGroup{}
-	mi := &file_mobula_v1_session_proto_msgTypes[23]
+	mi := &file_mobula_v1_session_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2855,7 +2937,7 @@ func (x *CreatePlacementGroup) String() string {
 func (*CreatePlacementGroup) ProtoMessage() {}
 
 func (x *CreatePlacementGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[23]
+	mi := &file_mobula_v1_session_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2868,7 +2950,7 @@ func (x *CreatePlacementGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreatePlacementGroup.ProtoReflect.Descriptor instead.
 func (*CreatePlacementGroup) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{23}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CreatePlacementGroup) GetPlacementGroupId() []byte {
@@ -2917,7 +2999,7 @@ type Bundle struct {
 
 func (x *Bundle) Reset() {
 	*x = Bundle{}
-	mi := &file_mobula_v1_session_proto_msgTypes[24]
+	mi := &file_mobula_v1_session_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2929,7 +3011,7 @@ func (x *Bundle) String() string {
 func (*Bundle) ProtoMessage() {}
 
 func (x *Bundle) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[24]
+	mi := &file_mobula_v1_session_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2942,7 +3024,7 @@ func (x *Bundle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bundle.ProtoReflect.Descriptor instead.
 func (*Bundle) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{24}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Bundle) GetResources() map[string]int64 {
@@ -2963,7 +3045,7 @@ type RemovePlacementGroup struct {
 
 func (x *RemovePlacementGroup) Reset() {
 	*x = RemovePlacementGroup{}
-	mi := &file_mobula_v1_session_proto_msgTypes[25]
+	mi := &file_mobula_v1_session_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2975,7 +3057,7 @@ func (x *RemovePlacementGroup) String() string {
 func (*RemovePlacementGroup) ProtoMessage() {}
 
 func (x *RemovePlacementGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[25]
+	mi := &file_mobula_v1_session_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2988,7 +3070,7 @@ func (x *RemovePlacementGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePlacementGroup.ProtoReflect.Descriptor instead.
 func (*RemovePlacementGroup) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{25}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RemovePlacementGroup) GetPlacementGroupId() []byte {
@@ -3011,7 +3093,7 @@ type ListPlacementGroups struct {
 
 func (x *ListPlacementGroups) Reset() {
 	*x = ListPlacementGroups{}
-	mi := &file_mobula_v1_session_proto_msgTypes[26]
+	mi := &file_mobula_v1_session_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3023,7 +3105,7 @@ func (x *ListPlacementGroups) String() string {
 func (*ListPlacementGroups) ProtoMessage() {}
 
 func (x *ListPlacementGroups) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[26]
+	mi := &file_mobula_v1_session_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3036,7 +3118,7 @@ func (x *ListPlacementGroups) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPlacementGroups.ProtoReflect.Descriptor instead.
 func (*ListPlacementGroups) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{26}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ListPlacementGroups) GetPlacementGroupId() []byte {
@@ -3076,7 +3158,7 @@ type PlacementGroupInfo struct {
 
 func (x *PlacementGroupInfo) Reset() {
 	*x = PlacementGroupInfo{}
-	mi := &file_mobula_v1_session_proto_msgTypes[27]
+	mi := &file_mobula_v1_session_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3088,7 +3170,7 @@ func (x *PlacementGroupInfo) String() string {
 func (*PlacementGroupInfo) ProtoMessage() {}
 
 func (x *PlacementGroupInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[27]
+	mi := &file_mobula_v1_session_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3101,7 +3183,7 @@ func (x *PlacementGroupInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementGroupInfo.ProtoReflect.Descriptor instead.
 func (*PlacementGroupInfo) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{27}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *PlacementGroupInfo) GetPlacementGroupId() []byte {
@@ -3164,7 +3246,7 @@ type ListNamedActors struct {
 
 func (x *ListNamedActors) Reset() {
 	*x = ListNamedActors{}
-	mi := &file_mobula_v1_session_proto_msgTypes[28]
+	mi := &file_mobula_v1_session_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3176,7 +3258,7 @@ func (x *ListNamedActors) String() string {
 func (*ListNamedActors) ProtoMessage() {}
 
 func (x *ListNamedActors) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[28]
+	mi := &file_mobula_v1_session_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3189,7 +3271,7 @@ func (x *ListNamedActors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNamedActors.ProtoReflect.Descriptor instead.
 func (*ListNamedActors) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{28}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ListNamedActors) GetAllNamespaces() bool {
@@ -3212,7 +3294,7 @@ type NamedActor struct {
 
 func (x *NamedActor) Reset() {
 	*x = NamedActor{}
-	mi := &file_mobula_v1_session_proto_msgTypes[29]
+	mi := &file_mobula_v1_session_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3224,7 +3306,7 @@ func (x *NamedActor) String() string {
 func (*NamedActor) ProtoMessage() {}
 
 func (x *NamedActor) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[29]
+	mi := &file_mobula_v1_session_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3237,7 +3319,7 @@ func (x *NamedActor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamedActor.ProtoReflect.Descriptor instead.
 func (*NamedActor) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{29}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *NamedActor) GetName() string {
@@ -3269,7 +3351,7 @@ type GetActor struct {
 
 func (x *GetActor) Reset() {
 	*x = GetActor{}
-	mi := &file_mobula_v1_session_proto_msgTypes[30]
+	mi := &file_mobula_v1_session_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3281,7 +3363,7 @@ func (x *GetActor) String() string {
 func (*GetActor) ProtoMessage() {}
 
 func (x *GetActor) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[30]
+	mi := &file_mobula_v1_session_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3294,7 +3376,7 @@ func (x *GetActor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetActor.ProtoReflect.Descriptor instead.
 func (*GetActor) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{30}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *GetActor) GetName() string {
@@ -3337,7 +3419,7 @@ type KeyValue struct {
 
 func (x *KeyValue) Reset() {
 	*x = KeyValue{}
-	mi := &file_mobula_v1_session_proto_msgTypes[31]
+	mi := &file_mobula_v1_session_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3349,7 +3431,7 @@ func (x *KeyValue) String() string {
 func (*KeyValue) ProtoMessage() {}
 
 func (x *KeyValue) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[31]
+	mi := &file_mobula_v1_session_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3362,7 +3444,7 @@ func (x *KeyValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyValue.ProtoReflect.Descriptor instead.
 func (*KeyValue) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{31}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *KeyValue) GetOp() KeyValue_Op {
@@ -3409,7 +3491,7 @@ type ResourcesQuery struct {
 
 func (x *ResourcesQuery) Reset() {
 	*x = ResourcesQuery{}
-	mi := &file_mobula_v1_session_proto_msgTypes[32]
+	mi := &file_mobula_v1_session_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3421,7 +3503,7 @@ func (x *ResourcesQuery) String() string {
 func (*ResourcesQuery) ProtoMessage() {}
 
 func (x *ResourcesQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[32]
+	mi := &file_mobula_v1_session_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3434,7 +3516,7 @@ func (x *ResourcesQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourcesQuery.ProtoReflect.Descriptor instead.
 func (*ResourcesQuery) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{32}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{33}
 }
 
 // ExplainTask asks why a task has not finished.
@@ -3448,7 +3530,7 @@ type ExplainTask struct {
 
 func (x *ExplainTask) Reset() {
 	*x = ExplainTask{}
-	mi := &file_mobula_v1_session_proto_msgTypes[33]
+	mi := &file_mobula_v1_session_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3460,7 +3542,7 @@ func (x *ExplainTask) String() string {
 func (*ExplainTask) ProtoMessage() {}
 
 func (x *ExplainTask) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[33]
+	mi := &file_mobula_v1_session_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3473,7 +3555,7 @@ func (x *ExplainTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainTask.ProtoReflect.Descriptor instead.
 func (*ExplainTask) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{33}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ExplainTask) GetObjectId() []byte {
@@ -3505,14 +3587,16 @@ type Reply struct {
 	// Placement groups.
 	PlacementGroups []*PlacementGroupInfo `protobuf:"bytes,9,rep,name=placement_groups,json=placementGroups,proto3" json:"placement_groups,omitempty"`
 	// Actors with names.
-	NamedActors   []*NamedActor `protobuf:"bytes,10,rep,name=named_actors,json=namedActors,proto3" json:"named_actors,omitempty"`
+	NamedActors []*NamedActor `protobuf:"bytes,10,rep,name=named_actors,json=namedActors,proto3" json:"named_actors,omitempty"`
+	// The objects that a Reborrow may borrow, as concatenated ids.
+	ObjectIds     []byte `protobuf:"bytes,30,opt,name=object_ids,json=objectIds,proto3" json:"object_ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Reply) Reset() {
 	*x = Reply{}
-	mi := &file_mobula_v1_session_proto_msgTypes[34]
+	mi := &file_mobula_v1_session_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3524,7 +3608,7 @@ func (x *Reply) String() string {
 func (*Reply) ProtoMessage() {}
 
 func (x *Reply) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[34]
+	mi := &file_mobula_v1_session_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3537,7 +3621,7 @@ func (x *Reply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reply.ProtoReflect.Descriptor instead.
 func (*Reply) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{34}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Reply) GetId() uint64 {
@@ -3610,6 +3694,13 @@ func (x *Reply) GetNamedActors() []*NamedActor {
 	return nil
 }
 
+func (x *Reply) GetObjectIds() []byte {
+	if x != nil {
+		return x.ObjectIds
+	}
+	return nil
+}
+
 // ActorFound is an actor that GetActor found; the asking session has a hold on its handle.
 type ActorFound struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3625,7 +3716,7 @@ type ActorFound struct {
 
 func (x *ActorFound) Reset() {
 	*x = ActorFound{}
-	mi := &file_mobula_v1_session_proto_msgTypes[35]
+	mi := &file_mobula_v1_session_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3637,7 +3728,7 @@ func (x *ActorFound) String() string {
 func (*ActorFound) ProtoMessage() {}
 
 func (x *ActorFound) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[35]
+	mi := &file_mobula_v1_session_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3650,7 +3741,7 @@ func (x *ActorFound) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActorFound.ProtoReflect.Descriptor instead.
 func (*ActorFound) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{35}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ActorFound) GetActorId() []byte {
@@ -3689,7 +3780,7 @@ type KeyValueEntry struct {
 
 func (x *KeyValueEntry) Reset() {
 	*x = KeyValueEntry{}
-	mi := &file_mobula_v1_session_proto_msgTypes[36]
+	mi := &file_mobula_v1_session_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3701,7 +3792,7 @@ func (x *KeyValueEntry) String() string {
 func (*KeyValueEntry) ProtoMessage() {}
 
 func (x *KeyValueEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[36]
+	mi := &file_mobula_v1_session_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3714,7 +3805,7 @@ func (x *KeyValueEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyValueEntry.ProtoReflect.Descriptor instead.
 func (*KeyValueEntry) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{36}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *KeyValueEntry) GetKey() string {
@@ -3755,7 +3846,7 @@ type Segment struct {
 
 func (x *Segment) Reset() {
 	*x = Segment{}
-	mi := &file_mobula_v1_session_proto_msgTypes[37]
+	mi := &file_mobula_v1_session_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3767,7 +3858,7 @@ func (x *Segment) String() string {
 func (*Segment) ProtoMessage() {}
 
 func (x *Segment) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[37]
+	mi := &file_mobula_v1_session_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3780,7 +3871,7 @@ func (x *Segment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Segment.ProtoReflect.Descriptor instead.
 func (*Segment) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{37}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Segment) GetSegment() uint32 {
@@ -3832,7 +3923,7 @@ type GrantRequest struct {
 
 func (x *GrantRequest) Reset() {
 	*x = GrantRequest{}
-	mi := &file_mobula_v1_session_proto_msgTypes[38]
+	mi := &file_mobula_v1_session_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3844,7 +3935,7 @@ func (x *GrantRequest) String() string {
 func (*GrantRequest) ProtoMessage() {}
 
 func (x *GrantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[38]
+	mi := &file_mobula_v1_session_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3857,7 +3948,7 @@ func (x *GrantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantRequest.ProtoReflect.Descriptor instead.
 func (*GrantRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{38}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *GrantRequest) GetId() uint64 {
@@ -3921,7 +4012,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_mobula_v1_session_proto_msgTypes[39]
+	mi := &file_mobula_v1_session_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3933,7 +4024,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[39]
+	mi := &file_mobula_v1_session_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3946,7 +4037,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{39}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Grant) GetId() uint64 {
@@ -3997,7 +4088,7 @@ type Freed struct {
 
 func (x *Freed) Reset() {
 	*x = Freed{}
-	mi := &file_mobula_v1_session_proto_msgTypes[40]
+	mi := &file_mobula_v1_session_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4009,7 +4100,7 @@ func (x *Freed) String() string {
 func (*Freed) ProtoMessage() {}
 
 func (x *Freed) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[40]
+	mi := &file_mobula_v1_session_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4022,7 +4113,7 @@ func (x *Freed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Freed.ProtoReflect.Descriptor instead.
 func (*Freed) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{40}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Freed) GetBlocks() []*Block {
@@ -4050,7 +4141,7 @@ type Unpin struct {
 
 func (x *Unpin) Reset() {
 	*x = Unpin{}
-	mi := &file_mobula_v1_session_proto_msgTypes[41]
+	mi := &file_mobula_v1_session_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4062,7 +4153,7 @@ func (x *Unpin) String() string {
 func (*Unpin) ProtoMessage() {}
 
 func (x *Unpin) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[41]
+	mi := &file_mobula_v1_session_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4075,7 +4166,7 @@ func (x *Unpin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unpin.ProtoReflect.Descriptor instead.
 func (*Unpin) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{41}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Unpin) GetObjectIds() []byte {
@@ -4096,7 +4187,7 @@ type SegmentGone struct {
 
 func (x *SegmentGone) Reset() {
 	*x = SegmentGone{}
-	mi := &file_mobula_v1_session_proto_msgTypes[42]
+	mi := &file_mobula_v1_session_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4108,7 +4199,7 @@ func (x *SegmentGone) String() string {
 func (*SegmentGone) ProtoMessage() {}
 
 func (x *SegmentGone) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[42]
+	mi := &file_mobula_v1_session_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4121,7 +4212,7 @@ func (x *SegmentGone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SegmentGone.ProtoReflect.Descriptor instead.
 func (*SegmentGone) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{42}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *SegmentGone) GetSegment() uint32 {
@@ -4143,7 +4234,7 @@ type Collect struct {
 
 func (x *Collect) Reset() {
 	*x = Collect{}
-	mi := &file_mobula_v1_session_proto_msgTypes[43]
+	mi := &file_mobula_v1_session_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4155,7 +4246,7 @@ func (x *Collect) String() string {
 func (*Collect) ProtoMessage() {}
 
 func (x *Collect) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[43]
+	mi := &file_mobula_v1_session_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4168,7 +4259,7 @@ func (x *Collect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Collect.ProtoReflect.Descriptor instead.
 func (*Collect) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{43}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Collect) GetHeldBytes() uint64 {
@@ -4223,7 +4314,7 @@ type Execute struct {
 
 func (x *Execute) Reset() {
 	*x = Execute{}
-	mi := &file_mobula_v1_session_proto_msgTypes[44]
+	mi := &file_mobula_v1_session_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4235,7 +4326,7 @@ func (x *Execute) String() string {
 func (*Execute) ProtoMessage() {}
 
 func (x *Execute) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[44]
+	mi := &file_mobula_v1_session_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4248,7 +4339,7 @@ func (x *Execute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Execute.ProtoReflect.Descriptor instead.
 func (*Execute) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{44}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Execute) GetHandle() uint64 {
@@ -4392,7 +4483,7 @@ type Checkpoint struct {
 
 func (x *Checkpoint) Reset() {
 	*x = Checkpoint{}
-	mi := &file_mobula_v1_session_proto_msgTypes[45]
+	mi := &file_mobula_v1_session_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4404,7 +4495,7 @@ func (x *Checkpoint) String() string {
 func (*Checkpoint) ProtoMessage() {}
 
 func (x *Checkpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[45]
+	mi := &file_mobula_v1_session_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4417,7 +4508,7 @@ func (x *Checkpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Checkpoint.ProtoReflect.Descriptor instead.
 func (*Checkpoint) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{45}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Checkpoint) GetActorId() []byte {
@@ -4464,7 +4555,7 @@ type Done struct {
 
 func (x *Done) Reset() {
 	*x = Done{}
-	mi := &file_mobula_v1_session_proto_msgTypes[46]
+	mi := &file_mobula_v1_session_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4476,7 +4567,7 @@ func (x *Done) String() string {
 func (*Done) ProtoMessage() {}
 
 func (x *Done) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[46]
+	mi := &file_mobula_v1_session_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4489,7 +4580,7 @@ func (x *Done) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Done.ProtoReflect.Descriptor instead.
 func (*Done) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{46}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Done) GetHandle() uint64 {
@@ -4558,7 +4649,7 @@ type Yield struct {
 
 func (x *Yield) Reset() {
 	*x = Yield{}
-	mi := &file_mobula_v1_session_proto_msgTypes[47]
+	mi := &file_mobula_v1_session_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4570,7 +4661,7 @@ func (x *Yield) String() string {
 func (*Yield) ProtoMessage() {}
 
 func (x *Yield) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[47]
+	mi := &file_mobula_v1_session_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4583,7 +4674,7 @@ func (x *Yield) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Yield.ProtoReflect.Descriptor instead.
 func (*Yield) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{47}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Yield) GetHandle() uint64 {
@@ -4624,7 +4715,7 @@ type Consumed struct {
 
 func (x *Consumed) Reset() {
 	*x = Consumed{}
-	mi := &file_mobula_v1_session_proto_msgTypes[48]
+	mi := &file_mobula_v1_session_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4636,7 +4727,7 @@ func (x *Consumed) String() string {
 func (*Consumed) ProtoMessage() {}
 
 func (x *Consumed) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[48]
+	mi := &file_mobula_v1_session_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4649,7 +4740,7 @@ func (x *Consumed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consumed.ProtoReflect.Descriptor instead.
 func (*Consumed) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{48}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Consumed) GetObjectId() []byte {
@@ -4693,7 +4784,7 @@ type Blocked struct {
 
 func (x *Blocked) Reset() {
 	*x = Blocked{}
-	mi := &file_mobula_v1_session_proto_msgTypes[49]
+	mi := &file_mobula_v1_session_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4705,7 +4796,7 @@ func (x *Blocked) String() string {
 func (*Blocked) ProtoMessage() {}
 
 func (x *Blocked) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[49]
+	mi := &file_mobula_v1_session_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4718,7 +4809,7 @@ func (x *Blocked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Blocked.ProtoReflect.Descriptor instead.
 func (*Blocked) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{49}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Blocked) GetHandle() uint64 {
@@ -4769,7 +4860,7 @@ type Awaited struct {
 
 func (x *Awaited) Reset() {
 	*x = Awaited{}
-	mi := &file_mobula_v1_session_proto_msgTypes[50]
+	mi := &file_mobula_v1_session_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4781,7 +4872,7 @@ func (x *Awaited) String() string {
 func (*Awaited) ProtoMessage() {}
 
 func (x *Awaited) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[50]
+	mi := &file_mobula_v1_session_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4794,7 +4885,7 @@ func (x *Awaited) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Awaited.ProtoReflect.Descriptor instead.
 func (*Awaited) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{50}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Awaited) GetObjectIds() []byte {
@@ -4822,7 +4913,7 @@ type Unblocked struct {
 
 func (x *Unblocked) Reset() {
 	*x = Unblocked{}
-	mi := &file_mobula_v1_session_proto_msgTypes[51]
+	mi := &file_mobula_v1_session_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4834,7 +4925,7 @@ func (x *Unblocked) String() string {
 func (*Unblocked) ProtoMessage() {}
 
 func (x *Unblocked) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[51]
+	mi := &file_mobula_v1_session_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4847,7 +4938,7 @@ func (x *Unblocked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unblocked.ProtoReflect.Descriptor instead.
 func (*Unblocked) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{51}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Unblocked) GetHandle() uint64 {
@@ -4868,7 +4959,7 @@ type Revoke struct {
 
 func (x *Revoke) Reset() {
 	*x = Revoke{}
-	mi := &file_mobula_v1_session_proto_msgTypes[52]
+	mi := &file_mobula_v1_session_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4880,7 +4971,7 @@ func (x *Revoke) String() string {
 func (*Revoke) ProtoMessage() {}
 
 func (x *Revoke) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[52]
+	mi := &file_mobula_v1_session_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4893,7 +4984,7 @@ func (x *Revoke) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revoke.ProtoReflect.Descriptor instead.
 func (*Revoke) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{52}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Revoke) GetLane() uint32 {
@@ -4916,7 +5007,7 @@ type Revoked struct {
 
 func (x *Revoked) Reset() {
 	*x = Revoked{}
-	mi := &file_mobula_v1_session_proto_msgTypes[53]
+	mi := &file_mobula_v1_session_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4928,7 +5019,7 @@ func (x *Revoked) String() string {
 func (*Revoked) ProtoMessage() {}
 
 func (x *Revoked) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[53]
+	mi := &file_mobula_v1_session_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4941,7 +5032,7 @@ func (x *Revoked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revoked.ProtoReflect.Descriptor instead.
 func (*Revoked) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{53}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Revoked) GetLane() uint32 {
@@ -4971,7 +5062,7 @@ type CancelTask struct {
 
 func (x *CancelTask) Reset() {
 	*x = CancelTask{}
-	mi := &file_mobula_v1_session_proto_msgTypes[54]
+	mi := &file_mobula_v1_session_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4983,7 +5074,7 @@ func (x *CancelTask) String() string {
 func (*CancelTask) ProtoMessage() {}
 
 func (x *CancelTask) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[54]
+	mi := &file_mobula_v1_session_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4996,7 +5087,7 @@ func (x *CancelTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelTask.ProtoReflect.Descriptor instead.
 func (*CancelTask) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{54}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *CancelTask) GetHandle() uint64 {
@@ -5029,7 +5120,7 @@ type ActorGone struct {
 
 func (x *ActorGone) Reset() {
 	*x = ActorGone{}
-	mi := &file_mobula_v1_session_proto_msgTypes[55]
+	mi := &file_mobula_v1_session_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5041,7 +5132,7 @@ func (x *ActorGone) String() string {
 func (*ActorGone) ProtoMessage() {}
 
 func (x *ActorGone) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[55]
+	mi := &file_mobula_v1_session_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5054,7 +5145,7 @@ func (x *ActorGone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActorGone.ProtoReflect.Descriptor instead.
 func (*ActorGone) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{55}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ActorGone) GetActorId() []byte {
@@ -5089,7 +5180,7 @@ type Exit struct {
 
 func (x *Exit) Reset() {
 	*x = Exit{}
-	mi := &file_mobula_v1_session_proto_msgTypes[56]
+	mi := &file_mobula_v1_session_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5101,7 +5192,7 @@ func (x *Exit) String() string {
 func (*Exit) ProtoMessage() {}
 
 func (x *Exit) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[56]
+	mi := &file_mobula_v1_session_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5114,7 +5205,7 @@ func (x *Exit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exit.ProtoReflect.Descriptor instead.
 func (*Exit) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{56}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Exit) GetReason() string {
@@ -5132,7 +5223,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\fFunctionInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vfingerprint\x18\x02 \x01(\x04R\vfingerprint\x12\x1c\n" +
-	"\tsignature\x18\x03 \x01(\tR\tsignature\"\xbe\b\n" +
+	"\tsignature\x18\x03 \x01(\tR\tsignature\"\xe6\b\n" +
 	"\x05Hello\x12)\n" +
 	"\x10protocol_version\x18\x01 \x01(\rR\x0fprotocolVersion\x12\x14\n" +
 	"\x05build\x18\x02 \x01(\tR\x05build\x12#\n" +
@@ -5168,7 +5259,8 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x13driver_node_address\x18\x1a \x01(\tR\x11driverNodeAddress\x12#\n" +
 	"\rreplaces_home\x18\x1b \x01(\bR\freplacesHome\x12\x18\n" +
 	"\alocates\x18\x1c \x01(\bR\alocates\x12\x17\n" +
-	"\alink_id\x18\x1d \x01(\fR\x06linkId\x1a<\n" +
+	"\alink_id\x18\x1d \x01(\fR\x06linkId\x12&\n" +
+	"\x0fclosed_link_ids\x18( \x01(\fR\rclosedLinkIds\x1a<\n" +
 	"\x0eWorkerEnvEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9a\x02\n" +
@@ -5303,7 +5395,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vKIND_STDOUT\x10\x01\x12\x0f\n" +
 	"\vKIND_STDERR\x10\x02\x12\x10\n" +
-	"\fKIND_WARNING\x10\x03\"\xed\x05\n" +
+	"\fKIND_WARNING\x10\x03\"\xa0\x06\n" +
 	"\x05Query\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x122\n" +
 	"\tget_actor\x18\x02 \x01(\v2\x13.mobula.v1.GetActorH\x00R\bgetActor\x122\n" +
@@ -5318,8 +5410,13 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	" \x01(\v2\x1a.mobula.v1.ListNamedActorsH\x00R\x0flistNamedActors\x12>\n" +
 	"\rserved_module\x18\v \x01(\v2\x17.mobula.v1.ServedModuleH\x00R\fservedModule\x125\n" +
 	"\n" +
-	"offer_code\x18\x14 \x01(\v2\x14.mobula.v1.OfferCodeH\x00R\tofferCodeB\x06\n" +
-	"\x04kind\"V\n" +
+	"offer_code\x18\x14 \x01(\v2\x14.mobula.v1.OfferCodeH\x00R\tofferCode\x121\n" +
+	"\breborrow\x18\x1e \x01(\v2\x13.mobula.v1.ReborrowH\x00R\breborrowB\x06\n" +
+	"\x04kind\"=\n" +
+	"\bReborrow\x12\x1d\n" +
+	"\n" +
+	"object_ids\x18\x01 \x01(\fR\tobjectIds\x12\x12\n" +
+	"\x04path\x18\x02 \x01(\fR\x04path\"V\n" +
 	"\fServedModule\x12\x16\n" +
 	"\x06schema\x18\x01 \x01(\tR\x06schema\x12\x1a\n" +
 	"\bcontract\x18\x02 \x01(\tR\bcontract\x12\x12\n" +
@@ -5387,7 +5484,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\aOP_LIST\x10\x06\"\x10\n" +
 	"\x0eResourcesQuery\"*\n" +
 	"\vExplainTask\x12\x1b\n" +
-	"\tobject_id\x18\x01 \x01(\fR\bobjectId\"\xbd\x04\n" +
+	"\tobject_id\x18\x01 \x01(\fR\bobjectId\"\xdc\x04\n" +
 	"\x05Reply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12+\n" +
 	"\x05error\x18\x02 \x01(\v2\x15.mobula.v1.ErrorValueR\x05error\x12+\n" +
@@ -5399,7 +5496,9 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x05state\x18\b \x01(\fR\x05state\x12H\n" +
 	"\x10placement_groups\x18\t \x03(\v2\x1d.mobula.v1.PlacementGroupInfoR\x0fplacementGroups\x128\n" +
 	"\fnamed_actors\x18\n" +
-	" \x03(\v2\x15.mobula.v1.NamedActorR\vnamedActors\x1a8\n" +
+	" \x03(\v2\x15.mobula.v1.NamedActorR\vnamedActors\x12\x1d\n" +
+	"\n" +
+	"object_ids\x18\x1e \x01(\fR\tobjectIds\x1a8\n" +
 	"\n" +
 	"TotalEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -5597,7 +5696,7 @@ func file_mobula_v1_session_proto_rawDescGZIP() []byte {
 }
 
 var file_mobula_v1_session_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_mobula_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 62)
+var file_mobula_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 63)
 var file_mobula_v1_session_proto_goTypes = []any{
 	(FrameKind)(0),                // 0: mobula.v1.FrameKind
 	(Role)(0),                     // 1: mobula.v1.Role
@@ -5627,106 +5726,108 @@ var file_mobula_v1_session_proto_goTypes = []any{
 	(*Result)(nil),                // 25: mobula.v1.Result
 	(*Notice)(nil),                // 26: mobula.v1.Notice
 	(*Query)(nil),                 // 27: mobula.v1.Query
-	(*ServedModule)(nil),          // 28: mobula.v1.ServedModule
-	(*OfferCode)(nil),             // 29: mobula.v1.OfferCode
-	(*StateCall)(nil),             // 30: mobula.v1.StateCall
-	(*CreatePlacementGroup)(nil),  // 31: mobula.v1.CreatePlacementGroup
-	(*Bundle)(nil),                // 32: mobula.v1.Bundle
-	(*RemovePlacementGroup)(nil),  // 33: mobula.v1.RemovePlacementGroup
-	(*ListPlacementGroups)(nil),   // 34: mobula.v1.ListPlacementGroups
-	(*PlacementGroupInfo)(nil),    // 35: mobula.v1.PlacementGroupInfo
-	(*ListNamedActors)(nil),       // 36: mobula.v1.ListNamedActors
-	(*NamedActor)(nil),            // 37: mobula.v1.NamedActor
-	(*GetActor)(nil),              // 38: mobula.v1.GetActor
-	(*KeyValue)(nil),              // 39: mobula.v1.KeyValue
-	(*ResourcesQuery)(nil),        // 40: mobula.v1.ResourcesQuery
-	(*ExplainTask)(nil),           // 41: mobula.v1.ExplainTask
-	(*Reply)(nil),                 // 42: mobula.v1.Reply
-	(*ActorFound)(nil),            // 43: mobula.v1.ActorFound
-	(*KeyValueEntry)(nil),         // 44: mobula.v1.KeyValueEntry
-	(*Segment)(nil),               // 45: mobula.v1.Segment
-	(*GrantRequest)(nil),          // 46: mobula.v1.GrantRequest
-	(*Grant)(nil),                 // 47: mobula.v1.Grant
-	(*Freed)(nil),                 // 48: mobula.v1.Freed
-	(*Unpin)(nil),                 // 49: mobula.v1.Unpin
-	(*SegmentGone)(nil),           // 50: mobula.v1.SegmentGone
-	(*Collect)(nil),               // 51: mobula.v1.Collect
-	(*Execute)(nil),               // 52: mobula.v1.Execute
-	(*Checkpoint)(nil),            // 53: mobula.v1.Checkpoint
-	(*Done)(nil),                  // 54: mobula.v1.Done
-	(*Yield)(nil),                 // 55: mobula.v1.Yield
-	(*Consumed)(nil),              // 56: mobula.v1.Consumed
-	(*Blocked)(nil),               // 57: mobula.v1.Blocked
-	(*Awaited)(nil),               // 58: mobula.v1.Awaited
-	(*Unblocked)(nil),             // 59: mobula.v1.Unblocked
-	(*Revoke)(nil),                // 60: mobula.v1.Revoke
-	(*Revoked)(nil),               // 61: mobula.v1.Revoked
-	(*CancelTask)(nil),            // 62: mobula.v1.CancelTask
-	(*ActorGone)(nil),             // 63: mobula.v1.ActorGone
-	(*Exit)(nil),                  // 64: mobula.v1.Exit
-	nil,                           // 65: mobula.v1.Hello.WorkerEnvEntry
-	nil,                           // 66: mobula.v1.Bundle.ResourcesEntry
-	nil,                           // 67: mobula.v1.Reply.TotalEntry
-	nil,                           // 68: mobula.v1.Reply.AvailableEntry
-	nil,                           // 69: mobula.v1.Execute.ResourcesEntry
-	(Language)(0),                 // 70: mobula.v1.Language
-	(*ErrorValue)(nil),            // 71: mobula.v1.ErrorValue
-	(*RefArg)(nil),                // 72: mobula.v1.RefArg
-	(*Template)(nil),              // 73: mobula.v1.Template
-	(*Block)(nil),                 // 74: mobula.v1.Block
-	(*ResolvedArg)(nil),           // 75: mobula.v1.ResolvedArg
+	(*Reborrow)(nil),              // 28: mobula.v1.Reborrow
+	(*ServedModule)(nil),          // 29: mobula.v1.ServedModule
+	(*OfferCode)(nil),             // 30: mobula.v1.OfferCode
+	(*StateCall)(nil),             // 31: mobula.v1.StateCall
+	(*CreatePlacementGroup)(nil),  // 32: mobula.v1.CreatePlacementGroup
+	(*Bundle)(nil),                // 33: mobula.v1.Bundle
+	(*RemovePlacementGroup)(nil),  // 34: mobula.v1.RemovePlacementGroup
+	(*ListPlacementGroups)(nil),   // 35: mobula.v1.ListPlacementGroups
+	(*PlacementGroupInfo)(nil),    // 36: mobula.v1.PlacementGroupInfo
+	(*ListNamedActors)(nil),       // 37: mobula.v1.ListNamedActors
+	(*NamedActor)(nil),            // 38: mobula.v1.NamedActor
+	(*GetActor)(nil),              // 39: mobula.v1.GetActor
+	(*KeyValue)(nil),              // 40: mobula.v1.KeyValue
+	(*ResourcesQuery)(nil),        // 41: mobula.v1.ResourcesQuery
+	(*ExplainTask)(nil),           // 42: mobula.v1.ExplainTask
+	(*Reply)(nil),                 // 43: mobula.v1.Reply
+	(*ActorFound)(nil),            // 44: mobula.v1.ActorFound
+	(*KeyValueEntry)(nil),         // 45: mobula.v1.KeyValueEntry
+	(*Segment)(nil),               // 46: mobula.v1.Segment
+	(*GrantRequest)(nil),          // 47: mobula.v1.GrantRequest
+	(*Grant)(nil),                 // 48: mobula.v1.Grant
+	(*Freed)(nil),                 // 49: mobula.v1.Freed
+	(*Unpin)(nil),                 // 50: mobula.v1.Unpin
+	(*SegmentGone)(nil),           // 51: mobula.v1.SegmentGone
+	(*Collect)(nil),               // 52: mobula.v1.Collect
+	(*Execute)(nil),               // 53: mobula.v1.Execute
+	(*Checkpoint)(nil),            // 54: mobula.v1.Checkpoint
+	(*Done)(nil),                  // 55: mobula.v1.Done
+	(*Yield)(nil),                 // 56: mobula.v1.Yield
+	(*Consumed)(nil),              // 57: mobula.v1.Consumed
+	(*Blocked)(nil),               // 58: mobula.v1.Blocked
+	(*Awaited)(nil),               // 59: mobula.v1.Awaited
+	(*Unblocked)(nil),             // 60: mobula.v1.Unblocked
+	(*Revoke)(nil),                // 61: mobula.v1.Revoke
+	(*Revoked)(nil),               // 62: mobula.v1.Revoked
+	(*CancelTask)(nil),            // 63: mobula.v1.CancelTask
+	(*ActorGone)(nil),             // 64: mobula.v1.ActorGone
+	(*Exit)(nil),                  // 65: mobula.v1.Exit
+	nil,                           // 66: mobula.v1.Hello.WorkerEnvEntry
+	nil,                           // 67: mobula.v1.Bundle.ResourcesEntry
+	nil,                           // 68: mobula.v1.Reply.TotalEntry
+	nil,                           // 69: mobula.v1.Reply.AvailableEntry
+	nil,                           // 70: mobula.v1.Execute.ResourcesEntry
+	(Language)(0),                 // 71: mobula.v1.Language
+	(*ErrorValue)(nil),            // 72: mobula.v1.ErrorValue
+	(*RefArg)(nil),                // 73: mobula.v1.RefArg
+	(*Template)(nil),              // 74: mobula.v1.Template
+	(*Block)(nil),                 // 75: mobula.v1.Block
+	(*ResolvedArg)(nil),           // 76: mobula.v1.ResolvedArg
 }
 var file_mobula_v1_session_proto_depIdxs = []int32{
 	1,  // 0: mobula.v1.Hello.role:type_name -> mobula.v1.Role
-	70, // 1: mobula.v1.Hello.language:type_name -> mobula.v1.Language
+	71, // 1: mobula.v1.Hello.language:type_name -> mobula.v1.Language
 	8,  // 2: mobula.v1.Hello.functions:type_name -> mobula.v1.FunctionInfo
-	65, // 3: mobula.v1.Hello.worker_env:type_name -> mobula.v1.Hello.WorkerEnvEntry
+	66, // 3: mobula.v1.Hello.worker_env:type_name -> mobula.v1.Hello.WorkerEnvEntry
 	10, // 4: mobula.v1.Welcome.limits:type_name -> mobula.v1.Limits
-	71, // 5: mobula.v1.Refused.error:type_name -> mobula.v1.ErrorValue
-	72, // 6: mobula.v1.Submit.ref_args:type_name -> mobula.v1.RefArg
+	72, // 5: mobula.v1.Refused.error:type_name -> mobula.v1.ErrorValue
+	73, // 6: mobula.v1.Submit.ref_args:type_name -> mobula.v1.RefArg
 	2,  // 7: mobula.v1.Vacancy.draining:type_name -> mobula.v1.Draining
-	71, // 8: mobula.v1.Vacancy.refusal:type_name -> mobula.v1.ErrorValue
+	72, // 8: mobula.v1.Vacancy.refusal:type_name -> mobula.v1.ErrorValue
 	4,  // 9: mobula.v1.Location.op:type_name -> mobula.v1.Location.Op
 	5,  // 10: mobula.v1.Notice.kind:type_name -> mobula.v1.Notice.Kind
-	38, // 11: mobula.v1.Query.get_actor:type_name -> mobula.v1.GetActor
-	39, // 12: mobula.v1.Query.key_value:type_name -> mobula.v1.KeyValue
-	40, // 13: mobula.v1.Query.resources:type_name -> mobula.v1.ResourcesQuery
-	41, // 14: mobula.v1.Query.explain:type_name -> mobula.v1.ExplainTask
-	30, // 15: mobula.v1.Query.state:type_name -> mobula.v1.StateCall
-	31, // 16: mobula.v1.Query.create_placement_group:type_name -> mobula.v1.CreatePlacementGroup
-	33, // 17: mobula.v1.Query.remove_placement_group:type_name -> mobula.v1.RemovePlacementGroup
-	34, // 18: mobula.v1.Query.list_placement_groups:type_name -> mobula.v1.ListPlacementGroups
-	36, // 19: mobula.v1.Query.list_named_actors:type_name -> mobula.v1.ListNamedActors
-	28, // 20: mobula.v1.Query.served_module:type_name -> mobula.v1.ServedModule
-	29, // 21: mobula.v1.Query.offer_code:type_name -> mobula.v1.OfferCode
-	32, // 22: mobula.v1.CreatePlacementGroup.bundles:type_name -> mobula.v1.Bundle
-	3,  // 23: mobula.v1.CreatePlacementGroup.strategy:type_name -> mobula.v1.PlacementGroupStrategy
-	66, // 24: mobula.v1.Bundle.resources:type_name -> mobula.v1.Bundle.ResourcesEntry
-	3,  // 25: mobula.v1.PlacementGroupInfo.strategy:type_name -> mobula.v1.PlacementGroupStrategy
-	6,  // 26: mobula.v1.PlacementGroupInfo.state:type_name -> mobula.v1.PlacementGroupInfo.State
-	32, // 27: mobula.v1.PlacementGroupInfo.bundles:type_name -> mobula.v1.Bundle
-	7,  // 28: mobula.v1.KeyValue.op:type_name -> mobula.v1.KeyValue.Op
-	71, // 29: mobula.v1.Reply.error:type_name -> mobula.v1.ErrorValue
-	43, // 30: mobula.v1.Reply.actor:type_name -> mobula.v1.ActorFound
-	44, // 31: mobula.v1.Reply.entries:type_name -> mobula.v1.KeyValueEntry
-	67, // 32: mobula.v1.Reply.total:type_name -> mobula.v1.Reply.TotalEntry
-	68, // 33: mobula.v1.Reply.available:type_name -> mobula.v1.Reply.AvailableEntry
-	35, // 34: mobula.v1.Reply.placement_groups:type_name -> mobula.v1.PlacementGroupInfo
-	37, // 35: mobula.v1.Reply.named_actors:type_name -> mobula.v1.NamedActor
-	73, // 36: mobula.v1.ActorFound.template:type_name -> mobula.v1.Template
-	71, // 37: mobula.v1.Grant.error:type_name -> mobula.v1.ErrorValue
-	74, // 38: mobula.v1.Freed.blocks:type_name -> mobula.v1.Block
-	75, // 39: mobula.v1.Execute.resolved:type_name -> mobula.v1.ResolvedArg
-	69, // 40: mobula.v1.Execute.resources:type_name -> mobula.v1.Execute.ResourcesEntry
-	75, // 41: mobula.v1.Execute.checkpoint:type_name -> mobula.v1.ResolvedArg
-	58, // 42: mobula.v1.Blocked.awaited:type_name -> mobula.v1.Awaited
-	58, // 43: mobula.v1.Blocked.asked:type_name -> mobula.v1.Awaited
-	71, // 44: mobula.v1.ActorGone.death:type_name -> mobula.v1.ErrorValue
-	45, // [45:45] is the sub-list for method output_type
-	45, // [45:45] is the sub-list for method input_type
-	45, // [45:45] is the sub-list for extension type_name
-	45, // [45:45] is the sub-list for extension extendee
-	0,  // [0:45] is the sub-list for field type_name
+	39, // 11: mobula.v1.Query.get_actor:type_name -> mobula.v1.GetActor
+	40, // 12: mobula.v1.Query.key_value:type_name -> mobula.v1.KeyValue
+	41, // 13: mobula.v1.Query.resources:type_name -> mobula.v1.ResourcesQuery
+	42, // 14: mobula.v1.Query.explain:type_name -> mobula.v1.ExplainTask
+	31, // 15: mobula.v1.Query.state:type_name -> mobula.v1.StateCall
+	32, // 16: mobula.v1.Query.create_placement_group:type_name -> mobula.v1.CreatePlacementGroup
+	34, // 17: mobula.v1.Query.remove_placement_group:type_name -> mobula.v1.RemovePlacementGroup
+	35, // 18: mobula.v1.Query.list_placement_groups:type_name -> mobula.v1.ListPlacementGroups
+	37, // 19: mobula.v1.Query.list_named_actors:type_name -> mobula.v1.ListNamedActors
+	29, // 20: mobula.v1.Query.served_module:type_name -> mobula.v1.ServedModule
+	30, // 21: mobula.v1.Query.offer_code:type_name -> mobula.v1.OfferCode
+	28, // 22: mobula.v1.Query.reborrow:type_name -> mobula.v1.Reborrow
+	33, // 23: mobula.v1.CreatePlacementGroup.bundles:type_name -> mobula.v1.Bundle
+	3,  // 24: mobula.v1.CreatePlacementGroup.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	67, // 25: mobula.v1.Bundle.resources:type_name -> mobula.v1.Bundle.ResourcesEntry
+	3,  // 26: mobula.v1.PlacementGroupInfo.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	6,  // 27: mobula.v1.PlacementGroupInfo.state:type_name -> mobula.v1.PlacementGroupInfo.State
+	33, // 28: mobula.v1.PlacementGroupInfo.bundles:type_name -> mobula.v1.Bundle
+	7,  // 29: mobula.v1.KeyValue.op:type_name -> mobula.v1.KeyValue.Op
+	72, // 30: mobula.v1.Reply.error:type_name -> mobula.v1.ErrorValue
+	44, // 31: mobula.v1.Reply.actor:type_name -> mobula.v1.ActorFound
+	45, // 32: mobula.v1.Reply.entries:type_name -> mobula.v1.KeyValueEntry
+	68, // 33: mobula.v1.Reply.total:type_name -> mobula.v1.Reply.TotalEntry
+	69, // 34: mobula.v1.Reply.available:type_name -> mobula.v1.Reply.AvailableEntry
+	36, // 35: mobula.v1.Reply.placement_groups:type_name -> mobula.v1.PlacementGroupInfo
+	38, // 36: mobula.v1.Reply.named_actors:type_name -> mobula.v1.NamedActor
+	74, // 37: mobula.v1.ActorFound.template:type_name -> mobula.v1.Template
+	72, // 38: mobula.v1.Grant.error:type_name -> mobula.v1.ErrorValue
+	75, // 39: mobula.v1.Freed.blocks:type_name -> mobula.v1.Block
+	76, // 40: mobula.v1.Execute.resolved:type_name -> mobula.v1.ResolvedArg
+	70, // 41: mobula.v1.Execute.resources:type_name -> mobula.v1.Execute.ResourcesEntry
+	76, // 42: mobula.v1.Execute.checkpoint:type_name -> mobula.v1.ResolvedArg
+	59, // 43: mobula.v1.Blocked.awaited:type_name -> mobula.v1.Awaited
+	59, // 44: mobula.v1.Blocked.asked:type_name -> mobula.v1.Awaited
+	72, // 45: mobula.v1.ActorGone.death:type_name -> mobula.v1.ErrorValue
+	46, // [46:46] is the sub-list for method output_type
+	46, // [46:46] is the sub-list for method input_type
+	46, // [46:46] is the sub-list for extension type_name
+	46, // [46:46] is the sub-list for extension extendee
+	0,  // [0:46] is the sub-list for field type_name
 }
 
 func init() { file_mobula_v1_session_proto_init() }
@@ -5748,6 +5849,7 @@ func file_mobula_v1_session_proto_init() {
 		(*Query_ListNamedActors)(nil),
 		(*Query_ServedModule)(nil),
 		(*Query_OfferCode)(nil),
+		(*Query_Reborrow)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -5755,7 +5857,7 @@ func file_mobula_v1_session_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mobula_v1_session_proto_rawDesc), len(file_mobula_v1_session_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   62,
+			NumMessages:   63,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

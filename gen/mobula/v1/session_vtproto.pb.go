@@ -82,6 +82,13 @@ func (m *Hello) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if len(m.ClosedLinkIds) > 0 {
+		i = writeSpan(dAtA, i, m.ClosedLinkIds)
+		i--
+		dAtA[i] = 0x2
+		i--
+		dAtA[i] = 0xc2
+	}
 	if len(m.LinkId) > 0 {
 		i = writeSpan(dAtA, i, m.LinkId)
 		i--
@@ -1596,6 +1603,68 @@ func (m *Query_OfferCode) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
+func (m *Query_Reborrow) MarshalToVT(dAtA []byte) (int, error) {
+	return marshalTo(dAtA, m)
+}
+
+func (m *Query_Reborrow) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
+	i := len(dAtA)
+	if m.Reborrow != nil {
+		size, err := m.Reborrow.MarshalToSizedBufferVT(dAtA[:i])
+		if err != nil {
+			return 0, err
+		}
+		i -= size
+		i = writeVarint(dAtA, i, uint64(size))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xf2
+	} else {
+		i = writeVarint(dAtA, i, 0)
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xf2
+	}
+	return len(dAtA) - i, nil
+}
+func (m *Reborrow) MarshalVT() (dAtA []byte, err error) {
+	if m == nil {
+		return nil, nil
+	}
+	return marshal(m)
+}
+
+func (m *Reborrow) MarshalToVT(dAtA []byte) (int, error) {
+	return marshalTo(dAtA, m)
+}
+
+func (m *Reborrow) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
+	if m == nil {
+		return 0, nil
+	}
+	i := len(dAtA)
+	_ = i
+	var l int
+	_ = l
+	if m.unknownFields != nil {
+		i -= len(m.unknownFields)
+		copy(dAtA[i:], m.unknownFields)
+	}
+	if len(m.Path) > 0 {
+		i = writeSpan(dAtA, i, m.Path)
+		i--
+		dAtA[i] = 0x12
+	}
+	if len(m.ObjectIds) > 0 {
+		i = writeSpan(dAtA, i, m.ObjectIds)
+		i--
+		dAtA[i] = 0xa
+	}
+	return len(dAtA) - i, nil
+}
+
 func (m *ServedModule) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
@@ -2200,6 +2269,13 @@ func (m *Reply) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if len(m.ObjectIds) > 0 {
+		i = writeSpan(dAtA, i, m.ObjectIds)
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xf2
 	}
 	if len(m.NamedActors) > 0 {
 		for iNdEx := len(m.NamedActors) - 1; iNdEx >= 0; iNdEx-- {
@@ -3594,6 +3670,10 @@ func (m *Hello) SizeVT() (n int) {
 	if l > 0 {
 		n += 2 + l + varintSize(uint64(l))
 	}
+	l = len(m.ClosedLinkIds)
+	if l > 0 {
+		n += 2 + l + varintSize(uint64(l))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -4229,6 +4309,38 @@ func (m *Query_OfferCode) SizeVT() (n int) {
 	}
 	return n
 }
+func (m *Query_Reborrow) SizeVT() (n int) {
+	if m == nil {
+		return 0
+	}
+	var l int
+	_ = l
+	if m.Reborrow != nil {
+		l = m.Reborrow.SizeVT()
+		n += 2 + l + varintSize(uint64(l))
+	} else {
+		n += 3
+	}
+	return n
+}
+func (m *Reborrow) SizeVT() (n int) {
+	if m == nil {
+		return 0
+	}
+	var l int
+	_ = l
+	l = len(m.ObjectIds)
+	if l > 0 {
+		n += 1 + l + varintSize(uint64(l))
+	}
+	l = len(m.Path)
+	if l > 0 {
+		n += 1 + l + varintSize(uint64(l))
+	}
+	n += len(m.unknownFields)
+	return n
+}
+
 func (m *ServedModule) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4569,6 +4681,10 @@ func (m *Reply) SizeVT() (n int) {
 			l = e.SizeVT()
 			n += 1 + l + varintSize(uint64(l))
 		}
+	}
+	l = len(m.ObjectIds)
+	if l > 0 {
+		n += 2 + l + varintSize(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -5591,6 +5707,20 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			m.LinkId = append(m.LinkId[:0], dAtA[iNdEx:postIndex]...)
 			if m.LinkId == nil {
 				m.LinkId = []byte{}
+			}
+			iNdEx = postIndex
+		case 40:
+			if wireType != 2 {
+				return wrongWireType("ClosedLinkIds", wireType)
+			}
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
+				return err
+			}
+			iNdEx = from
+			m.ClosedLinkIds = append(m.ClosedLinkIds[:0], dAtA[iNdEx:postIndex]...)
+			if m.ClosedLinkIds == nil {
+				m.ClosedLinkIds = []byte{}
 			}
 			iNdEx = postIndex
 		default:
@@ -7864,6 +7994,90 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 				m.Kind = &Query_OfferCode{OfferCode: v}
 			}
 			iNdEx = postIndex
+		case 30:
+			if wireType != 2 {
+				return wrongWireType("Reborrow", wireType)
+			}
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
+				return err
+			}
+			iNdEx = from
+			if oneof, ok := m.Kind.(*Query_Reborrow); ok {
+				if err := oneof.Reborrow.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+					return err
+				}
+			} else {
+				v := &Reborrow{}
+				if err := v.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+					return err
+				}
+				m.Kind = &Query_Reborrow{Reborrow: v}
+			}
+			iNdEx = postIndex
+		default:
+			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
+			if err != nil {
+				return err
+			}
+			iNdEx = next
+		}
+	}
+
+	if iNdEx > l {
+		return io.ErrUnexpectedEOF
+	}
+	return nil
+}
+func (m *Reborrow) UnmarshalVT(dAtA []byte) error {
+	l := len(dAtA)
+	iNdEx := 0
+	for iNdEx < l {
+		preIndex := iNdEx
+		var wire uint64
+		if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
+			iNdEx = next
+		}
+		fieldNum := int32(wire >> 3)
+		wireType := int(wire & 0x7)
+		if wireType == 4 {
+			return strayEndGroup("Reborrow")
+		}
+		if fieldNum <= 0 {
+			return illegalTag("Reborrow", fieldNum, wire)
+		}
+		switch fieldNum {
+		case 1:
+			if wireType != 2 {
+				return wrongWireType("ObjectIds", wireType)
+			}
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
+				return err
+			}
+			iNdEx = from
+			m.ObjectIds = append(m.ObjectIds[:0], dAtA[iNdEx:postIndex]...)
+			if m.ObjectIds == nil {
+				m.ObjectIds = []byte{}
+			}
+			iNdEx = postIndex
+		case 2:
+			if wireType != 2 {
+				return wrongWireType("Path", wireType)
+			}
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
+				return err
+			}
+			iNdEx = from
+			m.Path = append(m.Path[:0], dAtA[iNdEx:postIndex]...)
+			if m.Path == nil {
+				m.Path = []byte{}
+			}
+			iNdEx = postIndex
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
@@ -9112,6 +9326,20 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			m.NamedActors = append(m.NamedActors, &NamedActor{})
 			if err := m.NamedActors[len(m.NamedActors)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
+			}
+			iNdEx = postIndex
+		case 30:
+			if wireType != 2 {
+				return wrongWireType("ObjectIds", wireType)
+			}
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
+				return err
+			}
+			iNdEx = from
+			m.ObjectIds = append(m.ObjectIds[:0], dAtA[iNdEx:postIndex]...)
+			if m.ObjectIds == nil {
+				m.ObjectIds = []byte{}
 			}
 			iNdEx = postIndex
 		default:
@@ -11938,6 +12166,9 @@ func (m *Notice) UnmarshalVTUnsafe(dAtA []byte) error {
 	return m.UnmarshalVT(dAtA)
 }
 func (m *Query) UnmarshalVTUnsafe(dAtA []byte) error {
+	return m.UnmarshalVT(dAtA)
+}
+func (m *Reborrow) UnmarshalVTUnsafe(dAtA []byte) error {
 	return m.UnmarshalVT(dAtA)
 }
 func (m *ServedModule) UnmarshalVTUnsafe(dAtA []byte) error {

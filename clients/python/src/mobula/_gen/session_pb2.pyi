@@ -139,7 +139,7 @@ class FunctionInfo(_message.Message):
     def __init__(self, name: _Optional[str] = ..., fingerprint: _Optional[int] = ..., signature: _Optional[str] = ...) -> None: ...
 
 class Hello(_message.Message):
-    __slots__ = ("protocol_version", "build", "role", "secret", "pid", "language", "language_version", "program", "namespace", "functions", "result_credit_bytes", "has_executable", "worker_args", "working_dir", "worker_env", "worker_id", "owns_node", "wants_logs", "reads_files", "unpins", "job_id", "address", "sends_executable", "executable_hash", "driver_node_id", "driver_node_address", "replaces_home", "locates", "link_id")
+    __slots__ = ("protocol_version", "build", "role", "secret", "pid", "language", "language_version", "program", "namespace", "functions", "result_credit_bytes", "has_executable", "worker_args", "working_dir", "worker_env", "worker_id", "owns_node", "wants_logs", "reads_files", "unpins", "job_id", "address", "sends_executable", "executable_hash", "driver_node_id", "driver_node_address", "replaces_home", "locates", "link_id", "closed_link_ids")
     class WorkerEnvEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -176,6 +176,7 @@ class Hello(_message.Message):
     REPLACES_HOME_FIELD_NUMBER: _ClassVar[int]
     LOCATES_FIELD_NUMBER: _ClassVar[int]
     LINK_ID_FIELD_NUMBER: _ClassVar[int]
+    CLOSED_LINK_IDS_FIELD_NUMBER: _ClassVar[int]
     protocol_version: int
     build: str
     role: Role
@@ -205,7 +206,8 @@ class Hello(_message.Message):
     replaces_home: bool
     locates: bool
     link_id: bytes
-    def __init__(self, protocol_version: _Optional[int] = ..., build: _Optional[str] = ..., role: _Optional[_Union[Role, str]] = ..., secret: _Optional[bytes] = ..., pid: _Optional[int] = ..., language: _Optional[_Union[_task_pb2.Language, str]] = ..., language_version: _Optional[str] = ..., program: _Optional[str] = ..., namespace: _Optional[str] = ..., functions: _Optional[_Iterable[_Union[FunctionInfo, _Mapping]]] = ..., result_credit_bytes: _Optional[int] = ..., has_executable: _Optional[bool] = ..., worker_args: _Optional[_Iterable[str]] = ..., working_dir: _Optional[str] = ..., worker_env: _Optional[_Mapping[str, str]] = ..., worker_id: _Optional[bytes] = ..., owns_node: _Optional[bool] = ..., wants_logs: _Optional[bool] = ..., reads_files: _Optional[bool] = ..., unpins: _Optional[bool] = ..., job_id: _Optional[bytes] = ..., address: _Optional[str] = ..., sends_executable: _Optional[bool] = ..., executable_hash: _Optional[bytes] = ..., driver_node_id: _Optional[bytes] = ..., driver_node_address: _Optional[str] = ..., replaces_home: _Optional[bool] = ..., locates: _Optional[bool] = ..., link_id: _Optional[bytes] = ...) -> None: ...
+    closed_link_ids: bytes
+    def __init__(self, protocol_version: _Optional[int] = ..., build: _Optional[str] = ..., role: _Optional[_Union[Role, str]] = ..., secret: _Optional[bytes] = ..., pid: _Optional[int] = ..., language: _Optional[_Union[_task_pb2.Language, str]] = ..., language_version: _Optional[str] = ..., program: _Optional[str] = ..., namespace: _Optional[str] = ..., functions: _Optional[_Iterable[_Union[FunctionInfo, _Mapping]]] = ..., result_credit_bytes: _Optional[int] = ..., has_executable: _Optional[bool] = ..., worker_args: _Optional[_Iterable[str]] = ..., working_dir: _Optional[str] = ..., worker_env: _Optional[_Mapping[str, str]] = ..., worker_id: _Optional[bytes] = ..., owns_node: _Optional[bool] = ..., wants_logs: _Optional[bool] = ..., reads_files: _Optional[bool] = ..., unpins: _Optional[bool] = ..., job_id: _Optional[bytes] = ..., address: _Optional[str] = ..., sends_executable: _Optional[bool] = ..., executable_hash: _Optional[bytes] = ..., driver_node_id: _Optional[bytes] = ..., driver_node_address: _Optional[str] = ..., replaces_home: _Optional[bool] = ..., locates: _Optional[bool] = ..., link_id: _Optional[bytes] = ..., closed_link_ids: _Optional[bytes] = ...) -> None: ...
 
 class Limits(_message.Message):
     __slots__ = ("frame_bytes", "inline_bytes", "name_bytes", "args", "returns", "refs_per_value", "job_bytes", "job_tasks", "store_bytes")
@@ -470,7 +472,7 @@ class Notice(_message.Message):
     def __init__(self, kind: _Optional[_Union[Notice.Kind, str]] = ..., pid: _Optional[int] = ..., source: _Optional[str] = ..., lines: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Query(_message.Message):
-    __slots__ = ("id", "get_actor", "key_value", "resources", "explain", "state", "create_placement_group", "remove_placement_group", "list_placement_groups", "list_named_actors", "served_module", "offer_code")
+    __slots__ = ("id", "get_actor", "key_value", "resources", "explain", "state", "create_placement_group", "remove_placement_group", "list_placement_groups", "list_named_actors", "served_module", "offer_code", "reborrow")
     ID_FIELD_NUMBER: _ClassVar[int]
     GET_ACTOR_FIELD_NUMBER: _ClassVar[int]
     KEY_VALUE_FIELD_NUMBER: _ClassVar[int]
@@ -483,6 +485,7 @@ class Query(_message.Message):
     LIST_NAMED_ACTORS_FIELD_NUMBER: _ClassVar[int]
     SERVED_MODULE_FIELD_NUMBER: _ClassVar[int]
     OFFER_CODE_FIELD_NUMBER: _ClassVar[int]
+    REBORROW_FIELD_NUMBER: _ClassVar[int]
     id: int
     get_actor: GetActor
     key_value: KeyValue
@@ -495,7 +498,16 @@ class Query(_message.Message):
     list_named_actors: ListNamedActors
     served_module: ServedModule
     offer_code: OfferCode
-    def __init__(self, id: _Optional[int] = ..., get_actor: _Optional[_Union[GetActor, _Mapping]] = ..., key_value: _Optional[_Union[KeyValue, _Mapping]] = ..., resources: _Optional[_Union[ResourcesQuery, _Mapping]] = ..., explain: _Optional[_Union[ExplainTask, _Mapping]] = ..., state: _Optional[_Union[StateCall, _Mapping]] = ..., create_placement_group: _Optional[_Union[CreatePlacementGroup, _Mapping]] = ..., remove_placement_group: _Optional[_Union[RemovePlacementGroup, _Mapping]] = ..., list_placement_groups: _Optional[_Union[ListPlacementGroups, _Mapping]] = ..., list_named_actors: _Optional[_Union[ListNamedActors, _Mapping]] = ..., served_module: _Optional[_Union[ServedModule, _Mapping]] = ..., offer_code: _Optional[_Union[OfferCode, _Mapping]] = ...) -> None: ...
+    reborrow: Reborrow
+    def __init__(self, id: _Optional[int] = ..., get_actor: _Optional[_Union[GetActor, _Mapping]] = ..., key_value: _Optional[_Union[KeyValue, _Mapping]] = ..., resources: _Optional[_Union[ResourcesQuery, _Mapping]] = ..., explain: _Optional[_Union[ExplainTask, _Mapping]] = ..., state: _Optional[_Union[StateCall, _Mapping]] = ..., create_placement_group: _Optional[_Union[CreatePlacementGroup, _Mapping]] = ..., remove_placement_group: _Optional[_Union[RemovePlacementGroup, _Mapping]] = ..., list_placement_groups: _Optional[_Union[ListPlacementGroups, _Mapping]] = ..., list_named_actors: _Optional[_Union[ListNamedActors, _Mapping]] = ..., served_module: _Optional[_Union[ServedModule, _Mapping]] = ..., offer_code: _Optional[_Union[OfferCode, _Mapping]] = ..., reborrow: _Optional[_Union[Reborrow, _Mapping]] = ...) -> None: ...
+
+class Reborrow(_message.Message):
+    __slots__ = ("object_ids", "path")
+    OBJECT_IDS_FIELD_NUMBER: _ClassVar[int]
+    PATH_FIELD_NUMBER: _ClassVar[int]
+    object_ids: bytes
+    path: bytes
+    def __init__(self, object_ids: _Optional[bytes] = ..., path: _Optional[bytes] = ...) -> None: ...
 
 class ServedModule(_message.Message):
     __slots__ = ("schema", "contract", "file")
@@ -657,7 +669,7 @@ class ExplainTask(_message.Message):
     def __init__(self, object_id: _Optional[bytes] = ...) -> None: ...
 
 class Reply(_message.Message):
-    __slots__ = ("id", "error", "actor", "entries", "total", "available", "text", "state", "placement_groups", "named_actors")
+    __slots__ = ("id", "error", "actor", "entries", "total", "available", "text", "state", "placement_groups", "named_actors", "object_ids")
     class TotalEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -682,6 +694,7 @@ class Reply(_message.Message):
     STATE_FIELD_NUMBER: _ClassVar[int]
     PLACEMENT_GROUPS_FIELD_NUMBER: _ClassVar[int]
     NAMED_ACTORS_FIELD_NUMBER: _ClassVar[int]
+    OBJECT_IDS_FIELD_NUMBER: _ClassVar[int]
     id: int
     error: _value_pb2.ErrorValue
     actor: ActorFound
@@ -692,7 +705,8 @@ class Reply(_message.Message):
     state: bytes
     placement_groups: _containers.RepeatedCompositeFieldContainer[PlacementGroupInfo]
     named_actors: _containers.RepeatedCompositeFieldContainer[NamedActor]
-    def __init__(self, id: _Optional[int] = ..., error: _Optional[_Union[_value_pb2.ErrorValue, _Mapping]] = ..., actor: _Optional[_Union[ActorFound, _Mapping]] = ..., entries: _Optional[_Iterable[_Union[KeyValueEntry, _Mapping]]] = ..., total: _Optional[_Mapping[str, int]] = ..., available: _Optional[_Mapping[str, int]] = ..., text: _Optional[str] = ..., state: _Optional[bytes] = ..., placement_groups: _Optional[_Iterable[_Union[PlacementGroupInfo, _Mapping]]] = ..., named_actors: _Optional[_Iterable[_Union[NamedActor, _Mapping]]] = ...) -> None: ...
+    object_ids: bytes
+    def __init__(self, id: _Optional[int] = ..., error: _Optional[_Union[_value_pb2.ErrorValue, _Mapping]] = ..., actor: _Optional[_Union[ActorFound, _Mapping]] = ..., entries: _Optional[_Iterable[_Union[KeyValueEntry, _Mapping]]] = ..., total: _Optional[_Mapping[str, int]] = ..., available: _Optional[_Mapping[str, int]] = ..., text: _Optional[str] = ..., state: _Optional[bytes] = ..., placement_groups: _Optional[_Iterable[_Union[PlacementGroupInfo, _Mapping]]] = ..., named_actors: _Optional[_Iterable[_Union[NamedActor, _Mapping]]] = ..., object_ids: _Optional[bytes] = ...) -> None: ...
 
 class ActorFound(_message.Message):
     __slots__ = ("actor_id", "template")

@@ -18,7 +18,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file mobula/v1/session.proto.
  */
 export const file_mobula_v1_session: GenFile = /*@__PURE__*/
-  fileDesc("Chdtb2J1bGEvdjEvc2Vzc2lvbi5wcm90bxIJbW9idWxhLnYxIkQKDEZ1bmN0aW9uSW5mbxIMCgRuYW1lGAEgASgJEhMKC2ZpbmdlcnByaW50GAIgASgEEhEKCXNpZ25hdHVyZRgDIAEoCSLkBQoFSGVsbG8SGAoQcHJvdG9jb2xfdmVyc2lvbhgBIAEoDRINCgVidWlsZBgCIAEoCRIdCgRyb2xlGAMgASgOMg8ubW9idWxhLnYxLlJvbGUSDgoGc2VjcmV0GAQgASgMEgsKA3BpZBgFIAEoBRIlCghsYW5ndWFnZRgGIAEoDjITLm1vYnVsYS52MS5MYW5ndWFnZRIYChBsYW5ndWFnZV92ZXJzaW9uGAcgASgJEg8KB3Byb2dyYW0YCCABKAkSEQoJbmFtZXNwYWNlGAkgASgJEioKCWZ1bmN0aW9ucxgKIAMoCzIXLm1vYnVsYS52MS5GdW5jdGlvbkluZm8SGwoTcmVzdWx0X2NyZWRpdF9ieXRlcxgLIAEoBBIWCg5oYXNfZXhlY3V0YWJsZRgMIAEoCBITCgt3b3JrZXJfYXJncxgNIAMoCRITCgt3b3JraW5nX2RpchgOIAEoCRIzCgp3b3JrZXJfZW52GA8gAygLMh8ubW9idWxhLnYxLkhlbGxvLldvcmtlckVudkVudHJ5EhEKCXdvcmtlcl9pZBgQIAEoDBIRCglvd25zX25vZGUYESABKAgSEgoKd2FudHNfbG9ncxgSIAEoCBITCgtyZWFkc19maWxlcxgTIAEoCBIOCgZ1bnBpbnMYFCABKAgSDgoGam9iX2lkGBUgASgMEg8KB2FkZHJlc3MYFiABKAkSGAoQc2VuZHNfZXhlY3V0YWJsZRgXIAEoCBIXCg9leGVjdXRhYmxlX2hhc2gYGCABKAwSFgoOZHJpdmVyX25vZGVfaWQYGSABKAwSGwoTZHJpdmVyX25vZGVfYWRkcmVzcxgaIAEoCRIVCg1yZXBsYWNlc19ob21lGBsgASgIEg8KB2xvY2F0ZXMYHCABKAgSDwoHbGlua19pZBgdIAEoDBowCg5Xb3JrZXJFbnZFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIrkBCgZMaW1pdHMSEwoLZnJhbWVfYnl0ZXMYASABKA0SFAoMaW5saW5lX2J5dGVzGAIgASgNEhIKCm5hbWVfYnl0ZXMYAyABKA0SDAoEYXJncxgEIAEoDRIPCgdyZXR1cm5zGAUgASgNEhYKDnJlZnNfcGVyX3ZhbHVlGAYgASgNEhEKCWpvYl9ieXRlcxgHIAEoBBIRCglqb2JfdGFza3MYCCABKAQSEwoLc3RvcmVfYnl0ZXMYCSABKAQizAIKB1dlbGNvbWUSDwoHbm9kZV9pZBgBIAEoDBISCgpzZXNzaW9uX2lkGAIgASgEEg4KBmpvYl9pZBgDIAEoDBIPCgdpZF9yb290GAQgASgMEg0KBWJ1aWxkGAUgASgJEiEKBmxpbWl0cxgGIAEoCzIRLm1vYnVsYS52MS5MaW1pdHMSFAoMY3JlZGl0X2J5dGVzGAcgASgEEhQKDGNyZWRpdF9jb3VudBgIIAEoBBIRCgluYW1lc3BhY2UYCSABKAkSDwoHYWRkcmVzcxgKIAEoCRIQCghub2RlX3BpZBgLIAEoBRIZChFpdGVtX2NyZWRpdF9ieXRlcxgMIAEoBBIXCg9uZXR3b3JrX2FkZHJlc3MYDSABKAkSEgoKY2x1c3Rlcl9pZBgOIAEoDBIPCgdsb2NhdGVzGA8gASgIEg4KBmZlbmNlcxgQIAEoCCIvCgdSZWZ1c2VkEiQKBWVycm9yGAEgASgLMhUubW9idWxhLnYxLkVycm9yVmFsdWUiGQoHR29vZGJ5ZRIOCgZyZWFzb24YASABKAkiKAoIQ2FsbFNpdGUSCgoCaWQYASABKA0SEAoIbG9jYXRpb24YAiABKAkimQIKBlN1Ym1pdBIQCghzZXF1ZW5jZRgBIAEoBBIPCgd0YXNrX2lkGAIgASgMEhAKCHRlbXBsYXRlGAMgASgNEgwKBGFyZ3MYBCABKAwSIwoIcmVmX2FyZ3MYBSADKAsyES5tb2J1bGEudjEuUmVmQXJnEhAKCGFjdG9yX2lkGAYgASgMEhIKCnRpbWVvdXRfbnMYByABKAMSEwoLdHJhY2VwYXJlbnQYCCABKAkSEgoKdHJhY2VzdGF0ZRgJIAEoCRIRCgljYWxsX3NpdGUYCiABKA0SDgoGcGFyZW50GAsgASgEEhAKCGtleXdvcmRzGAwgAygJEhMKC2luY2FybmF0aW9uGA0gASgNEg4KBnNwYXJlZBgOIAEoDSI6CgNQdXQSEQoJb2JqZWN0X2lkGAEgASgMEg0KBXZhbHVlGAIgASgMEhEKCWNhbGxfc2l0ZRgDIAEoDSInCgRIb2xkEhIKCm9iamVjdF9pZHMYASABKAwSCwoDcGluGAIgASgIIh0KB1JlbGVhc2USEgoKb2JqZWN0X2lkcxgBIAEoDCItCgNHZXQSEgoKb2JqZWN0X2lkcxgBIAEoDBISCgpyZWFkeV9vbmx5GAIgASgIIj0KBkNhbmNlbBIRCglvYmplY3RfaWQYASABKAwSDQoFZm9yY2UYAiABKAgSEQoJcmVjdXJzaXZlGAMgASgIIjEKCUtpbGxBY3RvchIQCghhY3Rvcl9pZBgBIAEoDBISCgpub19yZXN0YXJ0GAIgASgIIkkKBkNyZWRpdBINCgVhY2tlZBgBIAEoBBINCgVieXRlcxgCIAEoBBINCgVjb3VudBgDIAEoBBISCgppdGVtX2J5dGVzGAQgASgEIocBCgdWYWNhbmN5EhAKCHRlbXBsYXRlGAEgASgNEg0KBXRhc2tzGAIgASgNEgwKBGFza3MYAyABKAgSJQoIZHJhaW5pbmcYBCABKA4yEy5tb2J1bGEudjEuRHJhaW5pbmcSJgoHcmVmdXNhbBgFIAEoCzIVLm1vYnVsYS52MS5FcnJvclZhbHVlIrICCghMb2NhdGlvbhIiCgJvcBgBIAEoDjIWLm1vYnVsYS52MS5Mb2NhdGlvbi5PcBIRCglvYmplY3RfaWQYAiABKAwSDQoFc3RhbXAYAyABKA0SDgoGbnVtYmVyGAQgASgEEg8KB25vZGVfaWQYBSABKAwSDwoHYWRkcmVzcxgGIAEoCRINCgVhdm9pZBgHIAEoDBIRCglyZWNlaXZpbmcYCCABKAgSDQoFdmFsdWUYCSABKAwifQoCT3ASEgoOT1BfVU5TUEVDSUZJRUQQABIKCgZPUF9BU0sQARIMCghPUF9GT1VORBACEg4KCk9QX01JU1NJTkcQAxINCglPUF9DT1BJRUQQBBIQCgxPUF9BQkFORE9ORUQQBRILCgdPUF9LRUVQEAYSCwoHT1BfS0VQVBAHIlkKBlJlc3VsdBIQCghzZXF1ZW5jZRgBIAEoBBINCgVpbmRleBgCIAEoDRIRCglvYmplY3RfaWQYAyABKAwSDQoFdmFsdWUYBCABKAwSDAoEc2l6ZRgFIAEoBCKsAQoGTm90aWNlEiQKBGtpbmQYASABKA4yFi5tb2J1bGEudjEuTm90aWNlLktpbmQSCwoDcGlkGAIgASgFEg4KBnNvdXJjZRgDIAEoCRINCgVsaW5lcxgEIAMoCSJQCgRLaW5kEhQKEEtJTkRfVU5TUEVDSUZJRUQQABIPCgtLSU5EX1NURE9VVBABEg8KC0tJTkRfU1RERVJSEAISEAoMS0lORF9XQVJOSU5HEAMizwQKBVF1ZXJ5EgoKAmlkGAEgASgEEigKCWdldF9hY3RvchgCIAEoCzITLm1vYnVsYS52MS5HZXRBY3RvckgAEigKCWtleV92YWx1ZRgDIAEoCzITLm1vYnVsYS52MS5LZXlWYWx1ZUgAEi4KCXJlc291cmNlcxgEIAEoCzIZLm1vYnVsYS52MS5SZXNvdXJjZXNRdWVyeUgAEikKB2V4cGxhaW4YBSABKAsyFi5tb2J1bGEudjEuRXhwbGFpblRhc2tIABIlCgVzdGF0ZRgGIAEoCzIULm1vYnVsYS52MS5TdGF0ZUNhbGxIABJBChZjcmVhdGVfcGxhY2VtZW50X2dyb3VwGAcgASgLMh8ubW9idWxhLnYxLkNyZWF0ZVBsYWNlbWVudEdyb3VwSAASQQoWcmVtb3ZlX3BsYWNlbWVudF9ncm91cBgIIAEoCzIfLm1vYnVsYS52MS5SZW1vdmVQbGFjZW1lbnRHcm91cEgAEj8KFWxpc3RfcGxhY2VtZW50X2dyb3VwcxgJIAEoCzIeLm1vYnVsYS52MS5MaXN0UGxhY2VtZW50R3JvdXBzSAASNwoRbGlzdF9uYW1lZF9hY3RvcnMYCiABKAsyGi5tb2J1bGEudjEuTGlzdE5hbWVkQWN0b3JzSAASMAoNc2VydmVkX21vZHVsZRgLIAEoCzIXLm1vYnVsYS52MS5TZXJ2ZWRNb2R1bGVIABIqCgpvZmZlcl9jb2RlGBQgASgLMhQubW9idWxhLnYxLk9mZmVyQ29kZUgAQgYKBGtpbmQiPgoMU2VydmVkTW9kdWxlEg4KBnNjaGVtYRgBIAEoCRIQCghjb250cmFjdBgCIAEoCRIMCgRmaWxlGAMgASgJIiwKCU9mZmVyQ29kZRIMCgRwYXRoGAEgASgJEhEKCWRpcmVjdG9yeRgCIAEoCCIsCglTdGF0ZUNhbGwSDgoGbWV0aG9kGAEgASgJEg8KB3JlcXVlc3QYAiABKAwiqwEKFENyZWF0ZVBsYWNlbWVudEdyb3VwEhoKEnBsYWNlbWVudF9ncm91cF9pZBgBIAEoDBIiCgdidW5kbGVzGAIgAygLMhEubW9idWxhLnYxLkJ1bmRsZRIzCghzdHJhdGVneRgDIAEoDjIhLm1vYnVsYS52MS5QbGFjZW1lbnRHcm91cFN0cmF0ZWd5EgwKBG5hbWUYBCABKAkSEAoIZGV0YWNoZWQYBSABKAgibwoGQnVuZGxlEjMKCXJlc291cmNlcxgBIAMoCzIgLm1vYnVsYS52MS5CdW5kbGUuUmVzb3VyY2VzRW50cnkaMAoOUmVzb3VyY2VzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgDOgI4ASIyChRSZW1vdmVQbGFjZW1lbnRHcm91cBIaChJwbGFjZW1lbnRfZ3JvdXBfaWQYASABKAwiPwoTTGlzdFBsYWNlbWVudEdyb3VwcxIaChJwbGFjZW1lbnRfZ3JvdXBfaWQYASABKAwSDAoEbmFtZRgCIAEoCSLKAgoSUGxhY2VtZW50R3JvdXBJbmZvEhoKEnBsYWNlbWVudF9ncm91cF9pZBgBIAEoDBIMCgRuYW1lGAIgASgJEjMKCHN0cmF0ZWd5GAMgASgOMiEubW9idWxhLnYxLlBsYWNlbWVudEdyb3VwU3RyYXRlZ3kSMgoFc3RhdGUYBCABKA4yIy5tb2J1bGEudjEuUGxhY2VtZW50R3JvdXBJbmZvLlN0YXRlEiIKB2J1bmRsZXMYBSADKAsyES5tb2J1bGEudjEuQnVuZGxlEhQKDGJ1bmRsZV9ub2RlcxgGIAMoDBIOCgZyZWFzb24YByABKAkiVwoFU3RhdGUSFQoRU1RBVEVfVU5TUEVDSUZJRUQQABIRCg1TVEFURV9QRU5ESU5HEAESEQoNU1RBVEVfQ1JFQVRFRBACEhEKDVNUQVRFX1JFTU9WRUQQAyIpCg9MaXN0TmFtZWRBY3RvcnMSFgoOYWxsX25hbWVzcGFjZXMYASABKAgiLQoKTmFtZWRBY3RvchIMCgRuYW1lGAEgASgJEhEKCW5hbWVzcGFjZRgCIAEoCSI9CghHZXRBY3RvchIMCgRuYW1lGAEgASgJEhEKCW5hbWVzcGFjZRgCIAEoCRIQCghhY3Rvcl9pZBgDIAEoDCLqAQoIS2V5VmFsdWUSIgoCb3AYASABKA4yFi5tb2J1bGEudjEuS2V5VmFsdWUuT3ASEQoJbmFtZXNwYWNlGAIgASgJEgsKA2tleRgDIAEoCRINCgV2YWx1ZRgEIAEoDBIPCgd2ZXJzaW9uGAUgASgEInoKAk9wEhIKDk9QX1VOU1BFQ0lGSUVEEAASCgoGT1BfR0VUEAESCgoGT1BfUFVUEAISFAoQT1BfUFVUX0lGX0FCU0VOVBADEhYKEk9QX0NPTVBBUkVfQU5EX1NFVBAEEg0KCU9QX0RFTEVURRAFEgsKB09QX0xJU1QQBiIQCg5SZXNvdXJjZXNRdWVyeSIgCgtFeHBsYWluVGFzaxIRCglvYmplY3RfaWQYASABKAwizQMKBVJlcGx5EgoKAmlkGAEgASgEEiQKBWVycm9yGAIgASgLMhUubW9idWxhLnYxLkVycm9yVmFsdWUSJAoFYWN0b3IYAyABKAsyFS5tb2J1bGEudjEuQWN0b3JGb3VuZBIpCgdlbnRyaWVzGAQgAygLMhgubW9idWxhLnYxLktleVZhbHVlRW50cnkSKgoFdG90YWwYBSADKAsyGy5tb2J1bGEudjEuUmVwbHkuVG90YWxFbnRyeRIyCglhdmFpbGFibGUYBiADKAsyHy5tb2J1bGEudjEuUmVwbHkuQXZhaWxhYmxlRW50cnkSDAoEdGV4dBgHIAEoCRINCgVzdGF0ZRgIIAEoDBI3ChBwbGFjZW1lbnRfZ3JvdXBzGAkgAygLMh0ubW9idWxhLnYxLlBsYWNlbWVudEdyb3VwSW5mbxIrCgxuYW1lZF9hY3RvcnMYCiADKAsyFS5tb2J1bGEudjEuTmFtZWRBY3RvchosCgpUb3RhbEVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoAzoCOAEaMAoOQXZhaWxhYmxlRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgDOgI4ASJUCgpBY3RvckZvdW5kEhAKCGFjdG9yX2lkGAEgASgMEg0KBWNsYXNzGAIgASgJEiUKCHRlbXBsYXRlGAMgASgLMhMubW9idWxhLnYxLlRlbXBsYXRlIjwKDUtleVZhbHVlRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgMEg8KB3ZlcnNpb24YAyABKAQiRwoHU2VnbWVudBIPCgdzZWdtZW50GAEgASgNEgwKBHNpemUYAiABKAQSDAoEZmlsZRgDIAEoCBIPCgdub2RlX2ZkGAQgASgNInMKDEdyYW50UmVxdWVzdBIKCgJpZBgBIAEoBBINCgVieXRlcxgCIAEoBBIRCgljYWxsX3NpdGUYAyABKA0SEgoKdGltZW91dF9ucxgEIAEoAxIQCgh3aXRoZHJhdxgFIAEoCBIPCgdieV9ub2RlGAYgASgIImoKBUdyYW50EgoKAmlkGAEgASgEEg0KBWJ5dGVzGAIgASgEEg8KB3NlZ21lbnQYAyABKA0SJAoFZXJyb3IYBCABKAsyFS5tb2J1bGEudjEuRXJyb3JWYWx1ZRIPCgdub2RlX2ZkGAUgASgNIjwKBUZyZWVkEiAKBmJsb2NrcxgBIAMoCzIQLm1vYnVsYS52MS5CbG9jaxIRCglnaXZlX2JhY2sYAiABKAgiGwoFVW5waW4SEgoKb2JqZWN0X2lkcxgBIAEoDCIeCgtTZWdtZW50R29uZRIPCgdzZWdtZW50GAEgASgNIh0KB0NvbGxlY3QSEgoKaGVsZF9ieXRlcxgBIAEoBCLVAwoHRXhlY3V0ZRIOCgZoYW5kbGUYASABKAQSDAoEbGFuZRgCIAEoDRIQCgh0ZW1wbGF0ZRgDIAEoDRIPCgd0YXNrX2lkGAQgASgMEg8KB2F0dGVtcHQYBSABKA0SDAoEYXJncxgGIAEoDBIoCghyZXNvbHZlZBgHIAMoCzIWLm1vYnVsYS52MS5SZXNvbHZlZEFyZxIQCghhY3Rvcl9pZBgIIAEoDBITCgtpbmNhcm5hdGlvbhgJIAEoDRISCgp0aW1lb3V0X25zGAogASgDEhMKC3RyYWNlcGFyZW50GAsgASgJEhIKCnRyYWNlc3RhdGUYDCABKAkSNAoJcmVzb3VyY2VzGA0gAygLMiEubW9idWxhLnYxLkV4ZWN1dGUuUmVzb3VyY2VzRW50cnkSDAoEZ3B1cxgOIAMoDRIQCghrZXl3b3JkcxgPIAMoCRIVCg1tYXlfcnVuX2FnYWluGBAgASgIEhEKCXF1ZXVlZF9ucxgRIAEoAxIqCgpjaGVja3BvaW50GBIgASgLMhYubW9idWxhLnYxLlJlc29sdmVkQXJnGjAKDlJlc291cmNlc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoAzoCOAEiQAoKQ2hlY2twb2ludBIQCghhY3Rvcl9pZBgBIAEoDBIRCglvYmplY3RfaWQYAiABKAwSDQoFdmFsdWUYAyABKAwihQEKBERvbmUSDgoGaGFuZGxlGAEgASgEEg8KB3Jlc3VsdHMYAiADKAwSDgoGZmFpbGVkGAMgASgIEg4KBnJ1bl9ucxgEIAEoAxISCgpleGl0X2FjdG9yGAUgASgIEhMKC2Vycm9yX25hbWVzGAYgAygJEhMKC2V4aXRfd29ya2VyGAcgASgIIjUKBVlpZWxkEg4KBmhhbmRsZRgBIAEoBBINCgVpbmRleBgCIAEoDRINCgV2YWx1ZRgDIAEoDCI8CghDb25zdW1lZBIRCglvYmplY3RfaWQYASABKAwSDQoFaXRlbXMYAiABKAQSDgoGaGFuZGxlGAMgASgEIoEBCgdCbG9ja2VkEg4KBmhhbmRsZRgBIAEoBBIQCghyZXR1cm5lZBgCIAMoBBIjCgdhd2FpdGVkGAMgAygLMhIubW9idWxhLnYxLkF3YWl0ZWQSIQoFYXNrZWQYBCABKAsyEi5tb2J1bGEudjEuQXdhaXRlZBIMCgRyb29tGAUgASgIIisKB0F3YWl0ZWQSEgoKb2JqZWN0X2lkcxgBIAEoDBIMCgRuZWVkGAIgASgNIhsKCVVuYmxvY2tlZBIOCgZoYW5kbGUYASABKAQiFgoGUmV2b2tlEgwKBGxhbmUYASABKA0iKQoHUmV2b2tlZBIMCgRsYW5lGAEgASgNEhAKCHJldHVybmVkGAIgAygEIiwKCkNhbmNlbFRhc2sSDgoGaGFuZGxlGAEgASgEEg4KBnJlYXNvbhgCIAEoCSJYCglBY3RvckdvbmUSEAoIYWN0b3JfaWQYASABKAwSEwoLaW5jYXJuYXRpb24YAiABKA0SJAoFZGVhdGgYAyABKAsyFS5tb2J1bGEudjEuRXJyb3JWYWx1ZSIWCgRFeGl0Eg4KBnJlYXNvbhgBIAEoCSrJBwoJRnJhbWVLaW5kEhoKFkZSQU1FX0tJTkRfVU5TUEVDSUZJRUQQABIUChBGUkFNRV9LSU5EX0hFTExPEAESFgoSRlJBTUVfS0lORF9XRUxDT01FEAISFgoSRlJBTUVfS0lORF9SRUZVU0VEEAMSFgoSRlJBTUVfS0lORF9HT09EQllFEAQSFwoTRlJBTUVfS0lORF9URU1QTEFURRAIEhgKFEZSQU1FX0tJTkRfQ0FMTF9TSVRFEAkSFQoRRlJBTUVfS0lORF9TVUJNSVQQChISCg5GUkFNRV9LSU5EX1BVVBALEhMKD0ZSQU1FX0tJTkRfSE9MRBAMEhYKEkZSQU1FX0tJTkRfUkVMRUFTRRANEhIKDkZSQU1FX0tJTkRfR0VUEA4SFQoRRlJBTUVfS0lORF9DQU5DRUwQDxIZChVGUkFNRV9LSU5EX0tJTExfQUNUT1IQEBIVChFGUkFNRV9LSU5EX0NSRURJVBAREhUKEUZSQU1FX0tJTkRfUkVTVUxUEBISFAoQRlJBTUVfS0lORF9RVUVSWRATEhQKEEZSQU1FX0tJTkRfUkVQTFkQFBIVChFGUkFNRV9LSU5EX05PVElDRRAVEhcKE0ZSQU1FX0tJTkRfQ09OU1VNRUQQFhIWChJGUkFNRV9LSU5EX1ZBQ0FOQ1kQFxIXChNGUkFNRV9LSU5EX0xPQ0FUSU9OEBgSFgoSRlJBTUVfS0lORF9TRUdNRU5UECASHAoYRlJBTUVfS0lORF9HUkFOVF9SRVFVRVNUECESFAoQRlJBTUVfS0lORF9HUkFOVBAiEhQKEEZSQU1FX0tJTkRfRlJFRUQQIxIUChBGUkFNRV9LSU5EX1VOUElOECQSGwoXRlJBTUVfS0lORF9TRUdNRU5UX0dPTkUQJRIWChJGUkFNRV9LSU5EX0NPTExFQ1QQJhIWChJGUkFNRV9LSU5EX0VYRUNVVEUQMBITCg9GUkFNRV9LSU5EX0RPTkUQMRIWChJGUkFNRV9LSU5EX0JMT0NLRUQQMhIYChRGUkFNRV9LSU5EX1VOQkxPQ0tFRBAzEhUKEUZSQU1FX0tJTkRfUkVWT0tFEDQSFgoSRlJBTUVfS0lORF9SRVZPS0VEEDUSGgoWRlJBTUVfS0lORF9DQU5DRUxfVEFTSxA2EhMKD0ZSQU1FX0tJTkRfRVhJVBA3EhkKFUZSQU1FX0tJTkRfQUNUT1JfR09ORRA4EhQKEEZSQU1FX0tJTkRfWUlFTEQQORIZChVGUkFNRV9LSU5EX0NIRUNLUE9JTlQQOipNCgRSb2xlEhQKEFJPTEVfVU5TUEVDSUZJRUQQABIPCgtST0xFX0RSSVZFUhABEg8KC1JPTEVfV09SS0VSEAISDQoJUk9MRV9OT0RFEAMqXwoIRHJhaW5pbmcSGAoURFJBSU5JTkdfVU5TUEVDSUZJRUQQABISCg5EUkFJTklOR19CRUdVThABEhEKDURSQUlOSU5HX0xBU1QQAhISCg5EUkFJTklOR19RVUlFVBADKuABChZQbGFjZW1lbnRHcm91cFN0cmF0ZWd5EigKJFBMQUNFTUVOVF9HUk9VUF9TVFJBVEVHWV9VTlNQRUNJRklFRBAAEiEKHVBMQUNFTUVOVF9HUk9VUF9TVFJBVEVHWV9QQUNLEAESIwofUExBQ0VNRU5UX0dST1VQX1NUUkFURUdZX1NQUkVBRBACEigKJFBMQUNFTUVOVF9HUk9VUF9TVFJBVEVHWV9TVFJJQ1RfUEFDSxADEioKJlBMQUNFTUVOVF9HUk9VUF9TVFJBVEVHWV9TVFJJQ1RfU1BSRUFEEARCNVozZ2l0aHViLmNvbS9tb2J1bGEtZGV2L21vYnVsYS9nZW4vbW9idWxhL3YxO21vYnVsYXYxYgZwcm90bzM", [file_mobula_v1_task, file_mobula_v1_value]);
+  fileDesc("Chdtb2J1bGEvdjEvc2Vzc2lvbi5wcm90bxIJbW9idWxhLnYxIkQKDEZ1bmN0aW9uSW5mbxIMCgRuYW1lGAEgASgJEhMKC2ZpbmdlcnByaW50GAIgASgEEhEKCXNpZ25hdHVyZRgDIAEoCSL9BQoFSGVsbG8SGAoQcHJvdG9jb2xfdmVyc2lvbhgBIAEoDRINCgVidWlsZBgCIAEoCRIdCgRyb2xlGAMgASgOMg8ubW9idWxhLnYxLlJvbGUSDgoGc2VjcmV0GAQgASgMEgsKA3BpZBgFIAEoBRIlCghsYW5ndWFnZRgGIAEoDjITLm1vYnVsYS52MS5MYW5ndWFnZRIYChBsYW5ndWFnZV92ZXJzaW9uGAcgASgJEg8KB3Byb2dyYW0YCCABKAkSEQoJbmFtZXNwYWNlGAkgASgJEioKCWZ1bmN0aW9ucxgKIAMoCzIXLm1vYnVsYS52MS5GdW5jdGlvbkluZm8SGwoTcmVzdWx0X2NyZWRpdF9ieXRlcxgLIAEoBBIWCg5oYXNfZXhlY3V0YWJsZRgMIAEoCBITCgt3b3JrZXJfYXJncxgNIAMoCRITCgt3b3JraW5nX2RpchgOIAEoCRIzCgp3b3JrZXJfZW52GA8gAygLMh8ubW9idWxhLnYxLkhlbGxvLldvcmtlckVudkVudHJ5EhEKCXdvcmtlcl9pZBgQIAEoDBIRCglvd25zX25vZGUYESABKAgSEgoKd2FudHNfbG9ncxgSIAEoCBITCgtyZWFkc19maWxlcxgTIAEoCBIOCgZ1bnBpbnMYFCABKAgSDgoGam9iX2lkGBUgASgMEg8KB2FkZHJlc3MYFiABKAkSGAoQc2VuZHNfZXhlY3V0YWJsZRgXIAEoCBIXCg9leGVjdXRhYmxlX2hhc2gYGCABKAwSFgoOZHJpdmVyX25vZGVfaWQYGSABKAwSGwoTZHJpdmVyX25vZGVfYWRkcmVzcxgaIAEoCRIVCg1yZXBsYWNlc19ob21lGBsgASgIEg8KB2xvY2F0ZXMYHCABKAgSDwoHbGlua19pZBgdIAEoDBIXCg9jbG9zZWRfbGlua19pZHMYKCABKAwaMAoOV29ya2VyRW52RW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASK5AQoGTGltaXRzEhMKC2ZyYW1lX2J5dGVzGAEgASgNEhQKDGlubGluZV9ieXRlcxgCIAEoDRISCgpuYW1lX2J5dGVzGAMgASgNEgwKBGFyZ3MYBCABKA0SDwoHcmV0dXJucxgFIAEoDRIWCg5yZWZzX3Blcl92YWx1ZRgGIAEoDRIRCglqb2JfYnl0ZXMYByABKAQSEQoJam9iX3Rhc2tzGAggASgEEhMKC3N0b3JlX2J5dGVzGAkgASgEIswCCgdXZWxjb21lEg8KB25vZGVfaWQYASABKAwSEgoKc2Vzc2lvbl9pZBgCIAEoBBIOCgZqb2JfaWQYAyABKAwSDwoHaWRfcm9vdBgEIAEoDBINCgVidWlsZBgFIAEoCRIhCgZsaW1pdHMYBiABKAsyES5tb2J1bGEudjEuTGltaXRzEhQKDGNyZWRpdF9ieXRlcxgHIAEoBBIUCgxjcmVkaXRfY291bnQYCCABKAQSEQoJbmFtZXNwYWNlGAkgASgJEg8KB2FkZHJlc3MYCiABKAkSEAoIbm9kZV9waWQYCyABKAUSGQoRaXRlbV9jcmVkaXRfYnl0ZXMYDCABKAQSFwoPbmV0d29ya19hZGRyZXNzGA0gASgJEhIKCmNsdXN0ZXJfaWQYDiABKAwSDwoHbG9jYXRlcxgPIAEoCBIOCgZmZW5jZXMYECABKAgiLwoHUmVmdXNlZBIkCgVlcnJvchgBIAEoCzIVLm1vYnVsYS52MS5FcnJvclZhbHVlIhkKB0dvb2RieWUSDgoGcmVhc29uGAEgASgJIigKCENhbGxTaXRlEgoKAmlkGAEgASgNEhAKCGxvY2F0aW9uGAIgASgJIpkCCgZTdWJtaXQSEAoIc2VxdWVuY2UYASABKAQSDwoHdGFza19pZBgCIAEoDBIQCgh0ZW1wbGF0ZRgDIAEoDRIMCgRhcmdzGAQgASgMEiMKCHJlZl9hcmdzGAUgAygLMhEubW9idWxhLnYxLlJlZkFyZxIQCghhY3Rvcl9pZBgGIAEoDBISCgp0aW1lb3V0X25zGAcgASgDEhMKC3RyYWNlcGFyZW50GAggASgJEhIKCnRyYWNlc3RhdGUYCSABKAkSEQoJY2FsbF9zaXRlGAogASgNEg4KBnBhcmVudBgLIAEoBBIQCghrZXl3b3JkcxgMIAMoCRITCgtpbmNhcm5hdGlvbhgNIAEoDRIOCgZzcGFyZWQYDiABKA0iOgoDUHV0EhEKCW9iamVjdF9pZBgBIAEoDBINCgV2YWx1ZRgCIAEoDBIRCgljYWxsX3NpdGUYAyABKA0iJwoESG9sZBISCgpvYmplY3RfaWRzGAEgASgMEgsKA3BpbhgCIAEoCCIdCgdSZWxlYXNlEhIKCm9iamVjdF9pZHMYASABKAwiLQoDR2V0EhIKCm9iamVjdF9pZHMYASABKAwSEgoKcmVhZHlfb25seRgCIAEoCCI9CgZDYW5jZWwSEQoJb2JqZWN0X2lkGAEgASgMEg0KBWZvcmNlGAIgASgIEhEKCXJlY3Vyc2l2ZRgDIAEoCCIxCglLaWxsQWN0b3ISEAoIYWN0b3JfaWQYASABKAwSEgoKbm9fcmVzdGFydBgCIAEoCCJJCgZDcmVkaXQSDQoFYWNrZWQYASABKAQSDQoFYnl0ZXMYAiABKAQSDQoFY291bnQYAyABKAQSEgoKaXRlbV9ieXRlcxgEIAEoBCKHAQoHVmFjYW5jeRIQCgh0ZW1wbGF0ZRgBIAEoDRINCgV0YXNrcxgCIAEoDRIMCgRhc2tzGAMgASgIEiUKCGRyYWluaW5nGAQgASgOMhMubW9idWxhLnYxLkRyYWluaW5nEiYKB3JlZnVzYWwYBSABKAsyFS5tb2J1bGEudjEuRXJyb3JWYWx1ZSKyAgoITG9jYXRpb24SIgoCb3AYASABKA4yFi5tb2J1bGEudjEuTG9jYXRpb24uT3ASEQoJb2JqZWN0X2lkGAIgASgMEg0KBXN0YW1wGAMgASgNEg4KBm51bWJlchgEIAEoBBIPCgdub2RlX2lkGAUgASgMEg8KB2FkZHJlc3MYBiABKAkSDQoFYXZvaWQYByABKAwSEQoJcmVjZWl2aW5nGAggASgIEg0KBXZhbHVlGAkgASgMIn0KAk9wEhIKDk9QX1VOU1BFQ0lGSUVEEAASCgoGT1BfQVNLEAESDAoIT1BfRk9VTkQQAhIOCgpPUF9NSVNTSU5HEAMSDQoJT1BfQ09QSUVEEAQSEAoMT1BfQUJBTkRPTkVEEAUSCwoHT1BfS0VFUBAGEgsKB09QX0tFUFQQByJZCgZSZXN1bHQSEAoIc2VxdWVuY2UYASABKAQSDQoFaW5kZXgYAiABKA0SEQoJb2JqZWN0X2lkGAMgASgMEg0KBXZhbHVlGAQgASgMEgwKBHNpemUYBSABKAQirAEKBk5vdGljZRIkCgRraW5kGAEgASgOMhYubW9idWxhLnYxLk5vdGljZS5LaW5kEgsKA3BpZBgCIAEoBRIOCgZzb3VyY2UYAyABKAkSDQoFbGluZXMYBCADKAkiUAoES2luZBIUChBLSU5EX1VOU1BFQ0lGSUVEEAASDwoLS0lORF9TVERPVVQQARIPCgtLSU5EX1NUREVSUhACEhAKDEtJTkRfV0FSTklORxADIvgECgVRdWVyeRIKCgJpZBgBIAEoBBIoCglnZXRfYWN0b3IYAiABKAsyEy5tb2J1bGEudjEuR2V0QWN0b3JIABIoCglrZXlfdmFsdWUYAyABKAsyEy5tb2J1bGEudjEuS2V5VmFsdWVIABIuCglyZXNvdXJjZXMYBCABKAsyGS5tb2J1bGEudjEuUmVzb3VyY2VzUXVlcnlIABIpCgdleHBsYWluGAUgASgLMhYubW9idWxhLnYxLkV4cGxhaW5UYXNrSAASJQoFc3RhdGUYBiABKAsyFC5tb2J1bGEudjEuU3RhdGVDYWxsSAASQQoWY3JlYXRlX3BsYWNlbWVudF9ncm91cBgHIAEoCzIfLm1vYnVsYS52MS5DcmVhdGVQbGFjZW1lbnRHcm91cEgAEkEKFnJlbW92ZV9wbGFjZW1lbnRfZ3JvdXAYCCABKAsyHy5tb2J1bGEudjEuUmVtb3ZlUGxhY2VtZW50R3JvdXBIABI/ChVsaXN0X3BsYWNlbWVudF9ncm91cHMYCSABKAsyHi5tb2J1bGEudjEuTGlzdFBsYWNlbWVudEdyb3Vwc0gAEjcKEWxpc3RfbmFtZWRfYWN0b3JzGAogASgLMhoubW9idWxhLnYxLkxpc3ROYW1lZEFjdG9yc0gAEjAKDXNlcnZlZF9tb2R1bGUYCyABKAsyFy5tb2J1bGEudjEuU2VydmVkTW9kdWxlSAASKgoKb2ZmZXJfY29kZRgUIAEoCzIULm1vYnVsYS52MS5PZmZlckNvZGVIABInCghyZWJvcnJvdxgeIAEoCzITLm1vYnVsYS52MS5SZWJvcnJvd0gAQgYKBGtpbmQiLAoIUmVib3Jyb3cSEgoKb2JqZWN0X2lkcxgBIAEoDBIMCgRwYXRoGAIgASgMIj4KDFNlcnZlZE1vZHVsZRIOCgZzY2hlbWEYASABKAkSEAoIY29udHJhY3QYAiABKAkSDAoEZmlsZRgDIAEoCSIsCglPZmZlckNvZGUSDAoEcGF0aBgBIAEoCRIRCglkaXJlY3RvcnkYAiABKAgiLAoJU3RhdGVDYWxsEg4KBm1ldGhvZBgBIAEoCRIPCgdyZXF1ZXN0GAIgASgMIqsBChRDcmVhdGVQbGFjZW1lbnRHcm91cBIaChJwbGFjZW1lbnRfZ3JvdXBfaWQYASABKAwSIgoHYnVuZGxlcxgCIAMoCzIRLm1vYnVsYS52MS5CdW5kbGUSMwoIc3RyYXRlZ3kYAyABKA4yIS5tb2J1bGEudjEuUGxhY2VtZW50R3JvdXBTdHJhdGVneRIMCgRuYW1lGAQgASgJEhAKCGRldGFjaGVkGAUgASgIIm8KBkJ1bmRsZRIzCglyZXNvdXJjZXMYASADKAsyIC5tb2J1bGEudjEuQnVuZGxlLlJlc291cmNlc0VudHJ5GjAKDlJlc291cmNlc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoAzoCOAEiMgoUUmVtb3ZlUGxhY2VtZW50R3JvdXASGgoScGxhY2VtZW50X2dyb3VwX2lkGAEgASgMIj8KE0xpc3RQbGFjZW1lbnRHcm91cHMSGgoScGxhY2VtZW50X2dyb3VwX2lkGAEgASgMEgwKBG5hbWUYAiABKAkiygIKElBsYWNlbWVudEdyb3VwSW5mbxIaChJwbGFjZW1lbnRfZ3JvdXBfaWQYASABKAwSDAoEbmFtZRgCIAEoCRIzCghzdHJhdGVneRgDIAEoDjIhLm1vYnVsYS52MS5QbGFjZW1lbnRHcm91cFN0cmF0ZWd5EjIKBXN0YXRlGAQgASgOMiMubW9idWxhLnYxLlBsYWNlbWVudEdyb3VwSW5mby5TdGF0ZRIiCgdidW5kbGVzGAUgAygLMhEubW9idWxhLnYxLkJ1bmRsZRIUCgxidW5kbGVfbm9kZXMYBiADKAwSDgoGcmVhc29uGAcgASgJIlcKBVN0YXRlEhUKEVNUQVRFX1VOU1BFQ0lGSUVEEAASEQoNU1RBVEVfUEVORElORxABEhEKDVNUQVRFX0NSRUFURUQQAhIRCg1TVEFURV9SRU1PVkVEEAMiKQoPTGlzdE5hbWVkQWN0b3JzEhYKDmFsbF9uYW1lc3BhY2VzGAEgASgIIi0KCk5hbWVkQWN0b3ISDAoEbmFtZRgBIAEoCRIRCgluYW1lc3BhY2UYAiABKAkiPQoIR2V0QWN0b3ISDAoEbmFtZRgBIAEoCRIRCgluYW1lc3BhY2UYAiABKAkSEAoIYWN0b3JfaWQYAyABKAwi6gEKCEtleVZhbHVlEiIKAm9wGAEgASgOMhYubW9idWxhLnYxLktleVZhbHVlLk9wEhEKCW5hbWVzcGFjZRgCIAEoCRILCgNrZXkYAyABKAkSDQoFdmFsdWUYBCABKAwSDwoHdmVyc2lvbhgFIAEoBCJ6CgJPcBISCg5PUF9VTlNQRUNJRklFRBAAEgoKBk9QX0dFVBABEgoKBk9QX1BVVBACEhQKEE9QX1BVVF9JRl9BQlNFTlQQAxIWChJPUF9DT01QQVJFX0FORF9TRVQQBBINCglPUF9ERUxFVEUQBRILCgdPUF9MSVNUEAYiEAoOUmVzb3VyY2VzUXVlcnkiIAoLRXhwbGFpblRhc2sSEQoJb2JqZWN0X2lkGAEgASgMIuEDCgVSZXBseRIKCgJpZBgBIAEoBBIkCgVlcnJvchgCIAEoCzIVLm1vYnVsYS52MS5FcnJvclZhbHVlEiQKBWFjdG9yGAMgASgLMhUubW9idWxhLnYxLkFjdG9yRm91bmQSKQoHZW50cmllcxgEIAMoCzIYLm1vYnVsYS52MS5LZXlWYWx1ZUVudHJ5EioKBXRvdGFsGAUgAygLMhsubW9idWxhLnYxLlJlcGx5LlRvdGFsRW50cnkSMgoJYXZhaWxhYmxlGAYgAygLMh8ubW9idWxhLnYxLlJlcGx5LkF2YWlsYWJsZUVudHJ5EgwKBHRleHQYByABKAkSDQoFc3RhdGUYCCABKAwSNwoQcGxhY2VtZW50X2dyb3VwcxgJIAMoCzIdLm1vYnVsYS52MS5QbGFjZW1lbnRHcm91cEluZm8SKwoMbmFtZWRfYWN0b3JzGAogAygLMhUubW9idWxhLnYxLk5hbWVkQWN0b3ISEgoKb2JqZWN0X2lkcxgeIAEoDBosCgpUb3RhbEVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoAzoCOAEaMAoOQXZhaWxhYmxlRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgDOgI4ASJUCgpBY3RvckZvdW5kEhAKCGFjdG9yX2lkGAEgASgMEg0KBWNsYXNzGAIgASgJEiUKCHRlbXBsYXRlGAMgASgLMhMubW9idWxhLnYxLlRlbXBsYXRlIjwKDUtleVZhbHVlRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgMEg8KB3ZlcnNpb24YAyABKAQiRwoHU2VnbWVudBIPCgdzZWdtZW50GAEgASgNEgwKBHNpemUYAiABKAQSDAoEZmlsZRgDIAEoCBIPCgdub2RlX2ZkGAQgASgNInMKDEdyYW50UmVxdWVzdBIKCgJpZBgBIAEoBBINCgVieXRlcxgCIAEoBBIRCgljYWxsX3NpdGUYAyABKA0SEgoKdGltZW91dF9ucxgEIAEoAxIQCgh3aXRoZHJhdxgFIAEoCBIPCgdieV9ub2RlGAYgASgIImoKBUdyYW50EgoKAmlkGAEgASgEEg0KBWJ5dGVzGAIgASgEEg8KB3NlZ21lbnQYAyABKA0SJAoFZXJyb3IYBCABKAsyFS5tb2J1bGEudjEuRXJyb3JWYWx1ZRIPCgdub2RlX2ZkGAUgASgNIjwKBUZyZWVkEiAKBmJsb2NrcxgBIAMoCzIQLm1vYnVsYS52MS5CbG9jaxIRCglnaXZlX2JhY2sYAiABKAgiGwoFVW5waW4SEgoKb2JqZWN0X2lkcxgBIAEoDCIeCgtTZWdtZW50R29uZRIPCgdzZWdtZW50GAEgASgNIh0KB0NvbGxlY3QSEgoKaGVsZF9ieXRlcxgBIAEoBCLVAwoHRXhlY3V0ZRIOCgZoYW5kbGUYASABKAQSDAoEbGFuZRgCIAEoDRIQCgh0ZW1wbGF0ZRgDIAEoDRIPCgd0YXNrX2lkGAQgASgMEg8KB2F0dGVtcHQYBSABKA0SDAoEYXJncxgGIAEoDBIoCghyZXNvbHZlZBgHIAMoCzIWLm1vYnVsYS52MS5SZXNvbHZlZEFyZxIQCghhY3Rvcl9pZBgIIAEoDBITCgtpbmNhcm5hdGlvbhgJIAEoDRISCgp0aW1lb3V0X25zGAogASgDEhMKC3RyYWNlcGFyZW50GAsgASgJEhIKCnRyYWNlc3RhdGUYDCABKAkSNAoJcmVzb3VyY2VzGA0gAygLMiEubW9idWxhLnYxLkV4ZWN1dGUuUmVzb3VyY2VzRW50cnkSDAoEZ3B1cxgOIAMoDRIQCghrZXl3b3JkcxgPIAMoCRIVCg1tYXlfcnVuX2FnYWluGBAgASgIEhEKCXF1ZXVlZF9ucxgRIAEoAxIqCgpjaGVja3BvaW50GBIgASgLMhYubW9idWxhLnYxLlJlc29sdmVkQXJnGjAKDlJlc291cmNlc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoAzoCOAEiQAoKQ2hlY2twb2ludBIQCghhY3Rvcl9pZBgBIAEoDBIRCglvYmplY3RfaWQYAiABKAwSDQoFdmFsdWUYAyABKAwihQEKBERvbmUSDgoGaGFuZGxlGAEgASgEEg8KB3Jlc3VsdHMYAiADKAwSDgoGZmFpbGVkGAMgASgIEg4KBnJ1bl9ucxgEIAEoAxISCgpleGl0X2FjdG9yGAUgASgIEhMKC2Vycm9yX25hbWVzGAYgAygJEhMKC2V4aXRfd29ya2VyGAcgASgIIjUKBVlpZWxkEg4KBmhhbmRsZRgBIAEoBBINCgVpbmRleBgCIAEoDRINCgV2YWx1ZRgDIAEoDCI8CghDb25zdW1lZBIRCglvYmplY3RfaWQYASABKAwSDQoFaXRlbXMYAiABKAQSDgoGaGFuZGxlGAMgASgEIoEBCgdCbG9ja2VkEg4KBmhhbmRsZRgBIAEoBBIQCghyZXR1cm5lZBgCIAMoBBIjCgdhd2FpdGVkGAMgAygLMhIubW9idWxhLnYxLkF3YWl0ZWQSIQoFYXNrZWQYBCABKAsyEi5tb2J1bGEudjEuQXdhaXRlZBIMCgRyb29tGAUgASgIIisKB0F3YWl0ZWQSEgoKb2JqZWN0X2lkcxgBIAEoDBIMCgRuZWVkGAIgASgNIhsKCVVuYmxvY2tlZBIOCgZoYW5kbGUYASABKAQiFgoGUmV2b2tlEgwKBGxhbmUYASABKA0iKQoHUmV2b2tlZBIMCgRsYW5lGAEgASgNEhAKCHJldHVybmVkGAIgAygEIiwKCkNhbmNlbFRhc2sSDgoGaGFuZGxlGAEgASgEEg4KBnJlYXNvbhgCIAEoCSJYCglBY3RvckdvbmUSEAoIYWN0b3JfaWQYASABKAwSEwoLaW5jYXJuYXRpb24YAiABKA0SJAoFZGVhdGgYAyABKAsyFS5tb2J1bGEudjEuRXJyb3JWYWx1ZSIWCgRFeGl0Eg4KBnJlYXNvbhgBIAEoCSrJBwoJRnJhbWVLaW5kEhoKFkZSQU1FX0tJTkRfVU5TUEVDSUZJRUQQABIUChBGUkFNRV9LSU5EX0hFTExPEAESFgoSRlJBTUVfS0lORF9XRUxDT01FEAISFgoSRlJBTUVfS0lORF9SRUZVU0VEEAMSFgoSRlJBTUVfS0lORF9HT09EQllFEAQSFwoTRlJBTUVfS0lORF9URU1QTEFURRAIEhgKFEZSQU1FX0tJTkRfQ0FMTF9TSVRFEAkSFQoRRlJBTUVfS0lORF9TVUJNSVQQChISCg5GUkFNRV9LSU5EX1BVVBALEhMKD0ZSQU1FX0tJTkRfSE9MRBAMEhYKEkZSQU1FX0tJTkRfUkVMRUFTRRANEhIKDkZSQU1FX0tJTkRfR0VUEA4SFQoRRlJBTUVfS0lORF9DQU5DRUwQDxIZChVGUkFNRV9LSU5EX0tJTExfQUNUT1IQEBIVChFGUkFNRV9LSU5EX0NSRURJVBAREhUKEUZSQU1FX0tJTkRfUkVTVUxUEBISFAoQRlJBTUVfS0lORF9RVUVSWRATEhQKEEZSQU1FX0tJTkRfUkVQTFkQFBIVChFGUkFNRV9LSU5EX05PVElDRRAVEhcKE0ZSQU1FX0tJTkRfQ09OU1VNRUQQFhIWChJGUkFNRV9LSU5EX1ZBQ0FOQ1kQFxIXChNGUkFNRV9LSU5EX0xPQ0FUSU9OEBgSFgoSRlJBTUVfS0lORF9TRUdNRU5UECASHAoYRlJBTUVfS0lORF9HUkFOVF9SRVFVRVNUECESFAoQRlJBTUVfS0lORF9HUkFOVBAiEhQKEEZSQU1FX0tJTkRfRlJFRUQQIxIUChBGUkFNRV9LSU5EX1VOUElOECQSGwoXRlJBTUVfS0lORF9TRUdNRU5UX0dPTkUQJRIWChJGUkFNRV9LSU5EX0NPTExFQ1QQJhIWChJGUkFNRV9LSU5EX0VYRUNVVEUQMBITCg9GUkFNRV9LSU5EX0RPTkUQMRIWChJGUkFNRV9LSU5EX0JMT0NLRUQQMhIYChRGUkFNRV9LSU5EX1VOQkxPQ0tFRBAzEhUKEUZSQU1FX0tJTkRfUkVWT0tFEDQSFgoSRlJBTUVfS0lORF9SRVZPS0VEEDUSGgoWRlJBTUVfS0lORF9DQU5DRUxfVEFTSxA2EhMKD0ZSQU1FX0tJTkRfRVhJVBA3EhkKFUZSQU1FX0tJTkRfQUNUT1JfR09ORRA4EhQKEEZSQU1FX0tJTkRfWUlFTEQQORIZChVGUkFNRV9LSU5EX0NIRUNLUE9JTlQQOipNCgRSb2xlEhQKEFJPTEVfVU5TUEVDSUZJRUQQABIPCgtST0xFX0RSSVZFUhABEg8KC1JPTEVfV09SS0VSEAISDQoJUk9MRV9OT0RFEAMqXwoIRHJhaW5pbmcSGAoURFJBSU5JTkdfVU5TUEVDSUZJRUQQABISCg5EUkFJTklOR19CRUdVThABEhEKDURSQUlOSU5HX0xBU1QQAhISCg5EUkFJTklOR19RVUlFVBADKuABChZQbGFjZW1lbnRHcm91cFN0cmF0ZWd5EigKJFBMQUNFTUVOVF9HUk9VUF9TVFJBVEVHWV9VTlNQRUNJRklFRBAAEiEKHVBMQUNFTUVOVF9HUk9VUF9TVFJBVEVHWV9QQUNLEAESIwofUExBQ0VNRU5UX0dST1VQX1NUUkFURUdZX1NQUkVBRBACEigKJFBMQUNFTUVOVF9HUk9VUF9TVFJBVEVHWV9TVFJJQ1RfUEFDSxADEioKJlBMQUNFTUVOVF9HUk9VUF9TVFJBVEVHWV9TVFJJQ1RfU1BSRUFEEARCNVozZ2l0aHViLmNvbS9tb2J1bGEtZGV2L21vYnVsYS9nZW4vbW9idWxhL3YxO21vYnVsYXYxYgZwcm90bzM", [file_mobula_v1_task, file_mobula_v1_value]);
 
 /**
  * FunctionInfo names a function or a method and the fingerprint of its signature.
@@ -265,6 +265,13 @@ export type Hello = Message<"mobula.v1.Hello"> & {
    * @generated from field: bytes link_id = 29;
    */
   linkId: Uint8Array;
+
+  /**
+   * Between nodes: the ids of the job's links with the receiver that the sender has closed since it last opened one, 16 bytes each, at most 8.
+   *
+   * @generated from field: bytes closed_link_ids = 40;
+   */
+  closedLinkIds: Uint8Array;
 };
 
 /**
@@ -1311,6 +1318,14 @@ export type Query = Message<"mobula.v1.Query"> & {
      */
     value: OfferCode;
     case: "offerCode";
+  } | {
+    /**
+     * Holds on objects to which the sender has lost its route. Only nodes ask this.
+     *
+     * @generated from field: mobula.v1.Reborrow reborrow = 30;
+     */
+    value: Reborrow;
+    case: "reborrow";
   } | { case: undefined; value?: undefined };
 };
 
@@ -1320,6 +1335,35 @@ export type Query = Message<"mobula.v1.Query"> & {
  */
 export const QuerySchema: GenMessage<Query> = /*@__PURE__*/
   messageDesc(file_mobula_v1_session, 19);
+
+/**
+ * Reborrow asks a peer which objects it can lend. The peer's route to their owner must not lead through the sender. Each object in the
+ * reply comes with one hold, unless path is set.
+ *
+ * @generated from message mobula.v1.Reborrow
+ */
+export type Reborrow = Message<"mobula.v1.Reborrow"> & {
+  /**
+   * Concatenated object ids, at most 10,000.
+   *
+   * @generated from field: bytes object_ids = 1;
+   */
+  objectIds: Uint8Array;
+
+  /**
+   * Set if the sender passes a query on: the concatenated ids of the nodes that have asked before it, at most 64.
+   *
+   * @generated from field: bytes path = 2;
+   */
+  path: Uint8Array;
+};
+
+/**
+ * Describes the message mobula.v1.Reborrow.
+ * Use `create(ReborrowSchema)` to create a new message.
+ */
+export const ReborrowSchema: GenMessage<Reborrow> = /*@__PURE__*/
+  messageDesc(file_mobula_v1_session, 20);
 
 /**
  * ServedModule has the schema of a module kept with the job, and compared with what a caller believes. The Reply has an error of kind STALE_STUBS
@@ -1355,7 +1399,7 @@ export type ServedModule = Message<"mobula.v1.ServedModule"> & {
  * Use `create(ServedModuleSchema)` to create a new message.
  */
 export const ServedModuleSchema: GenMessage<ServedModule> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 20);
+  messageDesc(file_mobula_v1_session, 21);
 
 /**
  * OfferCode asks the driver's node to make a program or a directory available for transfer. The text of the Reply is the hash of the content,
@@ -1384,7 +1428,7 @@ export type OfferCode = Message<"mobula.v1.OfferCode"> & {
  * Use `create(OfferCodeSchema)` to create a new message.
  */
 export const OfferCodeSchema: GenMessage<OfferCode> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 21);
+  messageDesc(file_mobula_v1_session, 22);
 
 /**
  * StateCall is a unary call of NodeService through the session, for clients without gRPC.
@@ -1412,7 +1456,7 @@ export type StateCall = Message<"mobula.v1.StateCall"> & {
  * Use `create(StateCallSchema)` to create a new message.
  */
 export const StateCallSchema: GenMessage<StateCall> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 22);
+  messageDesc(file_mobula_v1_session, 23);
 
 /**
  * CreatePlacementGroup reserves resources together: all bundles or none.
@@ -1461,7 +1505,7 @@ export type CreatePlacementGroup = Message<"mobula.v1.CreatePlacementGroup"> & {
  * Use `create(CreatePlacementGroupSchema)` to create a new message.
  */
 export const CreatePlacementGroupSchema: GenMessage<CreatePlacementGroup> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 23);
+  messageDesc(file_mobula_v1_session, 24);
 
 /**
  * Bundle is one reservation of a placement group.
@@ -1482,7 +1526,7 @@ export type Bundle = Message<"mobula.v1.Bundle"> & {
  * Use `create(BundleSchema)` to create a new message.
  */
 export const BundleSchema: GenMessage<Bundle> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 24);
+  messageDesc(file_mobula_v1_session, 25);
 
 /**
  * RemovePlacementGroup gives a group's resources back; what runs inside is ended.
@@ -1503,7 +1547,7 @@ export type RemovePlacementGroup = Message<"mobula.v1.RemovePlacementGroup"> & {
  * Use `create(RemovePlacementGroupSchema)` to create a new message.
  */
 export const RemovePlacementGroupSchema: GenMessage<RemovePlacementGroup> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 25);
+  messageDesc(file_mobula_v1_session, 26);
 
 /**
  * ListPlacementGroups asks for the job's groups, or for one.
@@ -1531,7 +1575,7 @@ export type ListPlacementGroups = Message<"mobula.v1.ListPlacementGroups"> & {
  * Use `create(ListPlacementGroupsSchema)` to create a new message.
  */
 export const ListPlacementGroupsSchema: GenMessage<ListPlacementGroups> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 26);
+  messageDesc(file_mobula_v1_session, 27);
 
 /**
  * PlacementGroupInfo is what is known of a group.
@@ -1594,7 +1638,7 @@ export type PlacementGroupInfo = Message<"mobula.v1.PlacementGroupInfo"> & {
  * Use `create(PlacementGroupInfoSchema)` to create a new message.
  */
 export const PlacementGroupInfoSchema: GenMessage<PlacementGroupInfo> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 27);
+  messageDesc(file_mobula_v1_session, 28);
 
 /**
  * Its lifecycle state.
@@ -1635,7 +1679,7 @@ export enum PlacementGroupInfo_State {
  * Describes the enum mobula.v1.PlacementGroupInfo.State.
  */
 export const PlacementGroupInfo_StateSchema: GenEnum<PlacementGroupInfo_State> = /*@__PURE__*/
-  enumDesc(file_mobula_v1_session, 27, 0);
+  enumDesc(file_mobula_v1_session, 28, 0);
 
 /**
  * ListNamedActors asks for the names of live actors.
@@ -1656,7 +1700,7 @@ export type ListNamedActors = Message<"mobula.v1.ListNamedActors"> & {
  * Use `create(ListNamedActorsSchema)` to create a new message.
  */
 export const ListNamedActorsSchema: GenMessage<ListNamedActors> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 28);
+  messageDesc(file_mobula_v1_session, 29);
 
 /**
  * NamedActor is a live actor that has a name.
@@ -1684,7 +1728,7 @@ export type NamedActor = Message<"mobula.v1.NamedActor"> & {
  * Use `create(NamedActorSchema)` to create a new message.
  */
 export const NamedActorSchema: GenMessage<NamedActor> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 29);
+  messageDesc(file_mobula_v1_session, 30);
 
 /**
  * GetActor looks an actor up.
@@ -1719,7 +1763,7 @@ export type GetActor = Message<"mobula.v1.GetActor"> & {
  * Use `create(GetActorSchema)` to create a new message.
  */
 export const GetActorSchema: GenMessage<GetActor> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 30);
+  messageDesc(file_mobula_v1_session, 31);
 
 /**
  * KeyValue is one access to the control plane's key-value table.
@@ -1768,7 +1812,7 @@ export type KeyValue = Message<"mobula.v1.KeyValue"> & {
  * Use `create(KeyValueSchema)` to create a new message.
  */
 export const KeyValueSchema: GenMessage<KeyValue> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 31);
+  messageDesc(file_mobula_v1_session, 32);
 
 /**
  * What to do.
@@ -1830,7 +1874,7 @@ export enum KeyValue_Op {
  * Describes the enum mobula.v1.KeyValue.Op.
  */
 export const KeyValue_OpSchema: GenEnum<KeyValue_Op> = /*@__PURE__*/
-  enumDesc(file_mobula_v1_session, 31, 0);
+  enumDesc(file_mobula_v1_session, 32, 0);
 
 /**
  * ResourcesQuery asks for the totals and what is free.
@@ -1845,7 +1889,7 @@ export type ResourcesQuery = Message<"mobula.v1.ResourcesQuery"> & {
  * Use `create(ResourcesQuerySchema)` to create a new message.
  */
 export const ResourcesQuerySchema: GenMessage<ResourcesQuery> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 32);
+  messageDesc(file_mobula_v1_session, 33);
 
 /**
  * ExplainTask asks why a task has not finished.
@@ -1866,7 +1910,7 @@ export type ExplainTask = Message<"mobula.v1.ExplainTask"> & {
  * Use `create(ExplainTaskSchema)` to create a new message.
  */
 export const ExplainTaskSchema: GenMessage<ExplainTask> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 33);
+  messageDesc(file_mobula_v1_session, 34);
 
 /**
  * Reply answers a Query.
@@ -1943,6 +1987,13 @@ export type Reply = Message<"mobula.v1.Reply"> & {
    * @generated from field: repeated mobula.v1.NamedActor named_actors = 10;
    */
   namedActors: NamedActor[];
+
+  /**
+   * The objects that a Reborrow may borrow, as concatenated ids.
+   *
+   * @generated from field: bytes object_ids = 30;
+   */
+  objectIds: Uint8Array;
 };
 
 /**
@@ -1950,7 +2001,7 @@ export type Reply = Message<"mobula.v1.Reply"> & {
  * Use `create(ReplySchema)` to create a new message.
  */
 export const ReplySchema: GenMessage<Reply> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 34);
+  messageDesc(file_mobula_v1_session, 35);
 
 /**
  * ActorFound is an actor that GetActor found; the asking session has a hold on its handle.
@@ -1985,7 +2036,7 @@ export type ActorFound = Message<"mobula.v1.ActorFound"> & {
  * Use `create(ActorFoundSchema)` to create a new message.
  */
 export const ActorFoundSchema: GenMessage<ActorFound> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 35);
+  messageDesc(file_mobula_v1_session, 36);
 
 /**
  * KeyValueEntry is one entry of the key-value table.
@@ -2020,7 +2071,7 @@ export type KeyValueEntry = Message<"mobula.v1.KeyValueEntry"> & {
  * Use `create(KeyValueEntrySchema)` to create a new message.
  */
 export const KeyValueEntrySchema: GenMessage<KeyValueEntry> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 36);
+  messageDesc(file_mobula_v1_session, 37);
 
 /**
  * Segment announces a shared-memory segment; its descriptor comes beside the frame.
@@ -2062,7 +2113,7 @@ export type Segment = Message<"mobula.v1.Segment"> & {
  * Use `create(SegmentSchema)` to create a new message.
  */
 export const SegmentSchema: GenMessage<Segment> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 37);
+  messageDesc(file_mobula_v1_session, 38);
 
 /**
  * GrantRequest asks for room in the object store.
@@ -2118,7 +2169,7 @@ export type GrantRequest = Message<"mobula.v1.GrantRequest"> & {
  * Use `create(GrantRequestSchema)` to create a new message.
  */
 export const GrantRequestSchema: GenMessage<GrantRequest> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 38);
+  messageDesc(file_mobula_v1_session, 39);
 
 /**
  * Grant answers a GrantRequest.
@@ -2167,7 +2218,7 @@ export type Grant = Message<"mobula.v1.Grant"> & {
  * Use `create(GrantSchema)` to create a new message.
  */
 export const GrantSchema: GenMessage<Grant> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 39);
+  messageDesc(file_mobula_v1_session, 40);
 
 /**
  * Freed tells a writer that objects in its segments are gone and their space may be used again.
@@ -2195,7 +2246,7 @@ export type Freed = Message<"mobula.v1.Freed"> & {
  * Use `create(FreedSchema)` to create a new message.
  */
 export const FreedSchema: GenMessage<Freed> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 40);
+  messageDesc(file_mobula_v1_session, 41);
 
 /**
  * Unpin tells the node that the client no longer reads stored values that were pinned for it, one pin each.
@@ -2216,7 +2267,7 @@ export type Unpin = Message<"mobula.v1.Unpin"> & {
  * Use `create(UnpinSchema)` to create a new message.
  */
 export const UnpinSchema: GenMessage<Unpin> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 41);
+  messageDesc(file_mobula_v1_session, 42);
 
 /**
  * SegmentGone says that a segment will not be used again: by its writer (it gave it back) or by the node (readers may unmap it).
@@ -2237,7 +2288,7 @@ export type SegmentGone = Message<"mobula.v1.SegmentGone"> & {
  * Use `create(SegmentGoneSchema)` to create a new message.
  */
 export const SegmentGoneSchema: GenMessage<SegmentGone> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 42);
+  messageDesc(file_mobula_v1_session, 43);
 
 /**
  * Collect asks a client to run its garbage collector and to send releases, because memory is short, and to unpin stored values that it does not read at
@@ -2259,7 +2310,7 @@ export type Collect = Message<"mobula.v1.Collect"> & {
  * Use `create(CollectSchema)` to create a new message.
  */
 export const CollectSchema: GenMessage<Collect> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 43);
+  messageDesc(file_mobula_v1_session, 44);
 
 /**
  * Execute gives a worker one task.
@@ -2399,7 +2450,7 @@ export type Execute = Message<"mobula.v1.Execute"> & {
  * Use `create(ExecuteSchema)` to create a new message.
  */
 export const ExecuteSchema: GenMessage<Execute> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 44);
+  messageDesc(file_mobula_v1_session, 45);
 
 /**
  * Checkpoint gives an actor's state to the node, for the next process in which it lives. The state before goes when this one is kept.
@@ -2434,7 +2485,7 @@ export type Checkpoint = Message<"mobula.v1.Checkpoint"> & {
  * Use `create(CheckpointSchema)` to create a new message.
  */
 export const CheckpointSchema: GenMessage<Checkpoint> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 45);
+  messageDesc(file_mobula_v1_session, 46);
 
 /**
  * Done gives the node the outcome of one Execute.
@@ -2497,7 +2548,7 @@ export type Done = Message<"mobula.v1.Done"> & {
  * Use `create(DoneSchema)` to create a new message.
  */
 export const DoneSchema: GenMessage<Done> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 46);
+  messageDesc(file_mobula_v1_session, 47);
 
 /**
  * Yield gives the node one item of a stream while its task runs. Object 0 of the task is the stream itself: it resolves to the number of items
@@ -2534,7 +2585,7 @@ export type Yield = Message<"mobula.v1.Yield"> & {
  * Use `create(YieldSchema)` to create a new message.
  */
 export const YieldSchema: GenMessage<Yield> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 47);
+  messageDesc(file_mobula_v1_session, 48);
 
 /**
  * Consumed says how far a stream was read. The producer of one with generator_backpressure pauses when it is as many items ahead as that option
@@ -2571,7 +2622,7 @@ export type Consumed = Message<"mobula.v1.Consumed"> & {
  * Use `create(ConsumedSchema)` to create a new message.
  */
 export const ConsumedSchema: GenMessage<Consumed> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 48);
+  messageDesc(file_mobula_v1_session, 49);
 
 /**
  * Blocked says that a running task waits in get, and gives back what stands behind it in its lane.
@@ -2621,7 +2672,7 @@ export type Blocked = Message<"mobula.v1.Blocked"> & {
  * Use `create(BlockedSchema)` to create a new message.
  */
 export const BlockedSchema: GenMessage<Blocked> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 49);
+  messageDesc(file_mobula_v1_session, 50);
 
 /**
  * Awaited is what one get waits for.
@@ -2649,7 +2700,7 @@ export type Awaited = Message<"mobula.v1.Awaited"> & {
  * Use `create(AwaitedSchema)` to create a new message.
  */
 export const AwaitedSchema: GenMessage<Awaited> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 50);
+  messageDesc(file_mobula_v1_session, 51);
 
 /**
  * Unblocked says that the task goes on.
@@ -2670,7 +2721,7 @@ export type Unblocked = Message<"mobula.v1.Unblocked"> & {
  * Use `create(UnblockedSchema)` to create a new message.
  */
 export const UnblockedSchema: GenMessage<Unblocked> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 51);
+  messageDesc(file_mobula_v1_session, 52);
 
 /**
  * Revoke asks a worker to give back what has not begun in a lane.
@@ -2691,7 +2742,7 @@ export type Revoke = Message<"mobula.v1.Revoke"> & {
  * Use `create(RevokeSchema)` to create a new message.
  */
 export const RevokeSchema: GenMessage<Revoke> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 52);
+  messageDesc(file_mobula_v1_session, 53);
 
 /**
  * Revoked answers Revoke.
@@ -2719,7 +2770,7 @@ export type Revoked = Message<"mobula.v1.Revoked"> & {
  * Use `create(RevokedSchema)` to create a new message.
  */
 export const RevokedSchema: GenMessage<Revoked> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 53);
+  messageDesc(file_mobula_v1_session, 54);
 
 /**
  * CancelTask ends the context of a running task.
@@ -2747,7 +2798,7 @@ export type CancelTask = Message<"mobula.v1.CancelTask"> & {
  * Use `create(CancelTaskSchema)` to create a new message.
  */
 export const CancelTaskSchema: GenMessage<CancelTask> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 54);
+  messageDesc(file_mobula_v1_session, 55);
 
 /**
  * ActorGone tells a worker that an actor's state may be dropped. A node tells it the one that had the actor made when its process has ended and it restarts,
@@ -2783,7 +2834,7 @@ export type ActorGone = Message<"mobula.v1.ActorGone"> & {
  * Use `create(ActorGoneSchema)` to create a new message.
  */
 export const ActorGoneSchema: GenMessage<ActorGone> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 55);
+  messageDesc(file_mobula_v1_session, 56);
 
 /**
  * Exit asks a worker to end: it finishes nothing more and closes its session.
@@ -2804,7 +2855,7 @@ export type Exit = Message<"mobula.v1.Exit"> & {
  * Use `create(ExitSchema)` to create a new message.
  */
 export const ExitSchema: GenMessage<Exit> = /*@__PURE__*/
-  messageDesc(file_mobula_v1_session, 56);
+  messageDesc(file_mobula_v1_session, 57);
 
 /**
  * FrameKind is the second field of a frame's header and says which message its payload is.
