@@ -1,6 +1,7 @@
 package service
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"maps"
@@ -52,6 +53,7 @@ type link struct {
 	id          []byte     // chosen by the node that opened the link; empty if that node cannot be fenced
 	fenceable   bool       // both nodes answer fences
 	saidGoodbye bool       // the peer has closed the link on purpose
+	peerDead    bool       // the link was closed because the peer was declared dead
 	fence       *linkFence // set once this node has fenced the closed link
 }
 
@@ -75,6 +77,39 @@ func (l *link) lost(err error) *mobulav1.ErrorValue {
 		e.Message += "; it was drained"
 	}
 	return e
+}
+
+const (
+	// linkIDSize is the length of a link's id.
+	linkIDSize = 16
+	// closedLinksMax is how many closed links a Hello names.
+	closedLinksMax = 8
+)
+
+// noteClosed remembers a link that this node has closed, and that the peer may still regard as open.
+func (j *job) noteClosed(l *link) {
+	if len(l.id) != linkIDSize || l.peerDead {
+		return
+	}
+	if j.closedLinks == nil {
+		j.closedLinks = make(map[id.Node][]byte)
+	}
+	ids := slices.Concat(j.closedLinks[l.node], l.id)
+	j.closedLinks[l.node] = ids[max(0, len(ids)-closedLinksMax*linkIDSize):]
+}
+
+// closedByPeer reports whether the Hello of a second link from the peer of l shows that the peer has closed l. Two links are also open if
+// both nodes have dialed at the same time, or if a Hello has arrived after its sender gave up. A peer of an earlier version names no links.
+func (l *link) closedByPeer(h *mobulav1.Hello) bool {
+	if len(l.id) == 0 || len(h.GetLinkId()) == 0 {
+		return !l.replacesDriverLink
+	}
+	for closed := range slices.Chunk(h.GetClosedLinkIds(), linkIDSize) {
+		if bytes.Equal(closed, l.id) {
+			return true
+		}
+	}
+	return false
 }
 
 // unlink removes a link from the job.

@@ -55,6 +55,9 @@ type sessionReader interface {
 // dialTimeout is how long it may take to connect to a peer and receive its Welcome.
 const dialTimeout = 15 * time.Second
 
+// errNoWelcome means that a peer has not answered a Hello, although it may have accepted the link.
+var errNoWelcome = errors.New("the node has not answered")
+
 // connect starts to open a link for a job, and returns the link at once. hint is the number of tasks for which the peer is known to have
 // capacity.
 func (pl *peerLinks) connect(j *job, node id.Node, address string, hint uint32) *link {
@@ -65,9 +68,9 @@ func (pl *peerLinks) connect(j *job, node id.Node, address string, hint uint32) 
 	hello := pl.describeJob(j)
 	describeDriverNode(hello, l, driverNode{pl.id, pl.cfg.NetworkAddress})
 	if pl.cfg.HeartbeatInterval > 0 {
-		l.id = make([]byte, 16)
+		l.id = make([]byte, linkIDSize)
 		_, _ = rand.Read(l.id) // Read never returns an error.
-		hello.LinkId = l.id
+		hello.LinkId, hello.ClosedLinkIds = l.id, j.closedLinks[node]
 	}
 	opened := pl.loop.goBackground(func() {
 		hello.ExecutableHash = j.code.digest()
@@ -78,6 +81,9 @@ func (pl *peerLinks) connect(j *job, node id.Node, address string, hint uint32) 
 		}
 		pl.loop.locked(func() {
 			j.unlink(l)
+			if errors.Is(err, errNoWelcome) {
+				j.noteClosed(l)
+			}
 			l.refused = err
 			close(l.opened)
 			pl.backOff(j, node)
@@ -159,6 +165,9 @@ func (pl *peerLinks) dial(l *link, hello *mobulav1.Hello) (*session, error) {
 	if err != nil {
 		stop()
 		_ = conn.Close() // The caller needs err, not the error of Close.
+		if _, refused := errors.AsType[*refusal](err); !refused {
+			err = fmt.Errorf("%w: %w", errNoWelcome, err)
+		}
 		return nil, err
 	}
 	s := new(session)
@@ -172,6 +181,7 @@ func (pl *peerLinks) dial(l *link, hello *mobulav1.Hello) (*session, error) {
 	pl.attach(s, l, l.job)
 	pl.noteReachability(l, nil)
 	l.job.noteRefusal(l.node, nil)
+	delete(l.job.closedLinks, l.node)
 	l.mayBytes, l.mayCount, l.locates = w.GetCreditBytes(), w.GetCreditCount(), w.GetLocates()
 	l.fenceable = w.GetFences()
 	pl.spillback.forwardAllExcess(l.job)
@@ -268,8 +278,9 @@ func (pl *peerLinks) closeLinksTo(r *mobulav1.NodeRecord) {
 	delete(pl.unavailable, node)
 	pl.dropBulkClient(node)
 	for _, j := range pl.jobs.all() {
+		delete(j.closedLinks, node)
 		for _, l := range j.links {
-			if l.node == node && l.session != nil {
+			if l.peerDead = l.peerDead || l.node == node; l.node == node && l.session != nil {
 				l.session.conn.Fail(fmt.Errorf("it was declared dead: %s", r.GetCause().GetMessage()))
 			}
 		}

@@ -113,18 +113,18 @@ func describeDriverNode(h *mobulav1.Hello, l *link, self driverNode) {
 	}
 }
 
-// acceptsLink reports whether a job that is already on this node accepts a link that a peer opens. driverHere says that the peer regards
-// this node as the driver's node. wantsDriverLink says that the peer would use the link as its driver link.
-func (j *job) acceptsLink(l *link, driverHere, wantsDriverLink bool) bool {
+// acceptsLink reports whether a job that is already on this node accepts a link that a peer opens with a Hello. driverHere says that the
+// peer regards this node as the driver's node.
+func (j *job) acceptsLink(l *link, h *mobulav1.Hello, driverHere bool) bool {
 	switch {
 	case j.Ended():
 		return false
 	case j.driverLink == nil:
 		return driverHere
-	case wantsDriverLink:
+	case h.GetReplacesHome():
 		return false // The driver has exited, and another node has brought the job back here.
 	default:
-		// A second link from the driver link's peer means that the first link is broken, unless both nodes have dialed at the same time.
-		return j.driverLink.node != l.node || j.driverLink.replacesDriverLink || j.driver == nil
+		// If the driver link is broken, the job may be about to end here. That would stop the work that comes over the new link.
+		return j.driverLink.node != l.node || j.driver == nil || !j.driverLink.closedByPeer(h)
 	}
 }

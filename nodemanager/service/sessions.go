@@ -258,12 +258,12 @@ func (ss *sessionServer) openRemoteJob(s *session, h *mobulav1.Hello, executable
 		return refuse(mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, "", "%v", err)
 	}
 	l.address, l.locates = h.GetAddress(), h.GetLocates()
-	l.id, l.fenceable = h.GetLinkId(), len(h.GetLinkId()) == 16 && ss.cfg.HeartbeatInterval > 0
+	l.id, l.fenceable = h.GetLinkId(), len(h.GetLinkId()) == linkIDSize && ss.cfg.HeartbeatInterval > 0
 	l.init(l, 0)
 	l.mayBytes, l.mayCount = creditWindow, creditCount
 	from := driverNodeOf(h)
 	l.toDriver = from.node == l.node
-	if j := ss.jobs.get(jid); j != nil && j.acceptsLink(l, from.node == ss.id, h.GetReplacesHome()) {
+	if j := ss.jobs.get(jid); j != nil && j.acceptsLink(l, h, from.node == ss.id) {
 		if executable != nil {
 			_ = executable.Close() // The job has its own.
 		}

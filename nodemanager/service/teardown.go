@@ -93,6 +93,7 @@ func (n *Node) sessionEnded(s *session, err error) {
 func (n *Node) linkEnded(l *link, mayHaveRecords bool, err error) {
 	j, s := l.job, l.session
 	j.unlink(l)
+	j.noteClosed(l)
 	l.session = nil
 	n.peers.backOff(j, l.node)
 	for _, answer := range l.queries.waiting {
