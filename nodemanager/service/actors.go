@@ -59,6 +59,7 @@ type actorPeers interface {
 	add(aid id.Actor, handle *ownership.Object, class string) *actor
 	forwardKill(s *session, m *mobulav1.KillActor, aid id.Actor) bool
 	queueDeathNotice(a *actor, death *mobulav1.ErrorValue)
+	redirectCalls(previous, next *actor, options *mobulav1.Options, cause *mobulav1.ErrorValue)
 }
 
 // recordRevoker deletes the lineage record of an actor that a new owner must not create again.
@@ -112,7 +113,9 @@ func (ab *actorTable) creations() <-chan struct{} { return ab.created }
 // create adds an actor to the table and schedules its constructor.
 func (ab *actorTable) create(t *task) {
 	before := ab.byID[t.id()]
-	if before != nil && before.State() != lifecycle.Dead && (t.from.link == nil || !before.Remote()) {
+	// Calls may wait on this node for the next incarnation of a lost node's actor. Only the driver's node starts that incarnation itself.
+	awaited := before != nil && before.Remote() && before.State() == lifecycle.Restarting && before.handle == t.object() && (t.from.link != nil || t.tmpl.job.driverLink != nil)
+	if before != nil && before.State() != lifecycle.Dead && !awaited && (t.from.link == nil || !before.Remote()) {
 		ab.tasks.fail(t, t.invalid("a living actor has the same id as the task"))
 		return
 	}
@@ -125,7 +128,9 @@ func (ab *actorTable) create(t *task) {
 	case ab.created <- struct{}{}:
 	default:
 	}
-	if before != nil && before.State() != lifecycle.Dead {
+	if awaited {
+		defer ab.remoteActors.redirectCalls(before, a, o, routeLost())
+	} else if before != nil && before.State() != lifecycle.Dead {
 		a.route.previous = before
 	}
 	a.tmpl.uses++

@@ -27,6 +27,12 @@ func (t *task) unknownArg(oid id.Object) *mobulav1.ErrorValue {
 // argFailedError returns the error of a task whose argument has failed. The argument's error is its cause.
 func (t *task) argFailedError() *mobulav1.ErrorValue {
 	o := t.failedArg()
+	if o == nil { // The argument was lost, and a peer has named it again since.
+		return errorreason.ArgumentFailed(t.tmpl.name, &mobulav1.ErrorValue{
+			Kind: mobulav1.ErrorKind_ERROR_KIND_OBJECT_LOST, Message: "the object was lost with a node", Hint: "submit the task again",
+			Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
+		})
+	}
 	cause := errorvalue.Decode(o.Value().Encoded)
 	if m, ok := o.Producer.(*task); ok && m.ArgFailed {
 		cause = cause.GetCause() // In a chain of tasks, each one reports the first failure and not the whole chain.

@@ -152,6 +152,9 @@ func (n *Node) onQuery(s *session, q *mobulav1.Query) error {
 	case *mobulav1.Query_OfferCode:
 		n.shipper.onQuery(s, q, r)
 		return nil
+	case *mobulav1.Query_Reborrow:
+		n.queries.answerLater(s, q, r, func(context.Context) error { n.reborrower.answer(s, k.Reborrow, r); return nil })
+		return nil
 	case *mobulav1.Query_ServedModule:
 		n.queries.answerLater(s, q, r, func(context.Context) error { r.Error = n.jobs.putSchema(s.job, k.ServedModule); return nil })
 		return nil

@@ -63,6 +63,7 @@ type Node struct {
 	resolver       *actorResolver
 	fencer         *fencer
 	transfers      *ownerTransfers
+	reborrower     *reborrower
 	durableFiles   *durableFiles
 	durable        *durableActors
 	relinker       *driverRelinker

@@ -25,7 +25,8 @@ type objectTable struct {
 	loop    *eventLoop
 	storage *storeDriver
 
-	remote remoteValues
+	remote     remoteValues
+	reborrower lostObjectFinder
 
 	// Scratch messages are reused, so that frequent frames need no allocation.
 	scratchRelease mobulav1.Release
@@ -36,12 +37,18 @@ type objectTable struct {
 // remoteValues handles objects that a peer owns, or whose bytes are on a peer.
 type remoteValues interface {
 	borrow(s *session, oid id.Object, lent bool) *ownership.Object
+	clearLoss(o *ownership.Object) *mobulav1.ErrorValue
 	get(key id.Object) *remoteObject
 	pull(o *ownership.Object, then func()) bool
 	pullError(o *ownership.Object) *mobulav1.ErrorValue
 	requestFromOwner(o *ownership.Object)
 	sendResult(s *session, o *ownership.Object, sequence uint64)
 	stampFor(l *link, v *ownership.Value) uint32
+}
+
+// lostObjectFinder is told when a peer names a borrowed object, because that peer may still reach an object that this node has lost.
+type lostObjectFinder interface {
+	onNamed(l *link, o *ownership.Object)
 }
 
 // inlineMax is the largest encoded value that stays out of the object store: 100 KiB, and room for its envelope.
@@ -126,7 +133,7 @@ func (ot *objectTable) onPut(s *session, payload []byte) error {
 	if err != nil {
 		return &wire.ProtocolError{Reason: err.Error()}
 	}
-	if existing := ot.dir.Lookup(oid); existing != nil && !awaitingOwner(existing) {
+	if existing := ot.dir.Lookup(oid); existing != nil && !awaitingOwner(existing) && !lostAsBorrowed(existing) {
 		if jobOf(existing) != s.job {
 			return &wire.ProtocolError{Reason: "put of an object of another job"}
 		}
@@ -155,10 +162,13 @@ func (ot *objectTable) enterPut(s *session, oid id.Object, callSite uint32) (*ow
 	p := &put{job: s.job, from: s}
 	o := &p.object
 	if err := ot.dir.Create(o, oid); err != nil {
-		if o = ot.lookup(s, oid); o == nil || !awaitingOwner(o) {
+		if o = ot.lookup(s, oid); o == nil || !awaitingOwner(o) && !lostAsBorrowed(o) {
 			return nil, err
 		}
 		ot.dir.Retain(o)
+		if o.Value() != nil {
+			ot.remote.clearLoss(o)
+		}
 	}
 	o.Producer, o.CallSite = p, callSite
 	ot.dir.Hold(o, s.id)
@@ -346,10 +356,15 @@ func unknownObject(oid id.Object) *mobulav1.ErrorValue {
 
 // find is lookup, but it borrows an object that another node names and this node does not know. See borrow for lent.
 func (ot *objectTable) find(s *session, oid id.Object, lent bool) *ownership.Object {
-	if o := ot.lookup(s, oid); o != nil || s.link == nil {
-		return o
+	o := ot.lookup(s, oid)
+	switch {
+	case s.link == nil:
+	case o == nil:
+		o = ot.remote.borrow(s, oid, lent)
+	case isBorrowed(o):
+		ot.reborrower.onNamed(s.link, o)
 	}
-	return ot.remote.borrow(s, oid, lent)
+	return o
 }
 
 // resolveEncoded decodes a value from a worker, and resolves an object to it. An object that has a value keeps it, which happens when a

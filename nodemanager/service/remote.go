@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/errorvalue"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/wire"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
@@ -105,6 +106,8 @@ type borrowedObject struct {
 	found      *mobulav1.ActorFound // set if the object is the handle of an actor that was found by name
 	name       *mobulav1.GetActor   // the lookup that found the actor, if the actor is detached
 	pulled     bool                 // the bytes are local, and may be cached when the object is freed
+	reborrows  int                  // the unanswered requests to borrow the object from another peer
+	loss       *mobulav1.ErrorValue // the object's error if none of those requests succeeds
 }
 
 // isBorrowed reports whether a peer owns an object.
@@ -294,6 +297,9 @@ func (ro *remoteObjects) onOwnerResult(s *session, m *mobulav1.Result) error {
 		return err
 	}
 	if v.Stored {
+		if f.reborrows > 0 && f.state.AwaitsOwner() {
+			return nil // The peer may expect the bytes to be on this node. The outcome is requested again once a peer has lent the object.
+		}
 		if f.state.Apply(ownertransfer.CopyFound) == ownertransfer.UseCopy {
 			ro.track(s.link, o)
 		}
@@ -301,6 +307,24 @@ func (ro *remoteObjects) onOwnerResult(s *session, m *mobulav1.Result) error {
 	}
 	ro.resolveBorrowed(o, v)
 	return nil
+}
+
+// isLossError reports whether an outcome, which may be nil, says that an object is lost.
+func isLossError(v *ownership.Value) bool {
+	return v != nil && v.Failed && errorvalue.Decode(v.Encoded).GetKind() == mobulav1.ErrorKind_ERROR_KIND_OBJECT_LOST
+}
+
+// lostAsBorrowed reports whether a borrowed object is lost for this node. It may still exist on other nodes.
+func lostAsBorrowed(o *ownership.Object) bool { return isBorrowed(o) && isLossError(o.Value()) }
+
+// clearLoss makes an object that is lostAsBorrowed pending again, without an upstream, and returns the error that it had.
+func (ro *remoteObjects) clearLoss(o *ownership.Object) *mobulav1.ErrorValue {
+	encoded := o.Value().Encoded
+	jobOf(o).refund(len(encoded))
+	ro.release(o.ID)
+	ro.dir.MarkLost(o)
+	ro.dir.Drop(o) // the object has no producer on this node
+	return errorvalue.Decode(encoded)
 }
 
 // resolveBorrowed gives a borrowed object its outcome. Resolving drops the producer's hold, which a borrowed object does not have, so one

@@ -130,6 +130,13 @@ func (ra *remoteActors) onActorGone(s *session, m *mobulav1.ActorGone) error {
 	return nil
 }
 
+// routeLost returns the cause with which calls fail if the link to their actor has closed.
+func routeLost() *mobulav1.ErrorValue {
+	return &mobulav1.ErrorValue{
+		Kind: mobulav1.ErrorKind_ERROR_KIND_NODE_LOST, Message: "the node through which the actor was reached was lost", Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
+	}
+}
+
 // redirectCalls moves the calls and the aliases of an actor whose node was lost to the actor's next record.
 func (ra *remoteActors) redirectCalls(previous, next *actor, options *mobulav1.Options, cause *mobulav1.ErrorValue) {
 	for _, other := range previous.route.aliases {

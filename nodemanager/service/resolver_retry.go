@@ -85,9 +85,6 @@ func (ar *actorResolver) onFoundAt(l *link, o *ownership.Object, name *mobulav1.
 		ar.remoteActors.killAt(l, o.ID.Task())
 	}
 	if previous := ar.remoteActors.ofHandle(o); previous != nil {
-		cause := &mobulav1.ErrorValue{
-			Kind: mobulav1.ErrorKind_ERROR_KIND_NODE_LOST, Message: "the node through which the actor was reached was lost", Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
-		}
-		ar.remoteActors.redirectCalls(previous, ar.remoteActors.add(previous.id, o, found.GetClass()), options, cause)
+		ar.remoteActors.redirectCalls(previous, ar.remoteActors.add(previous.id, o, found.GetClass()), options, routeLost())
 	}
 }

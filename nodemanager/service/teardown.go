@@ -111,6 +111,7 @@ func (n *Node) linkEnded(l *link, mayHaveRecords bool, err error) {
 		n.transfers.begin(l, s, cause)
 	} else {
 		n.transfers.searchDetached(l, cause)
+		n.reborrower.linkEnded(l, cause)
 	}
 	n.spillback.nodeLost(l, cause)
 	n.remote.nodeLost(l, cause)

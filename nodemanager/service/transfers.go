@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -44,7 +45,14 @@ type ownerTransfers struct {
 	resolver       *actorResolver
 	fencer         *fencer
 
+	reborrower otherOwnerFinder
+
 	active []*ownerTransfer // the transfers that have objects and have not ended
+}
+
+// otherOwnerFinder looks for the objects that this node has not taken over, because another node may have done so.
+type otherOwnerFinder interface {
+	ownerLost(l *link, cause *mobulav1.ErrorValue, objects []*ownership.Object)
 }
 
 // ownerTransfer is the takeover from one lost owner.
@@ -189,6 +197,7 @@ func (ow *ownerTransfers) assumeOwnership(x *ownerTransfer, records ownertransfe
 			x.machine.Replay(replayTarget{ow, x}, o.ID)
 		}
 	}
+	ow.reborrower.ownerLost(x.link, x.cause, x.objects)
 	ow.failUnowned(x)
 	ow.endReplay(x)
 }
@@ -215,15 +224,16 @@ func (ow *ownerTransfers) restartDurable(j *job, a *ownerlessActor, aid id.Actor
 // failUnowned sends TransferEnded to the objects of a transfer. It fails those that have found no owner, and the calls of their actors.
 func (ow *ownerTransfers) failUnowned(x *ownerTransfer) {
 	for _, o := range x.objects {
-		if state := borrowState(o); state == nil || state.Apply(ownertransfer.TransferEnded) != ownertransfer.Fail {
+		b, ok := o.Producer.(*borrowedObject)
+		if !ok || b.state.Apply(ownertransfer.TransferEnded) != ownertransfer.Fail {
 			continue
 		}
 		if a := ow.remoteActors.ofHandle(o); a != nil {
-			ow.lifecycle.Unclaimed(&a.Actor, x.cause, ow.loop.now())
+			ow.lifecycle.Unclaimed(&a.Actor, cmp.Or(b.loss.GetCause(), x.cause), ow.loop.now())
 			ow.loop.applyLifecycleEffects()
 		}
 		if o.Live() && o.Value() == nil {
-			ow.reconstruction.objectLost(o, lostWithNodeError(o, x.link, x.cause))
+			ow.reconstruction.objectLost(o, cmp.Or(b.loss, lostWithNodeError(o, x.link, x.cause)))
 		}
 	}
 	ow.active = without(ow.active, x)

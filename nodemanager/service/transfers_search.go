@@ -52,7 +52,7 @@ func (ow *ownerTransfers) searchDetached(l *link, cause *mobulav1.ErrorValue) {
 		if !ok || !o.Live() {
 			continue
 		}
-		if mayBeHandle := oid.Index() == 0 && (o.Value() == nil || ow.remoteActors.ofHandle(o) != nil); b.name != nil || mayBeHandle && l.job.HasDetached() {
+		if handle := oid.Index() == 0 && (o.Value() == nil || ow.remoteActors.ofHandle(o) != nil); b.name != nil || handle && l.job.HasDetached() {
 			ow.search(o, cmp.Or(ow.otherJobOf(o, l.job), l.job), l, cause)
 		}
 	}

@@ -52,6 +52,7 @@ func (n *Node) wire(stop context.CancelFunc) {
 	n.resolver = &actorResolver{shared: n.shared, loop: n.loop, recorder: n.recorder, objects: n.objects, actors: n.actors, peers: n.peers, remote: n.remote, remoteActors: n.remoteActors}
 	n.fencer = &fencer{shared: n.shared, loop: n.loop, recorder: n.recorder, jobs: n.jobs, workers: n.workers, actors: n.actors}
 	n.transfers = &ownerTransfers{shared: n.shared, loop: n.loop, recorder: n.recorder, artifacts: n.artifacts, objects: n.objects, templates: n.templates, tasks: n.tasks, actors: n.actors, remote: n.remote, remoteActors: n.remoteActors, reconstruction: n.reconstruction, lineageRecords: n.lineageRecords, resolver: n.resolver, fencer: n.fencer}
+	n.reborrower = &reborrower{shared: n.shared, loop: n.loop, objects: n.objects, actors: n.actors, peers: n.peers, remote: n.remote, remoteActors: n.remoteActors, transfers: n.transfers, unsent: make(map[*link]*reborrowing)}
 	n.durableFiles = &durableFiles{shared: n.shared, loop: n.loop, recorder: n.recorder, artifacts: n.artifacts, jobs: n.jobs}
 	n.durable = &durableActors{shared: n.shared, loop: n.loop, recorder: n.recorder, detachedGroups: n.detachedGroups, files: n.durableFiles, jobs: n.jobs, actors: n.actors, peers: n.peers, spillback: n.spillback, transfers: n.transfers}
 	n.relinker = &driverRelinker{shared: n.shared, loop: n.loop, jobs: n.jobs, actors: n.actors, peers: n.peers, groups: n.groups}
@@ -71,6 +72,7 @@ func (n *Node) wireUpward() {
 	n.storage.dispatcher = n.dispatcher
 	n.jobs.drainer = n.drainer
 	n.objects.remote = n.remote
+	n.objects.reborrower = n.reborrower
 	n.workers.envs = n.envs
 	n.oomHost.remote = n.remote
 	n.envs.tasks = n.tasks
@@ -99,6 +101,7 @@ func (n *Node) wireUpward() {
 	n.spillback.drainer = n.drainer
 	n.groups.endJob = n.endJob
 	n.groups.detached = n.detachedGroups
+	n.transfers.reborrower = n.reborrower
 	n.dispatcher.explainer = n.explainer
 	n.sessions.applyEffects = n.applyEffects
 	n.sessions.frames = n.frames

@@ -1,0 +1,220 @@
+package service
+
+import (
+	"context"
+	"slices"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
+	"github.com/mobula-dev/mobula/nodemanager/ownership"
+	"github.com/mobula-dev/mobula/nodemanager/ownertransfer"
+)
+
+// reborrowMax is how many objects one Reborrow query names.
+const reborrowMax = 10_000
+
+// reborrower borrows objects from another peer after the link over which this node borrowed them has closed. Such an object may still
+// exist: another node may have become its owner, or only this node may have been cut off from the owner.
+//
+// It asks the driver's node when the link closes, and any peer that names the object later. It also answers such queries
+// (reborrower_answer.go).
+//
+// Invariants:
+//   - An object for which this node is asking awaits an owner, so its readers and calls wait.
+//   - Holds form no cycle, because a peer lends an object only if its own route to the owner avoids this node.
+//
+// ask, linkTowardsDriver and answer run without the lock.
+type reborrower struct {
+	*shared
+	loop         *eventLoop
+	objects      *objectTable
+	actors       *actorTable
+	peers        *peerLinks
+	remote       *remoteObjects
+	remoteActors *remoteActors
+	transfers    *ownerTransfers
+
+	unsent map[*link]*reborrowing // the objects that each peer has named during the current event
+}
+
+// reborrowing is the request for some objects at one peer.
+type reborrowing struct {
+	transfer *ownerTransfer // has the objects, and fails those that the peer does not lend
+	asked    []*borrowedObject
+	dead     []*actor // the dead actors whose records were removed, so that new calls wait for the answer
+}
+
+// linkEnded asks the driver's node for the objects that were borrowed over a closed link.
+func (rb *reborrower) linkEnded(l *link, cause *mobulav1.ErrorValue) {
+	var objects []*ownership.Object
+	for _, oid := range rb.remote.objectsAt(l) {
+		objects = append(objects, rb.remote.get(oid).object)
+	}
+	rb.ownerLost(l, cause, objects)
+}
+
+// ownerLost asks the driver's node for those of the objects that need a new route after link l has closed. It does nothing on the
+// driver's node, or if l led there.
+func (rb *reborrower) ownerLost(l *link, cause *mobulav1.ErrorValue, objects []*ownership.Object) {
+	j := l.job
+	if !j.driverNode.known() || j.driverNode.node == l.node || j.Ended() || rb.loop.closing() {
+		return
+	}
+	var r *reborrowing
+	for _, o := range objects {
+		b, ok := o.Producer.(*borrowedObject)
+		if !ok || !o.Live() || b.state.Stopped() || !b.state.AwaitsOwner() && rb.remote.upstreamOf(o) != l {
+			continue
+		}
+		if v := o.Value(); v == nil || v.Stored || mayBeHandle(o) {
+			if r == nil {
+				r = &reborrowing{transfer: rb.transfers.activate(l, cause)}
+			}
+			b.loss = lostWithNodeError(o, l, cause)
+			rb.add(r, o, b)
+		}
+	}
+	if r == nil {
+		return
+	}
+	rb.loop.applyLifecycleEffects()
+	rb.loop.goBackground(func() { rb.ask(r, rb.linkTowardsDriver(j), false) })
+}
+
+// onNamed is called when the peer of a link names an object that this node knows. If this node has lost the object, it asks that peer.
+func (rb *reborrower) onNamed(l *link, o *ownership.Object) {
+	b, ok := o.Producer.(*borrowedObject)
+	if !ok || b.state.Stopped() || l.job.Ended() || rb.loop.closing() {
+		return
+	}
+	switch {
+	case b.state.AwaitsOwner():
+		if b.reborrows == 0 { // This node may become the owner itself.
+			return
+		}
+	case isLossError(o.Value()):
+		b.loss = rb.remote.clearLoss(o)
+	case !mayBeHandle(o) || rb.remote.get(o.ID) != nil:
+		return
+	}
+	r := rb.unsent[l]
+	if r == nil {
+		r = &reborrowing{transfer: rb.transfers.activate(l, routeLost())}
+		rb.unsent[l] = r
+		rb.loop.goBackground(func() {
+			rb.loop.locked(func() { delete(rb.unsent, l) })
+			rb.ask(r, l, true)
+		})
+	}
+	if a := rb.remoteActors.ofHandle(o); a != nil && a.State() == lifecycle.Dead {
+		r.dead = append(r.dead, a)
+		rb.actors.remove(a.id, a)
+	}
+	rb.add(r, o, b)
+	// The peer holds the object only until this node has handled the current frame.
+	rb.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_HOLD, &mobulav1.Hold{ObjectIds: o.ID[:]})
+}
+
+// mayBeHandle reports whether an object with an outcome may be the handle of an actor, whose calls need a route.
+func mayBeHandle(o *ownership.Object) bool {
+	v := o.Value()
+	return o.ID.Index() == 0 && v != nil && !v.Stored && !v.Failed
+}
+
+// add makes an object wait for the answer to a request.
+func (rb *reborrower) add(r *reborrowing, o *ownership.Object, b *borrowedObject) {
+	b.state.Apply(ownertransfer.OwnerLost)
+	b.reborrows++
+	rb.transfers.suspend(o, b)
+	r.transfer.objects, r.asked = append(r.transfer.objects, o), append(r.asked, b)
+}
+
+// linkTowardsDriver returns a job's link to the driver's node once it has opened, or else the driver link. It opens no link.
+func (rb *reborrower) linkTowardsDriver(j *job) (l *link) {
+	rb.loop.locked(func() {
+		l = j.driverLink
+		if i := slices.IndexFunc(j.links, func(l *link) bool { return l.node == j.driverNode.node }); i >= 0 {
+			l = j.links[i]
+		}
+	})
+	<-l.opened
+	return l
+}
+
+// ask sends a request to the peer of a link, and then ends the request. held says that this node holds the objects there until then.
+// The peer's answer has a time limit.
+func (rb *reborrower) ask(r *reborrowing, l *link, held bool) {
+	for objects := range slices.Chunk(r.transfer.objects, reborrowMax) {
+		lent := rb.query(rb.ctx, l, objects, nil)
+		rb.loop.locked(func() {
+			for _, o := range objects {
+				if lent[o.ID] && !rb.attach(o, l, r.transfer.cause) {
+					rb.release(l, o)
+				}
+				delete(lent, o.ID) // An object that was named twice is lent once.
+				if held {
+					rb.release(l, o)
+				}
+			}
+		})
+	}
+	rb.loop.locked(func() { rb.end(r) })
+}
+
+// query returns the objects that the peer of a link lends. path lists the nodes on whose behalf this node asks. A peer of an earlier
+// version answers with an error, and lends nothing. The caller must not hold the lock.
+func (rb *reborrower) query(ctx context.Context, l *link, objects []*ownership.Object, path []byte) map[id.Object]bool {
+	m := &mobulav1.Reborrow{Path: path}
+	for _, o := range objects {
+		m.ObjectIds = append(m.ObjectIds, o.ID[:]...)
+	}
+	reply, _ := rb.peers.ask(ctx, l, &mobulav1.Query{Kind: &mobulav1.Query_Reborrow{Reborrow: m}}) // Without a reply, nothing is lent.
+	lent := make(map[id.Object]bool)
+	if ids, err := id.Objects(reply.GetObjectIds()); err == nil {
+		for oid := range ids {
+			lent[oid] = true
+		}
+	}
+	return lent
+}
+
+// attach makes the peer of a link the upstream of an object that the peer has lent. It returns false if the object no longer needs one.
+func (rb *reborrower) attach(o *ownership.Object, l *link, cause *mobulav1.ErrorValue) bool {
+	b, ok := o.Producer.(*borrowedObject)
+	if !ok || !b.state.AwaitsOwner() || l.session == nil || rb.dir.Lookup(o.ID) != o || rb.remote.get(o.ID) != nil {
+		return false
+	}
+	action := b.state.Apply(ownertransfer.ActorFound)
+	b.requested = false
+	rb.remote.trackHeld(l, o)
+	rb.remote.requestFromOwner(o)
+	if action == ownertransfer.KillActor { // A client has stopped the task or the actor meanwhile. The peer ignores the frame that does not apply.
+		rb.remoteActors.killAt(l, o.ID.Task())
+		rb.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_CANCEL, &mobulav1.Cancel{ObjectId: o.ID[:], Recursive: true})
+	}
+	if a := rb.remoteActors.ofHandle(o); a != nil {
+		rb.remoteActors.redirectCalls(a, rb.remoteActors.add(a.id, o, a.tmpl.frame.GetClass()), nil, cause)
+	}
+	return true
+}
+
+// release drops one hold of this node at the peer of a link.
+func (rb *reborrower) release(l *link, o *ownership.Object) {
+	rb.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_RELEASE, &mobulav1.Release{ObjectIds: o.ID[:]})
+}
+
+// end fails the objects of a request that have found no upstream. The calls of a dead actor report its original cause of death again.
+func (rb *reborrower) end(r *reborrowing) {
+	rb.transfers.failUnowned(r.transfer)
+	for _, b := range r.asked {
+		if b.reborrows--; b.reborrows == 0 {
+			b.loss = nil
+		}
+	}
+	for _, a := range r.dead {
+		if o := a.handle; o.Live() && isBorrowed(o) && !ownerLost(o) && rb.remote.get(o.ID) == nil && rb.actors.get(a.id) == nil {
+			rb.actors.set(a.id, a)
+		}
+	}
+}
