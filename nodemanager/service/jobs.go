@@ -37,7 +37,8 @@ type jobTable struct {
 
 	drainer drainStatus
 
-	byID map[id.Job]*job
+	byID     map[id.Job]*job
+	ownerEnd *mobulav1.JobRecord // the status, cause and end of the job that owns the node; nil until its driver has exited
 }
 
 // drainStatus says whether the node is draining. A draining node accepts no new jobs.
@@ -246,8 +247,28 @@ func (jt *jobTable) recordStart(j *job, h *mobulav1.Hello) {
 	jt.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_PutFunctions{PutFunctions: functions}}, nil)
 }
 
+// ownerGone is called when the driver that owns the node has exited. The job stays in the table as it is until the node stops, so that the
+// job's final record can show what was left.
+func (jt *jobTable) ownerGone(j *job, cause error) {
+	end := jt.endOf(j, cause)
+	jt.ownerEnd = &mobulav1.JobRecord{Status: end.GetStatus(), Cause: end.GetCause(), EndedUnixNs: time.Now().UnixNano()}
+}
+
+// endOfOwner returns what ownerGone has noted about a job, or nil.
+func (jt *jobTable) endOfOwner(j *job) *mobulav1.JobRecord {
+	if !j.ownsNode {
+		return nil
+	}
+	return jt.ownerEnd
+}
+
 // recordEnd records how a job ended. The control plane then marks the job's actors dead.
 func (jt *jobTable) recordEnd(j *job, cause error) {
+	jt.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_FinishJob{FinishJob: jt.endOf(j, cause)}}, nil)
+}
+
+// endOf describes how a job ended. cause is nil if the driver exited in order.
+func (jt *jobTable) endOf(j *job, cause error) *mobulav1.FinishJob {
 	m := &mobulav1.FinishJob{
 		JobId: j.id[:], Status: mobulav1.JobStatus_JOB_STATUS_SUCCEEDED, Cause: &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_EXITED, Message: "the driver exited normally"},
 	}
@@ -255,7 +276,7 @@ func (jt *jobTable) recordEnd(j *job, cause error) {
 		m.Status = mobulav1.JobStatus_JOB_STATUS_FAILED
 		m.Cause = &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_CRASHED, Message: "driver lost: " + cause.Error(), Node: jt.nodeRef()}
 	}
-	jt.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_FinishJob{FinishJob: m}}, nil)
+	return m
 }
 
 // presumedDead reports whether the node that would take over a remote job's objects considers this node lost, or soon will.

@@ -31,6 +31,9 @@ func (ls *lister) jobRow(j *job) *mobulav1.JobInfo {
 	if j.driver != nil {
 		record.Pid = j.driver.pid
 	}
+	if end := ls.jobs.endOfOwner(j); end != nil {
+		record.Status, record.Cause, record.EndedUnixNs = end.GetStatus(), end.GetCause(), end.GetEndedUnixNs()
+	}
 	return &mobulav1.JobInfo{Record: record, Tasks: uint64(max(j.budget.tasks, 0)), InlineBytes: j.budget.bytes}
 }
 

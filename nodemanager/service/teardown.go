@@ -56,6 +56,7 @@ func (n *Node) sessionEnded(s *session, err error) {
 			n.log.Info("session ended", "session", s.String(), "error", err)
 		}
 		if s.job.driver == s && s.job.ownsNode && n.cfg.OwnerGone != nil {
+			n.jobs.ownerGone(s.job, err)
 			n.cfg.OwnerGone() // The whole node exits, so nothing needs to be freed.
 			return
 		}
