@@ -23,7 +23,7 @@ type Settings struct {
 	Port int
 	// AllowedHosts are further names by which browsers may reach the dashboard, such as the name of a proxy.
 	AllowedHosts []string
-	// HistoryDir is the absolute path of the directory in which each job leaves a record. If it is empty, no job is recorded.
+	// HistoryDir is the directory in which each job leaves a record. If it is empty, no job is recorded.
 	HistoryDir string
 }
 

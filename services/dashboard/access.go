@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/mobula-dev/mobula/internal/dashboardconfig"
 	"github.com/mobula-dev/mobula/services/dashboard/internal/login"
@@ -24,10 +25,10 @@ type Access struct {
 	// Token lets a script read and write, and ReadToken lets it only read. They are valid until the dashboard stops.
 	Token     string `json:"token"`
 	ReadToken string `json:"readToken"`
-	// FirstLink is a link for one login. It is for the program that started the node to print.
-	FirstLink string `json:"firstLink"`
 	// Notes are sentences for the user who started the dashboard, such as that its port was taken.
 	Notes []string `json:"notes,omitempty"`
+	// Announcement is the text that a program prints if it has started the node for itself. It has a link for one login, and the notes.
+	Announcement string `json:"announcement"`
 }
 
 // ReadAccess returns the access to the dashboard of the node in a directory. It fails with ErrNotServed if there is none.
@@ -53,6 +54,12 @@ func (a Access) Link(readOnly bool) string {
 		token = a.ReadToken
 	}
 	return a.URL + "/#code=" + login.NewCode(token)
+}
+
+// announcement returns the Announcement for the node in a directory.
+func (a Access) announcement(nodeDir string) string {
+	lines := []string{"Mobula's dashboard: " + a.Link(false), "The link works once. For another, run: mobula dashboard --address " + nodeDir}
+	return strings.Join(append(lines, a.Notes...), "\n") + "\n"
 }
 
 // write stores the access atomically.

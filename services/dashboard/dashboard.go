@@ -53,8 +53,10 @@ func (d *nodeDashboard) open(settings dashboardconfig.Settings, node dashboardco
 	if err != nil {
 		return err
 	}
-	node.Logger.Info("the dashboard is served", "url", d.server.Access().URL)
-	return d.server.Access().write(d.accessPath)
+	access := d.server.Access()
+	access.Announcement = access.announcement(node.Dir)
+	node.Logger.Info("the dashboard is served", "url", access.URL)
+	return access.write(d.accessPath)
 }
 
 // Close stops serving, and writes the final records.

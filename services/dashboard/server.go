@@ -104,7 +104,6 @@ func newAccess(host string, port int, at *net.TCPAddr) Access {
 		host = "127.0.0.1"
 	}
 	a := Access{URL: "http://" + net.JoinHostPort(host, strconv.Itoa(at.Port)), Token: login.NewToken(), ReadToken: login.NewToken()}
-	a.FirstLink = a.Link(false)
 	if port != 0 && port != at.Port {
 		a.Notes = append(a.Notes, fmt.Sprintf("Port %d is taken, so the dashboard uses port %d.", port, at.Port))
 	}

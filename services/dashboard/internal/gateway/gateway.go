@@ -22,9 +22,9 @@ type Gateway struct {
 // New returns a gateway that calls over conn.
 func New(conn grpc.ClientConnInterface) *Gateway { return &Gateway{conn: conn} }
 
-// Call calls a method, for at most the method's time limit. Errors are of type *Error.
+// Call calls a method, within a time limit. Errors are of type *Error.
 func (g *Gateway) Call(ctx context.Context, m *Method, request proto.Message) (proto.Message, error) {
-	ctx, cancel := context.WithTimeout(ctx, m.timeout)
+	ctx, cancel := context.WithTimeout(ctx, timeoutOf(request))
 	defer cancel()
 	response := m.response.New().Interface()
 	if err := g.conn.Invoke(ctx, m.path, request, response); err != nil {

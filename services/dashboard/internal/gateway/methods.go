@@ -18,6 +18,9 @@ import (
 // callTimeout limits a call. A node waits three seconds for each of its peers.
 const callTimeout = 15 * time.Second
 
+// requester is who asks when the dashboard stops a job, a task or an actor.
+const requester = "a user of the dashboard"
+
 // service lists the methods of one gRPC service that the dashboard may call. A method that is not listed cannot be called.
 type service struct {
 	descriptor protoreflect.ServiceDescriptor
@@ -36,6 +39,15 @@ func allowed() []service {
 			writes: []string{"Drain"},
 		},
 		{
+			descriptor: mobulav1.File_mobula_v1_activity_proto.Services().ByName("ActivityService"),
+			reads:      []string{"GetProgress", "GetWaiting", "GetTaskStream", "GetTask", "GetUsage"},
+		},
+		{
+			descriptor: mobulav1.File_mobula_v1_inspect_proto.Services().ByName("InspectService"),
+			reads:      []string{"SearchLogs", "SummarizeMemory", "SampleStacks", "ListLibraries"},
+			writes:     []string{"Stop"},
+		},
+		{
 			descriptor: serversv1.File_mobula_servers_v1_servers_proto.Services().ByName("ServersService"),
 			reads:      []string{"ListServers"},
 		},
@@ -50,7 +62,6 @@ type Method struct {
 	Writes bool
 
 	path              string
-	timeout           time.Duration
 	request, response protoreflect.MessageType
 }
 
@@ -70,7 +81,7 @@ var methods = sync.OnceValue(func() map[string]*Method {
 
 func newMethod(s protoreflect.ServiceDescriptor, name string, writes bool) *Method {
 	d := s.Methods().ByName(protoreflect.Name(name))
-	m := &Method{Name: name, Writes: writes, path: fmt.Sprintf("/%s/%s", s.FullName(), name), timeout: callTimeout}
+	m := &Method{Name: name, Writes: writes, path: fmt.Sprintf("/%s/%s", s.FullName(), name)}
 	// The package that declares a service also registers its messages.
 	m.request, _ = protoregistry.GlobalTypes.FindMessageByName(d.Input().FullName())
 	m.response, _ = protoregistry.GlobalTypes.FindMessageByName(d.Output().FullName())
@@ -105,7 +116,18 @@ func (m *Method) ParseRequest(text []byte) (proto.Message, error) {
 	if err := protojson.Unmarshal(text, request); err != nil {
 		return nil, Errorf(InvalidArgument, "The request of %s is not valid: %.300v", m.Name, err.Error())
 	}
+	if stop, ok := request.(*mobulav1.StopRequest); ok {
+		stop.Requester = requester // The program's error names the requester, so a viewer may not choose the name.
+	}
 	return request, nil
+}
+
+// timeoutOf returns the time limit of a call.
+func timeoutOf(request proto.Message) time.Duration {
+	if profile, ok := request.(*mobulav1.SampleStacksRequest); ok {
+		return callTimeout + time.Duration(profile.GetDurationMs())*time.Millisecond
+	}
+	return callTimeout
 }
 
 // outcome returns the sentence that a message needs when a call got no answer.

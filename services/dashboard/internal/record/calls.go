@@ -1,11 +1,15 @@
 package record
 
 import (
-	"bytes"
+	"cmp"
 	"context"
+	"fmt"
 	"slices"
+	"time"
 
+	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 
 	serversv1 "github.com/mobula-dev/mobula/gen/mobula/servers/v1"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -16,63 +20,129 @@ const cluster = mobulav1.Scope_SCOPE_CLUSTER
 const (
 	// rowsMax limits each list of a record. A list's total says how many rows there were.
 	rowsMax = 500
-	// detailsMax limits the failed tasks whose output is recorded, and the waiting tasks and actors that are explained.
+	// detailsMax limits the tasks that are recorded in detail for each reason: that they failed, or that they wait.
 	detailsMax = 20
-	// outputLines is how many lines of each output of a failed task are recorded.
-	outputLines = 100
+	// outputLines is how many lines of the output of a failed task are recorded, and logLines how many of the whole job.
+	outputLines, logLines = 20, 2000
+	// streamPixels is the width at which the task stream is recorded.
+	streamPixels = 2000
+	// usageMargin is the time before and after the job for which the use of the nodes is recorded.
+	usageMargin = 5 * time.Second
+	// secondsKept is how far back a node has a sample of its use for every second.
+	secondsKept = 10 * time.Minute
 )
 
 // run makes the calls of a record, the most important first. They are the calls that the pages of a job make.
 func (c *capture) run(ctx context.Context) {
 	job := c.job.GetRecord().GetJobId()
 	c.addResponse("ListJobs", &mobulav1.ListJobsRequest{Scope: cluster}, &mobulav1.ListJobsResponse{Jobs: []*mobulav1.JobInfo{c.job}, Total: 1})
-	ask[proto.Message](ctx, c, &mobulav1.GetStatusRequest{})
-	failed := ask[*mobulav1.ListTasksResponse](ctx, c, &mobulav1.ListTasksRequest{Scope: cluster, JobId: job, Limit: rowsMax, State: mobulav1.TaskState_TASK_STATE_FAILED})
-	tasks := ask[*mobulav1.ListTasksResponse](ctx, c, &mobulav1.ListTasksRequest{Scope: cluster, JobId: job, Limit: rowsMax})
+	progress := ask[*mobulav1.GetProgressResponse](ctx, c, &mobulav1.GetProgressRequest{Scope: cluster, JobId: job})
+	waiting := ask[*mobulav1.GetWaitingResponse](ctx, c, &mobulav1.GetWaitingRequest{Scope: cluster, JobId: job})
+	ask[proto.Message](ctx, c, &mobulav1.SearchLogsRequest{JobId: job, Tail: true, Limit: logLines})
+	ask[proto.Message](ctx, c, &mobulav1.GetTaskStreamRequest{Scope: cluster, JobId: job, Pixels: streamPixels})
+	failed := ask[*mobulav1.ListTasksResponse](ctx, c,
+		&mobulav1.ListTasksRequest{Scope: cluster, JobId: job, Limit: rowsMax, State: mobulav1.TaskState_TASK_STATE_FAILED})
+	ask[proto.Message](ctx, c, &mobulav1.ListTasksRequest{Scope: cluster, JobId: job, Limit: rowsMax, NewestFirst: true})
 	actors := ask[*mobulav1.ListActorsResponse](ctx, c, &mobulav1.ListActorsRequest{Scope: cluster, JobId: job, Limit: rowsMax})
 	ask[proto.Message](ctx, c, &mobulav1.ListNodesRequest{Scope: cluster, WithoutClocks: true})
 	ask[proto.Message](ctx, c, &mobulav1.ListWorkersRequest{Scope: cluster, JobId: job, Limit: rowsMax})
 	ask[proto.Message](ctx, c, &mobulav1.ListPlacementGroupsRequest{Scope: cluster, JobId: job, Limit: rowsMax})
-	ask[proto.Message](ctx, c, &mobulav1.ListObjectsRequest{Scope: cluster, JobId: job, Limit: rowsMax})
-	ask(ctx, c, &mobulav1.ListEventsRequest{Scope: cluster}, func(r *mobulav1.ListEventsResponse) {
-		r.Events, r.Total = withoutOtherJobs(r.GetEvents(), r.GetTotal(), job)
-	})
-	ask(ctx, c, &mobulav1.ListRuntimeEnvsRequest{Scope: cluster}, func(r *mobulav1.ListRuntimeEnvsResponse) {
-		r.RuntimeEnvs, r.Total = withoutOtherJobs(r.GetRuntimeEnvs(), r.GetTotal(), job)
-	})
+	ask[proto.Message](ctx, c, &mobulav1.SummarizeMemoryRequest{JobId: job, Limit: rowsMax})
+	ask[proto.Message](ctx, c, &mobulav1.ListLibrariesRequest{JobId: job})
+	ask[proto.Message](ctx, c, &mobulav1.ListEventsRequest{Scope: cluster, JobId: job, Limit: rowsMax})
 	ask[proto.Message](ctx, c, &serversv1.ListServersRequest{})
+	c.askAboutFailures(ctx, progress, failed.GetTasks())
+	c.askAboutWaiting(ctx, waiting.GetGroups(), actors.GetActors())
+	c.askForUsage(ctx)
+}
 
-	for _, t := range first(failed.GetTasks(), detailsMax) {
-		for _, stream := range []mobulav1.LogStream{mobulav1.LogStream_LOG_STREAM_OUT, mobulav1.LogStream_LOG_STREAM_ERR} {
-			ask[proto.Message](ctx, c, &mobulav1.ReadLogRequest{Scope: cluster, TaskId: t.GetTaskId(), Stream: stream, Tail: new(uint32(outputLines))})
+// askAboutFailures records the details and the output of the first task of each group of failures, and the details of other failed tasks.
+func (c *capture) askAboutFailures(ctx context.Context, progress *mobulav1.GetProgressResponse, failed []*mobulav1.TaskInfo) {
+	var tasks [][]byte
+	for _, job := range progress.GetJobs() {
+		for _, g := range first(job.GetFailures(), detailsMax) {
+			task := g.GetError().GetTaskId()
+			if len(task) == 0 {
+				continue
+			}
+			tasks = append(tasks, task)
+			ask[proto.Message](ctx, c, &mobulav1.SearchLogsRequest{TaskId: task, Tail: true, Limit: outputLines})
 		}
 	}
-	for _, waiting := range first(waitingIDs(tasks.GetTasks(), actors.GetActors()), detailsMax) {
-		ask[proto.Message](ctx, c, &mobulav1.ExplainRequest{Scope: cluster, Id: waiting})
+	for _, t := range first(failed, detailsMax) {
+		tasks = append(tasks, t.GetTaskId())
+	}
+	for _, task := range tasks {
+		ask[proto.Message](ctx, c, &mobulav1.GetTaskRequest{Scope: cluster, TaskId: task})
 	}
 }
 
-// withoutOtherJobs removes the rows of other jobs from a list, and from its total. A report of one job must not disclose the others.
-func withoutOtherJobs[Row interface{ GetJobId() []byte }](rows []Row, total uint64, job []byte) ([]Row, uint64) {
-	before := len(rows)
-	rows = slices.DeleteFunc(rows, func(r Row) bool { return len(r.GetJobId()) > 0 && !bytes.Equal(r.GetJobId(), job) })
-	return rows, total - min(total, uint64(before-len(rows)))
+// askAboutWaiting records why the first task of each group waits, and why actors have not started.
+func (c *capture) askAboutWaiting(ctx context.Context, groups []*mobulav1.WaitingGroup, actors []*mobulav1.ActorInfo) {
+	for _, g := range first(groups, detailsMax) {
+		if task := g.GetTaskId(); len(task) > 0 {
+			ask[proto.Message](ctx, c, &mobulav1.GetTaskRequest{Scope: cluster, TaskId: task})
+			ask[proto.Message](ctx, c, &mobulav1.ExplainRequest{Scope: cluster, Id: task})
+		}
+	}
+	pending := slices.DeleteFunc(actors, func(a *mobulav1.ActorInfo) bool {
+		return a.GetRecord().GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_PENDING
+	})
+	for _, a := range first(pending, detailsMax) {
+		ask[proto.Message](ctx, c, &mobulav1.ExplainRequest{Scope: cluster, Id: a.GetRecord().GetActorId()})
+	}
 }
 
-// waitingIDs returns the ids of the actors and the tasks that have not started.
-func waitingIDs(tasks []*mobulav1.TaskInfo, actors []*mobulav1.ActorInfo) [][]byte {
-	var ids [][]byte
-	for _, a := range actors {
-		if a.GetRecord().GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_PENDING {
-			ids = append(ids, a.GetRecord().GetActorId())
+// askForUsage records the use of the nodes while the job ran.
+func (c *capture) askForUsage(ctx context.Context) {
+	job := c.job.GetRecord()
+	started := time.Unix(0, job.GetStartedUnixNs())
+	byMinute, margin := time.Since(started) > secondsKept, usageMargin
+	if byMinute {
+		margin = time.Minute
+	}
+	ask(ctx, c, &mobulav1.GetUsageRequest{Scope: cluster, AfterUnixNs: started.Add(-margin).UnixNano(), ByMinute: byMinute}, func(r *mobulav1.GetUsageResponse) {
+		if job.GetEndedUnixNs() != 0 {
+			dropSamplesAfter(r, time.Unix(0, job.GetEndedUnixNs()).Add(margin))
+		}
+	})
+}
+
+// dropSamplesAfter shortens all series of each node.
+func dropSamplesAfter(usage *mobulav1.GetUsageResponse, end time.Time) {
+	for _, node := range usage.GetNodes() {
+		kept, _ := slices.BinarySearch(node.GetUnixS(), float64(end.Unix()+1))
+		node.ProtoReflect().Range(func(field protoreflect.FieldDescriptor, v protoreflect.Value) bool {
+			if field.IsList() && field.Kind() == protoreflect.DoubleKind {
+				v.List().Truncate(min(kept, v.List().Len()))
+			}
+			return true
+		})
+	}
+}
+
+// stuckNotes returns sentences about the work that could never have run, according to a record of a running job. A job's waiting tasks
+// disappear with the job, so the final record of a job that was stopped for being stuck would otherwise not say why.
+func stuckNotes(running *Record) []string {
+	const notesMax = 3
+	i := slices.IndexFunc(running.Calls, func(c Call) bool { return c.Method == "GetWaiting" })
+	var waiting mobulav1.GetWaitingResponse
+	if i < 0 || (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(running.Calls[i].Response, &waiting) != nil {
+		return nil
+	}
+	var notes []string
+	when := time.UnixMilli(running.UpdatedUnixMs).UTC().Format("At 15:04:05 UTC, before the job finished,")
+	for _, d := range waiting.GetDeadlocks() {
+		if cycle := d.GetCycle(); len(cycle) > 0 {
+			notes = append(notes, fmt.Sprintf("%s a task of %.200s was in a deadlock.", when, cycle[0].GetFunction()))
 		}
 	}
-	for _, t := range tasks {
-		if t.GetState() == mobulav1.TaskState_TASK_STATE_WAITING || t.GetState() == mobulav1.TaskState_TASK_STATE_QUEUED {
-			ids = append(ids, t.GetTaskId())
+	for _, g := range waiting.GetGroups() {
+		if g.GetReason() == mobulav1.WaitReason_WAIT_REASON_INFEASIBLE {
+			notes = append(notes, fmt.Sprintf("%s no node could run %.200s (%.300s).", when, cmp.Or(g.GetFunction(), "a placement group"), g.GetDetail()))
 		}
 	}
-	return ids
+	return first(notes, notesMax)
 }
 
 func first[T any](items []T, n int) []T { return items[:min(len(items), n)] }

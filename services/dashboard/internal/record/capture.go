@@ -26,10 +26,10 @@ type Source struct {
 	Version string
 }
 
-// Jobs returns up to limit jobs of the cluster, newest first. If status is not zero, it returns only the jobs with that status.
-func (s Source) Jobs(ctx context.Context, status mobulav1.JobStatus, limit int) ([]*mobulav1.JobInfo, error) {
+// Jobs returns up to limit jobs of the cluster, newest first.
+func (s Source) Jobs(ctx context.Context, limit int) ([]*mobulav1.JobInfo, error) {
 	var jobs []*mobulav1.JobInfo
-	request := &mobulav1.ListJobsRequest{Scope: cluster, Status: status}
+	request := &mobulav1.ListJobsRequest{Scope: cluster}
 	m, err := gateway.For(request)
 	if err != nil {
 		return nil, err
@@ -51,7 +51,7 @@ func (s Source) Jobs(ctx context.Context, status mobulav1.JobStatus, limit int) 
 
 // AllJobs returns the jobs that the cluster remembers, newest first.
 func (s Source) AllJobs(ctx context.Context) ([]*mobulav1.JobInfo, error) {
-	return s.Jobs(ctx, mobulav1.JobStatus_JOB_STATUS_UNSPECIFIED, jobsMax)
+	return s.Jobs(ctx, jobsMax)
 }
 
 // JobID returns the id of a job's row.
@@ -72,12 +72,15 @@ func (s Source) Capture(ctx context.Context, job *mobulav1.JobInfo, previous *Re
 	if err != nil {
 		return nil, fmt.Errorf("encode the job: %w", err)
 	}
-	c := &capture{gateway: s.Gateway, job: job, previous: responsesOf(previous)}
+	c := &capture{gateway: s.Gateway, job: job, previous: responsesOf(previous), asked: make(map[string]bool)}
 	c.record.Header = Header{
 		Version: Version, Job: JobID(job).String(), Mobula: s.Version, UpdatedUnixMs: time.Now().UnixMilli(), Complete: Finished(job), Info: info,
 		Notes: []string{},
 	}
 	c.run(ctx)
+	if previous != nil && !previous.Complete && c.record.Complete && len(stuckNotes(&c.record)) == 0 {
+		c.record.Notes = append(c.record.Notes, stuckNotes(previous)...)
+	}
 	c.note("These parts were left out, because a record is limited to 16 MiB", c.tooLarge)
 	c.note("The node did not answer these calls, so they are from an earlier moment", c.stale)
 	return &c.record, c.err
@@ -88,6 +91,7 @@ type capture struct {
 	gateway  *gateway.Gateway
 	job      *mobulav1.JobInfo
 	previous map[string]Call // by callKey
+	asked    map[string]bool // by callKey
 	record   Record
 	bytes    int
 	tooLarge []string // methods
@@ -118,7 +122,8 @@ func callKey(m *gateway.Method, request proto.Message) string {
 	return m.Name + "/" + string(encoded)
 }
 
-// ask makes a call and records it. The edit functions may change the response first. ask returns nil if the call failed.
+// ask makes a call and records it. The edit functions may change the response first. ask returns nil if the call failed or
+// was made before.
 func ask[Response proto.Message](ctx context.Context, c *capture, request proto.Message, edit ...func(Response)) Response {
 	var response Response
 	m, err := gateway.For(request)
@@ -126,6 +131,10 @@ func ask[Response proto.Message](ctx context.Context, c *capture, request proto.
 		c.fail(err)
 		return response
 	}
+	if c.asked[callKey(m, request)] {
+		return response
+	}
+	c.asked[callKey(m, request)] = true
 	message, err := c.gateway.Call(ctx, m, request)
 	if err != nil {
 		c.addFailure(m, request, gateway.AsError(err))

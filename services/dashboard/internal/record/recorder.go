@@ -19,6 +19,8 @@ const (
 	intervalMax = 16 * time.Second
 	// recentJobs is how many of the newest jobs are listed, in order to find those that started and finished between two looks.
 	recentJobs = 100
+	// warnEvery is how often a lasting failure is logged.
+	warnEvery = 10 * time.Minute
 	// finalTimeout limits the records that Close writes. A Python or TypeScript driver kills its node after five seconds.
 	finalTimeout = 3 * time.Second
 )
@@ -33,13 +35,14 @@ type Recorder struct {
 	running sync.WaitGroup
 
 	// Only the recorder's goroutine uses the fields below, and Close after that goroutine has returned.
-	jobs    map[id.Job]*progress // the jobs of the latest list
-	failing bool                 // whether the latest look failed; only the first failure in a row is logged
+	jobs   map[id.Job]*progress // the jobs of the latest list
+	warned time.Time            // when a failure was last logged
 }
 
 // progress is what the recorder has done for one job.
 type progress struct {
-	complete bool
+	complete bool // the final record is written
+	finished bool // the job had finished at the latest attempt
 	due      time.Time
 	interval time.Duration
 }
@@ -78,11 +81,10 @@ func (r *Recorder) run(ctx context.Context) {
 			return
 		case <-ticker.C:
 		}
-		err := r.look(ctx)
-		if err != nil && !r.failing && ctx.Err() == nil {
+		if err := r.look(ctx); err != nil && ctx.Err() == nil && time.Since(r.warned) > warnEvery {
+			r.warned = time.Now()
 			r.log.Warn("cannot write job records; trying again", "dir", r.dir, "error", err)
 		}
-		r.failing = err != nil
 	}
 }
 
@@ -100,9 +102,11 @@ func (r *Recorder) look(ctx context.Context) error {
 			p = &progress{complete: Finished(job) && job.GetRecord().GetStartedUnixNs() < r.opened.UnixNano()}
 		}
 		known[JobID(job)] = p
-		if p.complete || !Finished(job) && time.Now().Before(p.due) {
+		if p.complete || p.finished == Finished(job) && time.Now().Before(p.due) {
 			continue
 		}
+		p.interval = min(max(2*p.interval, lookEvery), intervalMax)
+		p.finished, p.due = Finished(job), time.Now().Add(p.interval-lookEvery/2)
 		if err := r.write(ctx, job, p); failure == nil {
 			failure = err
 		}
@@ -113,7 +117,7 @@ func (r *Recorder) look(ctx context.Context) error {
 
 // list returns the newest jobs. If an older job may need a record, it returns all jobs.
 func (r *Recorder) list(ctx context.Context) ([]*mobulav1.JobInfo, error) {
-	recent, err := r.source.Jobs(ctx, mobulav1.JobStatus_JOB_STATUS_UNSPECIFIED, recentJobs)
+	recent, err := r.source.Jobs(ctx, recentJobs)
 	if err != nil || len(recent) < recentJobs {
 		return recent, err
 	}
@@ -151,7 +155,6 @@ func (r *Recorder) write(ctx context.Context, job *mobulav1.JobInfo, p *progress
 	if err := r.dir.Save(JobID(job), record); err != nil {
 		return err
 	}
-	p.interval = min(max(2*p.interval, lookEvery), intervalMax)
-	p.complete, p.due = record.Complete, time.Now().Add(p.interval-lookEvery/2)
+	p.complete = record.Complete
 	return nil
 }
