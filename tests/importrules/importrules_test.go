@@ -138,6 +138,22 @@ var violations = []violation{
 		},
 	},
 	{
+		rule: "imports run one way", name: "the dashboard's exception is for one import",
+		files: map[string]string{"clients/go/mobula/dashboard/d.go": "dashboard ./services/dashboard ./services/serve"},
+		want:  []string{"clients/go/mobula/dashboard/d.go imports services/serve"},
+	},
+	{
+		rule: "only Go programs that ask for the dashboard link it", name: "another package of the client, and the way back",
+		files: map[string]string{
+			"clients/go/mobula/dashboard/d.go": "dashboard ./services/dashboard ./clients/go/mobula",
+			"clients/go/mobula/tune/t.go":      "tune ./clients/go/mobula/dashboard",
+			"examples/e/main.go":               "main ./clients/go/mobula/dashboard",
+			"services/dashboard/d.go":          "dashboard ./gen/v1 ./clients/go/mobula",
+			"services/dashboard/d_test.go":     "dashboard ./clients/go/mobula",
+		},
+		want: []string{"clients/go/mobula/tune/t.go imports clients/go/mobula/dashboard", "services/dashboard/d.go imports clients/go/mobula"},
+	},
+	{
 		rule: "a service imports only the Go client, gen and internal", name: "the agent, the node manager and another service",
 		files: map[string]string{
 			"services/jobs/j.go":      "jobs ./clients/go/mobula ./gen/v1 ./internal/id ./services/jobs/store",

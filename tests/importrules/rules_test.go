@@ -23,6 +23,7 @@ var rules = []rule{
 	{"pure packages import only pure packages", pure},
 	{"the Go client links the node role in one file", clientLinksNodeOnce},
 	{"the Go client links only what an embedded node needs", clientLinksEmbeddedNodeOnly},
+	{"only Go programs that ask for the dashboard link it", dashboardIsOptIn},
 	{"internal packages are leaves", internalLeaves},
 	{"internal packages have two or more users", internalUsers},
 	{"the binary only turns flags into a Config", binaryOnlyWires},
@@ -67,7 +68,7 @@ func importsRunOneWay(m *module) []string {
 			continue
 		}
 		for _, dir := range f.local {
-			if imported := layerOf(dir); imported >= 0 && imported < layerOf(f.dir) {
+			if imported := layerOf(dir); imported >= 0 && imported < layerOf(f.dir) && (f.dir != dashboardClientDir || dir != dashboardDir) {
 				bad = append(bad, fmt.Sprintf("%s imports %s, which is on a higher layer", f.path, dir))
 			}
 		}
@@ -163,10 +164,11 @@ func clientLinksNodeOnce(m *module) []string {
 		if way == nil {
 			continue
 		}
-		if f.dir != clusterDir { // whoever imports it wants nodes
+		optIn := f.dir == clusterDir || f.dir == dashboardClientDir // whoever imports them wants nodes
+		if !optIn {
 			links = append(links, f.path)
 		}
-		if f.dir != "clients/go/mobula" && f.dir != clusterDir {
+		if f.dir != "clients/go/mobula" && !optIn {
 			bad = append(bad, fmt.Sprintf("%s reaches a server package (%s): only a file of clients/go/mobula may", f.path, strings.Join(way, " → ")))
 		}
 		thin := func(on bool) bool {
@@ -210,6 +212,27 @@ func clientLinksEmbeddedNodeOnly(m *module) []string {
 		bolt := slices.ContainsFunc(f.foreign, func(imported string) bool { return strings.Contains(imported, "bolt") })
 		if bolt && !f.test && f.dir != "controlplane/boltlog" {
 			bad = append(bad, f.path+" imports bbolt: only controlplane/boltlog may")
+		}
+	}
+	return bad
+}
+
+// The dashboard, and the package with which a Go program gives its own node one. That import is the only one that points to a higher layer.
+const dashboardDir, dashboardClientDir = "services/dashboard", "clients/go/mobula/dashboard"
+
+func dashboardIsOptIn(m *module) []string {
+	var bad []string
+	for _, f := range m.files {
+		if f.test {
+			continue
+		}
+		for _, dir := range f.local {
+			switch {
+			case within(f.dir, "clients/go") && f.dir != dashboardClientDir && withinAny(dir, dashboardDir, dashboardClientDir):
+				bad = append(bad, fmt.Sprintf("%s imports %s: its importers would link an HTTP server and the pages without asking for them", f.path, dir))
+			case within(f.dir, dashboardDir) && within(dir, "clients/go"):
+				bad = append(bad, fmt.Sprintf("%s imports %s: the Go client may link the dashboard, so the dashboard uses only RPCs", f.path, dir))
+			}
 		}
 	}
 	return bad

@@ -26,6 +26,7 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/session"
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/usermetrics"
 	"github.com/mobula-dev/mobula/internal/cause"
+	"github.com/mobula-dev/mobula/internal/dashboardconfig"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/registry"
 	"github.com/mobula-dev/mobula/internal/snapshot"
@@ -52,6 +53,14 @@ type initConfig struct {
 	workingDir string
 	output     io.Writer
 	quiet      bool
+	dashboard  dashboardconfig.Settings
+	announce   func(nodeDir string) string // returns how to log in to the dashboard; nil without an option of package dashboard
+}
+
+// ChangeDashboard is how the options of package dashboard change the configuration.
+func (c *initConfig) ChangeDashboard(change func(*dashboardconfig.Settings), announce func(nodeDir string) string) {
+	change(&c.dashboard)
+	c.announce = announce
 }
 
 // ofNode names the options that only a node can honour that Init starts.
@@ -63,6 +72,7 @@ func (c *initConfig) ofNode() []string {
 	}{
 		{"WithCPUs", c.cpus != 0}, {"WithGPUs", c.gpus != nil}, {"WithMemory", c.memory != 0}, {"WithResource", len(c.resources) > 0},
 		{"WithStoreBytes", c.storeBytes != 0}, {"WithSpillDir", c.spillDir != ""}, {"WithSpillBytes", c.spillBytes != nil},
+		{"dashboard.Serve", c.dashboard.Serve}, {"dashboard.Record", c.dashboard.HistoryDir != ""},
 	} {
 		if o.given {
 			names = append(names, o.name)

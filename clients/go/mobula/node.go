@@ -18,7 +18,7 @@ import (
 func embed(ctx context.Context, c *initConfig, cfg session.Config) (*session.Session, func(context.Context) error, error) {
 	node, err := agent.Spawn(ctx, agent.Config{
 		CPUs: c.cpus, GPUs: c.gpus, Memory: c.memory, Resources: c.resources, StoreBytes: c.storeBytes, SpillDir: c.spillDir, SpillBytes: c.spillBytes, Build: Version(),
-		FinalOutput: !c.quiet && c.output == io.Writer(os.Stderr),
+		FinalOutput: !c.quiet && c.output == io.Writer(os.Stderr), Dashboard: c.dashboard,
 	}, false)
 	if err != nil {
 		return nil, nil, err
@@ -32,6 +32,9 @@ func embed(ctx context.Context, c *initConfig, cfg session.Config) (*session.Ses
 		end, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
 		return nil, nil, errors.Join(err, node.Close(end))
+	}
+	if c.announce != nil && !c.quiet {
+		_, _ = io.WriteString(c.output, c.announce(node.Dir())) // As with worker output, a failed write does not fail the program.
 	}
 	return s, node.Close, nil
 }

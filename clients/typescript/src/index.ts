@@ -4,6 +4,7 @@ export type { Checkpointed } from "./actor-hooks.js";
 export { checkpoint, exitActor, restore } from "./actor-hooks.js";
 export type { Actor, ActorClass, AnyFunction, Arguments, Remote, RemoteSeveral, Yielded } from "./calls.js";
 export { actor, goActor, goFunction, pythonClass, pythonFunction, remote, typescriptClass, typescriptFunction } from "./calls.js";
+export type { DashboardOptions } from "./dashboard.js";
 export type { ErrorCode, ErrorDetails, ErrorReason, Execution } from "./errors.js";
 export { MobulaError, RemoteError, TaskError } from "./errors.js";
 export * as kv from "./kv.js";

@@ -110,7 +110,7 @@ export async function joinNode(address: string, prepare?: Prepare): Promise<Conn
  */
 export async function startNode(
   settings: NodeSettings,
-  { membership, prepare }: { membership?: object; prepare?: Prepare } = {},
+  { membership, prepare, dashboard }: { membership?: object; prepare?: Prepare; dashboard?: object } = {},
 ): Promise<StartedNode> {
   const program = findProgram();
   const directory = mkdtempSync(join(tmpdir(), "mobula-node-"));
@@ -133,6 +133,7 @@ export async function startNode(
     Resources: settings.resources,
     StoreBytes: settings.storeBytes,
     MetricsPort: settings.metricsPort,
+    Dashboard: dashboard,
     ...membership,
   };
   const env: NodeJS.ProcessEnv = { ...process.env };

@@ -1,5 +1,6 @@
 import { type Actor, actorHandle, found, session, setSession } from "./calls.js";
 import { connectStubs } from "./connect.js";
+import { announceDashboard, type DashboardOptions, dashboardSettings, readDashboard } from "./dashboard.js";
 import { MobulaError } from "./errors.js";
 import { type Notice, Notice_Kind, Role } from "./gen/mobula/v1/session_pb.js";
 import { Language } from "./gen/mobula/v1/task_pb.js";
@@ -18,7 +19,7 @@ import { closeTracing, openTracing } from "./tracing.js";
 const SOURCE = "\x1e\x1emobula-source ";
 
 /** How `init` finds a node, and the settings of the program's job. */
-export interface InitOptions extends NodeSettings {
+export interface InitOptions extends NodeSettings, DashboardOptions {
   /**
    * A node that runs on this machine: its directory or socket, the host:port of its cluster's head, or "auto" for the only cluster here. "local" starts a node.
    * The default is MOBULA_ADDRESS, or else RAY_ADDRESS, or else "local".
@@ -44,6 +45,8 @@ export interface Cluster extends AsyncDisposable {
   readonly nodeId: string;
   /** Process id of the node. */
   readonly nodePid: number;
+  /** The address of the node's dashboard, such as "http://127.0.0.1:8265", if it serves one. */
+  readonly dashboardUrl?: string;
 }
 
 let opening: Promise<Session> | undefined;
@@ -77,8 +80,10 @@ export async function init(options: InitOptions = {}): Promise<Cluster> {
   }
 }
 
-function clusterOf({ welcome: { namespace, nodeId, nodePid } }: Session): Cluster {
-  return { namespace, nodeId: Buffer.from(nodeId).toString("hex"), nodePid, [Symbol.asyncDispose]: shutdown };
+function clusterOf({ welcome: { namespace, nodeId, nodePid, address } }: Session): Cluster {
+  const dashboard = readDashboard(address);
+  const cluster = { namespace, nodeId: Buffer.from(nodeId).toString("hex"), nodePid, [Symbol.asyncDispose]: shutdown };
+  return dashboard ? { ...cluster, dashboardUrl: dashboard.url } : cluster;
 }
 
 async function connect({ address: option, namespace = "", workerEnv = {}, logs = true, project, ...settings }: InitOptions) {
@@ -86,11 +91,13 @@ async function connect({ address: option, namespace = "", workerEnv = {}, logs =
   const directory = files?.directory ?? process.cwd();
   const address = await chooseAddress(option);
   if (address && settings.metricsPort !== undefined) throw invalid("metricsPort needs a node that init starts; use `mobula up --metrics-port`");
+  if (address && settings.historyDir !== undefined) throw invalid("historyDir needs a node that init starts; use `mobula up --history-dir`");
+  const dashboard = dashboardSettings(settings);
   const projectEnv: Record<string, string> = {};
   const prepare = (nodeDirectory: string) => {
     if (files) projectEnv.MOBULA_RUNTIME_ENV = sendProject(files, nodeDirectory);
   };
-  const connection = address ? await joinNode(address, prepare) : await startNode(settings, { prepare });
+  const connection = address ? await joinNode(address, prepare) : await startNode(settings, { prepare, dashboard });
   const hello = {
     protocolVersion: PROTOCOL_VERSION,
     build: BUILD,
@@ -113,6 +120,7 @@ async function connect({ address: option, namespace = "", workerEnv = {}, logs =
   const opened = await Session.open(connection, hello, { notice: printer() });
   await openTracing({ node: opened.welcome.nodeId, job: opened.welcome.jobId, worker: undefined });
   reportMetrics(opened.welcome.address);
+  if (settings.dashboard) announceDashboard(opened.welcome.address, connection.owned);
   process.once("beforeExit", shutdown); // the program is about to exit, and the final output of its workers may not have arrived yet
   return opened;
 }

@@ -41,6 +41,29 @@ test("a program that just ends leaves nothing behind, and prints what its worker
   assert.match(stdout, /\(say pid=\d+\) hello\n/);
 });
 
+test("a program can have a dashboard, and leave a record", async () => {
+  const history = mkdtempSync(join(tmpdir(), "mobula-test-"));
+  try {
+    const { stdout, stderr, code } = await program(`
+      let printed = "";
+      const write = process.stderr.write;
+      process.stderr.write = (text) => (printed += text);
+      const { dashboardUrl } = await mobula.init({ numCpus: 1, dashboard: { port: 0 }, historyDir: ${JSON.stringify(history)} });
+      process.stderr.write = write;
+      const body = JSON.stringify({ code: printed.split(dashboardUrl + "/#code=")[1].split("\\n")[0] });
+      const login = await fetch(dashboardUrl + "/api/login", { method: "POST", headers: { "content-type": "application/json" }, body });
+      console.log("role", (await login.json()).role);
+    `);
+    assert.equal(code, 0, stderr);
+    assert.match(stdout, /role write/);
+    assert.match(readdirSync(history).join(), /^job-[0-9a-f]{32}\.jsonl$/);
+  } finally {
+    rmSync(history, { recursive: true, force: true });
+  }
+  await assert.rejects(mobula.init({ address: "local", dashboard: { port: 70_000 } }), { code: "INVALID_ARGUMENT" });
+  await assert.rejects(mobula.init({ address: history, historyDir: history }), { code: "INVALID_ARGUMENT" });
+});
+
 test("a program that fails leaves nothing behind", async () => {
   const { code } = await program(`
     const { nodePid } = await mobula.init({ numCpus: 1 });

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 # Options of ray.init that have no effect in Mobula. They are accepted so that Ray programs run unchanged.
 _HARMLESS = frozenset({
-    "allow_multiple", "cgroup_path", "configure_logging", "dashboard_host", "dashboard_port", "enable_resource_isolation", "include_dashboard",
+    "allow_multiple", "cgroup_path", "configure_logging", "enable_resource_isolation",
     "job_config", "logging_format", "logging_level", "proxy_server_url", "system_reserved_cpu", "system_reserved_memory",
     "_driver_object_store_memory", "_enable_object_reconstruction", "_node_ip_address", "_node_name",
     "_plasma_directory", "_redis_password", "_redis_username", "_skip_env_hook",
@@ -77,6 +77,10 @@ def init(
     namespace: str | None = None,
     runtime_env: Mapping[str, Any] | None = None,
     object_spilling_directory: str | None = None,
+    include_dashboard: bool | None = None,
+    dashboard_host: str | None = None,
+    dashboard_port: int | None = None,
+    history_dir: str | os.PathLike[str] | None = None,
     _memory: int | None = None,
     _temp_dir: str | None = None,
     _system_config: Mapping[str, Any] | None = None,
@@ -99,6 +103,11 @@ def init(
         namespace: the namespace of named actors. The default is a new namespace.
         runtime_env: the runtime environment of this program's workers.
         object_spilling_directory: where a new node spills objects when its object store is full. The default is a directory for temporary files.
+        include_dashboard: whether a new node serves the dashboard. ``init`` then prints a link that logs a browser in. By default, the node serves it
+            only if dashboard_host or dashboard_port is given. A running node keeps its own dashboard.
+        dashboard_host: the address on which a new node serves the dashboard. The default is 127.0.0.1.
+        dashboard_port: the dashboard's port. The default is 8265. If the port is taken or 0, the node uses a free port.
+        history_dir: a directory in which a new node keeps a record of this job, for ``mobula dashboard DIR`` and ``mobula report``.
         _memory: the memory in bytes that tasks may request.
         _temp_dir: the same as object_spilling_directory, which takes precedence.
         _system_config: Ray's settings. ``object_spilling_config`` and ``automatic_object_spilling_enabled`` are applied, and the other settings have
@@ -110,7 +119,7 @@ def init(
     Raises:
         RuntimeError: a session is already open, or an option is unknown.
         ConnectionError: there is no node to join.
-        ValueError: resources are given for a node that is already running.
+        ValueError: resources or history_dir are given for a node that is already running.
         StaleStubsError: an imported generated package does not match its program or module.
     """
     process.forked = False  # a forked child may open its own session
@@ -125,6 +134,7 @@ def init(
     if not os.path.isabs(_temp_dir or "/"):
         raise ValueError("temp_dir must be absolute path or None.")
     from mobula._calls.handle import check_namespace
+    from mobula._program import dashboard
     from mobula._program.settings import quantities, spilling
 
     if namespace is None:
@@ -144,7 +154,11 @@ def init(
             _end()
         settings = quantities(num_cpus, num_gpus, resources, object_store_memory, _memory)
         directory = _find(address)
+        wants_dashboard = dashboard.is_wanted(include_dashboard, dashboard_host, dashboard_port)
+        if directory is not None and history_dir is not None:
+            raise ValueError("history_dir is for a node that init starts. Start the running node with `mobula up --history-dir`.")
         if directory is None:  # a running node has its own settings
+            settings |= dashboard.node_settings(wants_dashboard, dashboard_host, dashboard_port, history_dir)
             settings |= spilling(object_spilling_directory or _temp_dir, _system_config or {})
         if labels:
             settings["Labels"] = {str(k): str(v) for k, v in labels.items()}
@@ -154,7 +168,10 @@ def init(
             settings["MetricsPort"] = int(options["_metrics_export_port"])
         config = getattr(options.get("job_config"), "runtime_env", None)
         hook, logging_config = options.get("_tracing_startup_hook"), options.get("logging_config")
-        return _open(directory, settings, log_to_driver, namespace, runtime_env or config, hook, logging_config)
+        context = _open(directory, settings, log_to_driver, namespace, runtime_env or config, hook, logging_config)
+        if wants_dashboard:
+            dashboard.announce(context["session_dir"], owned=directory is None)
+        return context
 
 
 def auto_init() -> None:
@@ -299,7 +316,7 @@ def _start(settings: dict[str, object]) -> tuple[socket.socket, NodeProcess]:
 
 def _after_open(s: Session, directory: str | None, environment: dict[str, Any]) -> None:
     """Sets up tracing and process.info for a new session, and runs the hooks that wait for a session."""
-    from mobula._program import cluster
+    from mobula._program import cluster, dashboard
 
     if "opentelemetry.trace" in sys.modules or any(name.startswith("OTEL_") for name in os.environ):
         from mobula._calls import tracing
@@ -307,14 +324,15 @@ def _after_open(s: Session, directory: str | None, environment: dict[str, Any]) 
         process.tracer = tracing.open_tracer("driver")
         if process.tracer is not None:
             process.tracer.set_process(s.node_id, s.job_id)
+    session_dir = directory or os.path.dirname(s.address.removeprefix("unix:"))
     process.info = {
         "address": directory or s.address,
         "gcs_address": directory or s.address,
         "node_ip_address": cluster.own_address(),
         "node_id": s.node_id.hex(),
         "namespace": s.namespace,
-        "session_dir": directory or os.path.dirname(s.address.removeprefix("unix:")),
-        "webui_url": "",
+        "session_dir": session_dir,
+        "webui_url": dashboard.address(session_dir),
         "runtime_env": environment,
     }
     if "mobula.util.metrics" in sys.modules:
