@@ -379,10 +379,16 @@ collector-test: python typescript .bin/collector.built ## Send the traces of all
 	@echo "==> go test: traces through .bin/collector"
 	@go test -count=1 -v -run TestATraceGoesOn ./tests/languages -collector "$(CURDIR)/.bin/collector"
 
+# The demo's own node stops with the program, so the report is written from a record. A running node is asked directly.
+DEMO_RECORD := $(if $(filter-out local,$(MOBULA_ADDRESS)),,bin/demo-history)
+
 .PHONY: demo
-demo: ## Run the main example on real input: an index of the Go toolchain's own source.
+demo: build ## Run the main example on real input, an index of the Go toolchain's own source, and write a report of the run.
 	@echo "==> examples/wordindex"
-	@go run ./examples/wordindex $(DEMO_FLAGS)
+	@rm -rf bin/demo-history
+	@go run ./examples/wordindex $(DEMO_RECORD:%=-history %) $(DEMO_FLAGS)
+	@echo "==> a report of this run, to open in a browser"
+	@bin/mobula report $(DEMO_RECORD:%=--history-dir %) --output bin/demo-report.html
 
 .PHONY: bench
 bench: build ## Run the benchmark; BENCH_JSON=file also writes its results there.
@@ -393,6 +399,11 @@ bench: build ## Run the benchmark; BENCH_JSON=file also writes its results there
 bench-python: python ## Run the Python benchmark on Mobula and on Ray in turn; Ray is installed into .venv-ray. BENCH_JSON=file as above.
 	@echo "==> tests/bench/beside_ray.py"
 	@.venv/bin/python tests/bench/beside_ray.py $(if $(BENCH_JSON),--json $(BENCH_JSON)) $(BENCH_FLAGS)
+
+.PHONY: bench-dashboard
+bench-dashboard: python ## Measure the CPU time and the memory that an open page of the dashboard costs its node.
+	@echo "==> tests/bench/dashboard.py"
+	@.venv/bin/python tests/bench/dashboard.py $(BENCH_FLAGS)
 
 .PHONY: bench-transfers
 bench-transfers: python ## Measure a shuffle and a broadcast between nodes, on Mobula and on Ray.

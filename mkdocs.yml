@@ -115,6 +115,7 @@ nav:
           - languages.md
           - python/go.md
       - operations.md
+      - dashboard.md
       - tracing.md
   - Libraries:
       - libraries/data.md

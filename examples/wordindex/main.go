@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
+	"github.com/mobula-dev/mobula/clients/go/mobula/dashboard"
 )
 
 //go:generate go run github.com/mobula-dev/mobula/codegen/cmd/mobula-gen .
@@ -32,6 +33,7 @@ type options struct {
 	top        int
 	sequential bool
 	json       bool
+	history    string
 }
 
 // Exit codes besides 0. A wrong result is a failure.
@@ -80,6 +82,7 @@ func parse(args []string, stderr io.Writer) (*options, error) {
 	flags.IntVar(&o.top, "top", 8, "print this many identifiers of each kind")
 	flags.BoolVar(&o.sequential, "sequential", true, "do the same work without Mobula too, and compare")
 	flags.BoolVar(&o.json, "json", false, "print the result as JSON")
+	flags.StringVar(&o.history, "history", "", "leave a record of the job in this `folder`, for mobula report")
 	if err := flags.Parse(args); err != nil {
 		if errors.Is(err, flag.ErrHelp) {
 			return nil, err
@@ -141,7 +144,7 @@ func toolchain(ctx context.Context) (string, error) {
 // measure makes the index with Mobula, and then without if that is wanted.
 func measure(ctx context.Context, c *corpus, o *options, stderr io.Writer) (*report, error) {
 	begun := time.Now()
-	ctx, stop, err := mobula.Init(ctx) // a node of this program's own, which ends with it
+	ctx, stop, err := mobula.Init(ctx, dashboard.Record(o.history)) // a node of this program's own, which ends with it
 	if err != nil {
 		return nil, err
 	}
