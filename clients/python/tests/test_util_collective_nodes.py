@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import contextlib
+import errno
 import socket
 import sys
 from collections.abc import Iterator
+from concurrent import futures
 from typing import Any
 from unittest import mock
 
@@ -15,7 +17,7 @@ import pytest
 import mobula
 from mobula.cluster_utils import Cluster
 from mobula.util import collective
-from mobula.util.collective import _tcp
+from mobula.util.collective import _tcp, _zerocopy
 from mobula.util.collective._group import INLINE_BYTES
 from mobula.util.collective._ring import PIECE_BYTES
 
@@ -118,3 +120,55 @@ def test_a_connection_without_the_secret_is_not_taken_for_a_rank() -> None:
             rank.sendall(secret[:16])
             with _tcp._accept(listener, secret, 60):
                 assert (stranger.recv(16), rank.recv(16)) == (b"", secret[16:])
+
+
+@pytest.fixture
+def rings() -> Iterator[list[_tcp.Ring]]:
+    """The two ranks of a ring in this process."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        ends = [(socket.create_connection(listener.getsockname()), listener.accept()[0]) for _ in range(2)]
+    both = [_tcp.Ring(mock.Mock(rank=rank, world_size=2, timeout=60), ends[rank][0], ends[1 - rank][1]) for rank in range(2)]
+    yield both
+    for ring in both:
+        ring.close()
+
+
+def test_an_array_may_be_changed_when_its_broadcast_has_returned(rings: list[_tcp.Ring]) -> None:
+    sent, received = np.ones(_zerocopy.SMALLEST_BYTES, np.uint8), np.zeros(_zerocopy.SMALLEST_BYTES, np.uint8)
+
+    def broadcast_and_change() -> None:
+        rings[0].broadcast(sent, 0)
+        sent[:] = 2
+
+    with futures.ThreadPoolExecutor() as threads:
+        source = threads.submit(broadcast_and_change)
+        futures.wait([source], timeout=0.2)  # The array fits into the socket, so a source that does not wait has finished by now.
+        rings[1].broadcast(received, 0)
+        source.result()
+    assert (received == 1).all()
+
+
+def test_a_broadcast_fails_if_its_source_is_interrupted_after_sending(rings: list[_tcp.Ring]) -> None:
+    def interrupt(*, sending: bool, receiving: bool) -> None:
+        if receiving:
+            raise InterruptedError
+
+    with mock.patch.object(rings[0], "_wait", interrupt), pytest.raises(InterruptedError):
+        rings[0].broadcast(np.ones(1000, np.uint8), 0)
+    rings[0].close()
+    with pytest.raises(ConnectionError):
+        rings[1].broadcast(np.zeros(1000, np.uint8), 0)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="other systems always copy")
+@pytest.mark.parametrize("refused", [None, "_fill", "_splice"])
+def test_a_read_only_array_is_sent_whether_or_not_the_system_allows_zero_copy(rings: list[_tcp.Ring], refused: str | None) -> None:
+    sent, received = np.arange(_tcp.PIECE_BYTES), np.zeros(_tcp.PIECE_BYTES, int)
+    sent.flags.writeable = False
+    if refused:
+        setattr(rings[0]._sender, refused, mock.Mock(side_effect=OSError(errno.EPERM, "the sandbox refuses the call")))
+    with futures.ThreadPoolExecutor() as threads:
+        source = threads.submit(rings[0].broadcast, sent, 0)
+        rings[1].broadcast(received, 0)
+        source.result()
+    assert np.array_equal(received, sent)

@@ -3,6 +3,9 @@
 Between nodes, the object store costs two more copies than a socket that sends from one array into another. These connections are not
 encrypted, so ranks use them only within one machine, or if the group has allowed that. Each rank sends to the next rank and receives from
 the previous one.
+
+The kernel reads what a rank sends directly from the rank's array. So a rank changes a part that it has sent only after the next rank has
+received that part, and an operation returns only after all ranks have received everything.
 """
 
 from __future__ import annotations
@@ -19,6 +22,7 @@ from typing import Any
 import mobula
 from mobula.util import get_node_ip_address
 from mobula.util.collective._group import Group
+from mobula.util.collective._zerocopy import ZeroCopySender
 
 SMALLEST_BYTES = 1 << 20
 """A smaller array goes through the object store."""
@@ -37,9 +41,11 @@ class Ring:
         to_next.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         to_next.setblocking(False)
         from_previous.setblocking(False)
+        self._sender = ZeroCopySender(to_next)
 
     def close(self) -> None:
         """Closes both connections. A neighbour that waits for this rank then fails."""
+        self._sender.close()
         self._to_next.close()
         self._from_previous.close()
 
@@ -55,8 +61,9 @@ class Ring:
                 own = parts[self._rank - step - 1]
                 self._shift(parts[self._rank - step], scratch[: own.size])
                 combine(scratch[: own.size], own, out=own)
-            for step in range(1, self._size):
+            for step in range(1, self._size):  # A complete part proves that the next rank has received the part that it replaces.
                 self._shift(parts[self._rank - step + 1], parts[self._rank - step])
+        self._finish()
 
     def broadcast(self, flat: Any, source: int) -> None:
         """Fills an array from one rank. Each rank forwards a piece while it receives the next piece."""
@@ -71,6 +78,19 @@ class Ring:
                 previous, piece = piece, flat[start : start + length]
                 self._shift(previous, piece)
             self._shift(piece, None)
+        self._finish()
+
+    def _finish(self) -> None:
+        """Passes two barriers with the other ranks.
+
+        The first shows that all ranks have received their data. The second shows that no rank had failed by then. The caller of a failed
+        rank may have changed its array while the next rank was still reading it.
+        """
+        import numpy
+
+        tokens: Any = numpy.zeros((2, 1), "uint8")
+        for _ in range(2 * (self._size - 1)):
+            self._shift(tokens[0], tokens[1])
 
     def _shift(self, outgoing: Any, incoming: Any) -> None:
         """Sends one array to the next rank, and meanwhile fills another array from the previous rank. Either array may be None."""
@@ -84,7 +104,7 @@ class Ring:
 
     def _send(self, data: memoryview) -> int:
         try:
-            return self._to_next.send(data)
+            return self._sender.send(data)
         except BlockingIOError:
             return 0
         except OSError as e:
