@@ -37,6 +37,10 @@ var declared = map[string]map[string]Role{
 	"/mobula.v1.ActivityService/": {
 		"GetProgress": Node | User, "GetWaiting": Node | User, "GetTaskStream": Node | User, "GetTask": Node | User, "GetUsage": Node | User,
 	},
+	"/mobula.v1.InspectService/": {
+		"SearchLogs": Node | User, "SummarizeMemory": Node | User, "SampleStacks": Node | User, "ListLibraries": Node | User,
+		"Stop": Node | User, // It is a write, like Drain. A node passes it on to the node that has the work.
+	},
 	"/mobula.v1.ControlPlaneService/": {
 		"GetRecords": Node | User, "ListRecords": Node | User, "WatchRecords": Node | User, "GetShard": Node | User, "GetLoads": Node | User,
 		"ApplyCommands": Node, "WatchEffects": Node, "Beat": Node, "FindRoom": Node, "PlaceBundles": Node,

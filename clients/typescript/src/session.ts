@@ -94,6 +94,7 @@ export class Session {
   #released = 0; // bytes used in #releases
   readonly #id = Buffer.alloc(ID_BYTES); // the id of the call that is being submitted
   #ended: MobulaError | undefined;
+  #stopped: MobulaError | undefined; // says who has stopped the job
   #closing: Promise<void> | undefined;
   #resolveClosed = () => {};
   #latest = 0; // number of the template that was used last
@@ -502,8 +503,12 @@ export class Session {
         return;
       }
       case FrameKind.FREED: // only concerns segments that a client allocates itself
-      case FrameKind.GOODBYE: // the end of the connection follows
         return;
+      case FrameKind.GOODBYE: {
+        const { error } = fromBinary(GoodbyeSchema, payload); // the end of the connection follows
+        if (error) this.#stopped = fromErrorValue(error);
+        return;
+      }
       default:
         if (!this.#listener.work) throw new MobulaError("INTERNAL", `a frame of the unknown kind ${kind}`);
         return this.#listener.work(kind, payload);
@@ -546,7 +551,7 @@ export class Session {
     const [code, message, hint]: [ErrorCode, string, string] = this.#closing
       ? ["SESSION_CLOSED", "the session was closed by this program", "get the results that you need before you shut down"]
       : ["NODE_LOST", `the connection to the node (pid ${this.welcome.nodePid}) ended: ${reason}`, "its log says why; run the program again"];
-    this.#ended = new MobulaError(code, message, { execution: "may have executed", hint });
+    this.#ended = this.#stopped ?? new MobulaError(code, message, { execution: "may have executed", hint });
     for (const entry of [...this.#objects.values()]) entry.notify();
     for (const answer of [...this.#queries.values(), ...this.#grants.values()]) answer(this.#ended);
     this.#queue.close();

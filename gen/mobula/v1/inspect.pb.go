@@ -433,7 +433,8 @@ type MemoryGroup struct {
 	CallSite string `protobuf:"bytes,2,opt,name=call_site,json=callSite,proto3" json:"call_site,omitempty"`
 	// By call site: the function that returned them, which is empty for a put. By holder: the class of the worker's actor, or the program.
 	Function string `protobuf:"bytes,3,opt,name=function,proto3" json:"function,omitempty"`
-	// By holder: "driver", "worker", or "node" for the arguments of unfinished tasks, lineage, and refs inside other values.
+	// By holder: "driver" or "worker" on the node that owns the objects, "peer" for the processes of another node, or "node" for the arguments
+	// of unfinished tasks, lineage, and refs inside other values.
 	Holder string `protobuf:"bytes,4,opt,name=holder,proto3" json:"holder,omitempty"`
 	// By holder: the holder's node, 16 bytes.
 	NodeId []byte `protobuf:"bytes,5,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -447,9 +448,10 @@ type MemoryGroup struct {
 	SizeBytes uint64 `protobuf:"varint,9,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
 	// The part of size_bytes that is in object stores or spilled. The rest is inline, in the memory of nodes.
 	StoredBytes uint64 `protobuf:"varint,10,opt,name=stored_bytes,json=storedBytes,proto3" json:"stored_bytes,omitempty"`
-	// The part of stored_bytes that is spilled to disk.
+	// The part of stored_bytes that is spilled to disk; 0 by holder. If a function has several call sites, what other nodes have spilled of its
+	// results counts for the largest ones.
 	DiskBytes uint64 `protobuf:"varint,11,opt,name=disk_bytes,json=diskBytes,proto3" json:"disk_bytes,omitempty"`
-	// The part of stored_bytes that readers have mapped.
+	// The part of stored_bytes that readers have mapped, likewise.
 	PinnedBytes   uint64 `protobuf:"varint,12,opt,name=pinned_bytes,json=pinnedBytes,proto3" json:"pinned_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -1379,7 +1379,9 @@ func (x *Refused) GetError() *ErrorValue {
 type Goodbye struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Why, for people.
-	Reason        string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
+	Reason string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
+	// To a driver whose job was stopped: the error of everything that the driver waits for or asks for afterwards.
+	Error         *ErrorValue `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1419,6 +1421,13 @@ func (x *Goodbye) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *Goodbye) GetError() *ErrorValue {
+	if x != nil {
+		return x.Error
+	}
+	return nil
 }
 
 // CallSite numbers a place in the source from which calls are submitted.
@@ -5298,9 +5307,10 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\alocates\x18\x0f \x01(\bR\alocates\x12\x16\n" +
 	"\x06fences\x18\x10 \x01(\bR\x06fences\"6\n" +
 	"\aRefused\x12+\n" +
-	"\x05error\x18\x01 \x01(\v2\x15.mobula.v1.ErrorValueR\x05error\"!\n" +
+	"\x05error\x18\x01 \x01(\v2\x15.mobula.v1.ErrorValueR\x05error\"N\n" +
 	"\aGoodbye\x12\x16\n" +
-	"\x06reason\x18\x01 \x01(\tR\x06reason\"6\n" +
+	"\x06reason\x18\x01 \x01(\tR\x06reason\x12+\n" +
+	"\x05error\x18\x02 \x01(\v2\x15.mobula.v1.ErrorValueR\x05error\"6\n" +
 	"\bCallSite\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x1a\n" +
 	"\blocation\x18\x02 \x01(\tR\blocation\"\xa2\x03\n" +
@@ -5783,51 +5793,52 @@ var file_mobula_v1_session_proto_depIdxs = []int32{
 	66, // 3: mobula.v1.Hello.worker_env:type_name -> mobula.v1.Hello.WorkerEnvEntry
 	10, // 4: mobula.v1.Welcome.limits:type_name -> mobula.v1.Limits
 	72, // 5: mobula.v1.Refused.error:type_name -> mobula.v1.ErrorValue
-	73, // 6: mobula.v1.Submit.ref_args:type_name -> mobula.v1.RefArg
-	2,  // 7: mobula.v1.Vacancy.draining:type_name -> mobula.v1.Draining
-	72, // 8: mobula.v1.Vacancy.refusal:type_name -> mobula.v1.ErrorValue
-	4,  // 9: mobula.v1.Location.op:type_name -> mobula.v1.Location.Op
-	5,  // 10: mobula.v1.Notice.kind:type_name -> mobula.v1.Notice.Kind
-	39, // 11: mobula.v1.Query.get_actor:type_name -> mobula.v1.GetActor
-	40, // 12: mobula.v1.Query.key_value:type_name -> mobula.v1.KeyValue
-	41, // 13: mobula.v1.Query.resources:type_name -> mobula.v1.ResourcesQuery
-	42, // 14: mobula.v1.Query.explain:type_name -> mobula.v1.ExplainTask
-	31, // 15: mobula.v1.Query.state:type_name -> mobula.v1.StateCall
-	32, // 16: mobula.v1.Query.create_placement_group:type_name -> mobula.v1.CreatePlacementGroup
-	34, // 17: mobula.v1.Query.remove_placement_group:type_name -> mobula.v1.RemovePlacementGroup
-	35, // 18: mobula.v1.Query.list_placement_groups:type_name -> mobula.v1.ListPlacementGroups
-	37, // 19: mobula.v1.Query.list_named_actors:type_name -> mobula.v1.ListNamedActors
-	29, // 20: mobula.v1.Query.served_module:type_name -> mobula.v1.ServedModule
-	30, // 21: mobula.v1.Query.offer_code:type_name -> mobula.v1.OfferCode
-	28, // 22: mobula.v1.Query.reborrow:type_name -> mobula.v1.Reborrow
-	33, // 23: mobula.v1.CreatePlacementGroup.bundles:type_name -> mobula.v1.Bundle
-	3,  // 24: mobula.v1.CreatePlacementGroup.strategy:type_name -> mobula.v1.PlacementGroupStrategy
-	67, // 25: mobula.v1.Bundle.resources:type_name -> mobula.v1.Bundle.ResourcesEntry
-	3,  // 26: mobula.v1.PlacementGroupInfo.strategy:type_name -> mobula.v1.PlacementGroupStrategy
-	6,  // 27: mobula.v1.PlacementGroupInfo.state:type_name -> mobula.v1.PlacementGroupInfo.State
-	33, // 28: mobula.v1.PlacementGroupInfo.bundles:type_name -> mobula.v1.Bundle
-	7,  // 29: mobula.v1.KeyValue.op:type_name -> mobula.v1.KeyValue.Op
-	72, // 30: mobula.v1.Reply.error:type_name -> mobula.v1.ErrorValue
-	44, // 31: mobula.v1.Reply.actor:type_name -> mobula.v1.ActorFound
-	45, // 32: mobula.v1.Reply.entries:type_name -> mobula.v1.KeyValueEntry
-	68, // 33: mobula.v1.Reply.total:type_name -> mobula.v1.Reply.TotalEntry
-	69, // 34: mobula.v1.Reply.available:type_name -> mobula.v1.Reply.AvailableEntry
-	36, // 35: mobula.v1.Reply.placement_groups:type_name -> mobula.v1.PlacementGroupInfo
-	38, // 36: mobula.v1.Reply.named_actors:type_name -> mobula.v1.NamedActor
-	74, // 37: mobula.v1.ActorFound.template:type_name -> mobula.v1.Template
-	72, // 38: mobula.v1.Grant.error:type_name -> mobula.v1.ErrorValue
-	75, // 39: mobula.v1.Freed.blocks:type_name -> mobula.v1.Block
-	76, // 40: mobula.v1.Execute.resolved:type_name -> mobula.v1.ResolvedArg
-	70, // 41: mobula.v1.Execute.resources:type_name -> mobula.v1.Execute.ResourcesEntry
-	76, // 42: mobula.v1.Execute.checkpoint:type_name -> mobula.v1.ResolvedArg
-	59, // 43: mobula.v1.Blocked.awaited:type_name -> mobula.v1.Awaited
-	59, // 44: mobula.v1.Blocked.asked:type_name -> mobula.v1.Awaited
-	72, // 45: mobula.v1.ActorGone.death:type_name -> mobula.v1.ErrorValue
-	46, // [46:46] is the sub-list for method output_type
-	46, // [46:46] is the sub-list for method input_type
-	46, // [46:46] is the sub-list for extension type_name
-	46, // [46:46] is the sub-list for extension extendee
-	0,  // [0:46] is the sub-list for field type_name
+	72, // 6: mobula.v1.Goodbye.error:type_name -> mobula.v1.ErrorValue
+	73, // 7: mobula.v1.Submit.ref_args:type_name -> mobula.v1.RefArg
+	2,  // 8: mobula.v1.Vacancy.draining:type_name -> mobula.v1.Draining
+	72, // 9: mobula.v1.Vacancy.refusal:type_name -> mobula.v1.ErrorValue
+	4,  // 10: mobula.v1.Location.op:type_name -> mobula.v1.Location.Op
+	5,  // 11: mobula.v1.Notice.kind:type_name -> mobula.v1.Notice.Kind
+	39, // 12: mobula.v1.Query.get_actor:type_name -> mobula.v1.GetActor
+	40, // 13: mobula.v1.Query.key_value:type_name -> mobula.v1.KeyValue
+	41, // 14: mobula.v1.Query.resources:type_name -> mobula.v1.ResourcesQuery
+	42, // 15: mobula.v1.Query.explain:type_name -> mobula.v1.ExplainTask
+	31, // 16: mobula.v1.Query.state:type_name -> mobula.v1.StateCall
+	32, // 17: mobula.v1.Query.create_placement_group:type_name -> mobula.v1.CreatePlacementGroup
+	34, // 18: mobula.v1.Query.remove_placement_group:type_name -> mobula.v1.RemovePlacementGroup
+	35, // 19: mobula.v1.Query.list_placement_groups:type_name -> mobula.v1.ListPlacementGroups
+	37, // 20: mobula.v1.Query.list_named_actors:type_name -> mobula.v1.ListNamedActors
+	29, // 21: mobula.v1.Query.served_module:type_name -> mobula.v1.ServedModule
+	30, // 22: mobula.v1.Query.offer_code:type_name -> mobula.v1.OfferCode
+	28, // 23: mobula.v1.Query.reborrow:type_name -> mobula.v1.Reborrow
+	33, // 24: mobula.v1.CreatePlacementGroup.bundles:type_name -> mobula.v1.Bundle
+	3,  // 25: mobula.v1.CreatePlacementGroup.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	67, // 26: mobula.v1.Bundle.resources:type_name -> mobula.v1.Bundle.ResourcesEntry
+	3,  // 27: mobula.v1.PlacementGroupInfo.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	6,  // 28: mobula.v1.PlacementGroupInfo.state:type_name -> mobula.v1.PlacementGroupInfo.State
+	33, // 29: mobula.v1.PlacementGroupInfo.bundles:type_name -> mobula.v1.Bundle
+	7,  // 30: mobula.v1.KeyValue.op:type_name -> mobula.v1.KeyValue.Op
+	72, // 31: mobula.v1.Reply.error:type_name -> mobula.v1.ErrorValue
+	44, // 32: mobula.v1.Reply.actor:type_name -> mobula.v1.ActorFound
+	45, // 33: mobula.v1.Reply.entries:type_name -> mobula.v1.KeyValueEntry
+	68, // 34: mobula.v1.Reply.total:type_name -> mobula.v1.Reply.TotalEntry
+	69, // 35: mobula.v1.Reply.available:type_name -> mobula.v1.Reply.AvailableEntry
+	36, // 36: mobula.v1.Reply.placement_groups:type_name -> mobula.v1.PlacementGroupInfo
+	38, // 37: mobula.v1.Reply.named_actors:type_name -> mobula.v1.NamedActor
+	74, // 38: mobula.v1.ActorFound.template:type_name -> mobula.v1.Template
+	72, // 39: mobula.v1.Grant.error:type_name -> mobula.v1.ErrorValue
+	75, // 40: mobula.v1.Freed.blocks:type_name -> mobula.v1.Block
+	76, // 41: mobula.v1.Execute.resolved:type_name -> mobula.v1.ResolvedArg
+	70, // 42: mobula.v1.Execute.resources:type_name -> mobula.v1.Execute.ResourcesEntry
+	76, // 43: mobula.v1.Execute.checkpoint:type_name -> mobula.v1.ResolvedArg
+	59, // 44: mobula.v1.Blocked.awaited:type_name -> mobula.v1.Awaited
+	59, // 45: mobula.v1.Blocked.asked:type_name -> mobula.v1.Awaited
+	72, // 46: mobula.v1.ActorGone.death:type_name -> mobula.v1.ErrorValue
+	47, // [47:47] is the sub-list for method output_type
+	47, // [47:47] is the sub-list for method input_type
+	47, // [47:47] is the sub-list for extension type_name
+	47, // [47:47] is the sub-list for extension extendee
+	0,  // [0:47] is the sub-list for field type_name
 }
 
 func init() { file_mobula_v1_session_proto_init() }

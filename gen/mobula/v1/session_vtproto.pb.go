@@ -581,6 +581,16 @@ func (m *Goodbye) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Error != nil {
+		size, err := m.Error.MarshalToSizedBufferVT(dAtA[:i])
+		if err != nil {
+			return 0, err
+		}
+		i -= size
+		i = writeVarint(dAtA, i, uint64(size))
+		i--
+		dAtA[i] = 0x12
+	}
 	if len(m.Reason) > 0 {
 		i = writeSpan(dAtA, i, m.Reason)
 		i--
@@ -3806,6 +3816,10 @@ func (m *Goodbye) SizeVT() (n int) {
 	if l > 0 {
 		n += 1 + l + varintSize(uint64(l))
 	}
+	if m.Error != nil {
+		l = m.Error.SizeVT()
+		n += 1 + l + varintSize(uint64(l))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -6183,6 +6197,22 @@ func (m *Goodbye) UnmarshalVT(dAtA []byte) error {
 			}
 			iNdEx = from
 			m.Reason = string(dAtA[iNdEx:postIndex])
+			iNdEx = postIndex
+		case 2:
+			if wireType != 2 {
+				return wrongWireType("Error", wireType)
+			}
+			from, postIndex, err := readSpan(dAtA, iNdEx)
+			if err != nil {
+				return err
+			}
+			iNdEx = from
+			if m.Error == nil {
+				m.Error = &ErrorValue{}
+			}
+			if err := m.Error.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+				return err
+			}
 			iNdEx = postIndex
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)

@@ -16,6 +16,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/cause"
 	"github.com/mobula-dev/mobula/internal/errorvalue"
@@ -322,7 +324,7 @@ func (s *Session) frameLocked(kind mobulav1.FrameKind, payload []byte) error {
 		if err := g.UnmarshalVT(payload); err != nil {
 			return err
 		}
-		return &EndedError{Reason: g.GetReason()}
+		return &EndedError{Reason: g.GetReason(), Cause: g.GetError()}
 	case mobulav1.FrameKind_FRAME_KIND_SEGMENT, mobulav1.FrameKind_FRAME_KIND_GRANT, mobulav1.FrameKind_FRAME_KIND_FREED,
 		mobulav1.FrameKind_FRAME_KIND_SEGMENT_GONE, mobulav1.FrameKind_FRAME_KIND_COLLECT:
 		return s.store.frameLocked(kind, payload)
@@ -335,7 +337,11 @@ func (s *Session) frameLocked(kind mobulav1.FrameKind, payload []byte) error {
 }
 
 // EndedError means that the node closed the session gracefully.
-type EndedError struct{ Reason string }
+type EndedError struct {
+	Reason string
+	// Cause is the error of the session's pending work. It is nil unless the job was stopped.
+	Cause *mobulav1.ErrorValue
+}
 
 // Error implements error.
 func (e *EndedError) Error() string { return "session ended by the node: " + e.Reason }
@@ -374,6 +380,9 @@ func (s *Session) lostError() *mobulav1.ErrorValue {
 			Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
 			Hint:      "get the results that you need before you stop the session",
 		}
+	}
+	if ended, ok := errors.AsType[*EndedError](cmp.Or(s.err, s.conn.Err())); ok && ended.Cause != nil {
+		return proto.CloneOf(ended.Cause)
 	}
 	return &mobulav1.ErrorValue{
 		Kind:      mobulav1.ErrorKind_ERROR_KIND_NODE_LOST,

@@ -274,10 +274,12 @@ class Refused(_message.Message):
     def __init__(self, error: _Optional[_Union[_value_pb2.ErrorValue, _Mapping]] = ...) -> None: ...
 
 class Goodbye(_message.Message):
-    __slots__ = ("reason",)
+    __slots__ = ("reason", "error")
     REASON_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
     reason: str
-    def __init__(self, reason: _Optional[str] = ...) -> None: ...
+    error: _value_pb2.ErrorValue
+    def __init__(self, reason: _Optional[str] = ..., error: _Optional[_Union[_value_pb2.ErrorValue, _Mapping]] = ...) -> None: ...
 
 class CallSite(_message.Message):
     __slots__ = ("id", "location")

@@ -73,6 +73,7 @@ class Connection(Objects):
         self._reader = Reader(self)
         self._signal_pending = False  # the node's signal arrived while it could not be handled
         self._fail_later = ""  # why the session ended, if a signal handler detected it
+        self._stopped: bytes | None = None  # the encoded error that says who has stopped the job
         self.handlers: dict[int, Callable[[bytes], None]] = {  # by frame kind; called with the lock held
             frames.RESULT: self._on_result,
             frames.CREDIT: self._on_credit,
@@ -104,6 +105,8 @@ class Connection(Objects):
         except Broken as e:
             self._shut(socket.SHUT_WR)  # frames that the node sent earlier can still be read, and the reader then sees the end
             if self._leader is None and not self._reader.started:
+                if self.role == session_pb2.ROLE_DRIVER:
+                    self.read_ready()  # the node may have said why it closed the session
                 self._fail(str(e))
 
     def _shut(self, how: int) -> None:
@@ -362,7 +365,10 @@ class Connection(Objects):
 
     # --- the end ----------------------------------------------------------------------------------------------------------------
     def _on_goodbye(self, payload: bytes) -> None:
-        raise Broken("the node ended the session: " + session_pb2.Goodbye.FromString(payload).reason)
+        goodbye = session_pb2.Goodbye.FromString(payload)
+        if goodbye.HasField("error"):
+            self._stopped = goodbye.error.SerializeToString()
+        raise Broken("the node ended the session: " + goodbye.reason)
 
     def _fail(self, reason: str) -> None:
         """Ends the session. Every pending result becomes an error that gives the reason."""
@@ -376,6 +382,8 @@ class Connection(Objects):
                     "get the results that you need before you shut down",
                     value_pb2.EXECUTION_MAY_HAVE_EXECUTED,
                 )
+            elif self._stopped is not None:
+                self._ended = self._stopped
             else:
                 self._ended = error_value(
                     value_pb2.ERROR_KIND_NODE_LOST,
