@@ -21,10 +21,23 @@ type File struct {
 	size  int64
 	base  int64  // where its first byte is in the whole log
 	mark  []byte // the line that says who writes, repeated at the head of the next file
+	job   string // empty unless writes are timed
+	timed []byte // the buffer of a timed write
 }
 
 // Create returns the log with the given name. If a previous epoch of the node left such a log, it is continued.
 func (d *Dir) Create(name string) *File { return &File{dir: d, name: name} }
+
+// CreateTimed is Create for the output of a job. Its lines get times, so Search finds them.
+func (d *Dir) CreateTimed(name, job string) *File { return &File{dir: d, name: name, job: job} }
+
+// AppendLine appends a line of output and its newline. A line that looks like a mark is indented, so that it stays text.
+func AppendLine(lines, line []byte) []byte {
+	if bytes.HasPrefix(line, []byte(control)) {
+		lines = append(lines, ' ')
+	}
+	return append(append(lines, line...), '\n')
+}
 
 // TaskMark returns the line that says which task, "" for none, writes what follows, and what it is called.
 func TaskMark(task, name string) []byte {
@@ -44,12 +57,23 @@ func (f *File) Write(lines []byte) (int, error) {
 			return 0, err
 		}
 	}
+	f.timed = f.timed[:0]
 	if f.file == nil {
 		if err := f.open(); err != nil {
 			return 0, err
 		}
+		f.timed = append(f.timed, control+"job "+f.job+"\n"...)
 	}
-	return f.append(lines)
+	if f.job == "" {
+		return f.append(lines)
+	}
+	at := f.dir.reserve(len(lines))
+	defer f.dir.release(at)
+	f.timed = append(strconv.AppendInt(append(f.timed, control+"time "...), at, 10), '\n')
+	marks := len(f.timed)
+	f.timed = append(f.timed, lines...)
+	n, err := f.append(f.timed)
+	return max(0, n-marks), err
 }
 
 func (f *File) append(lines []byte) (int, error) {

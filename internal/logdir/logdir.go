@@ -8,11 +8,15 @@
 //
 //	RS:from OFFSET       the first line of a file before which there was another: where its next byte is in the whole log
 //	RS:task TASK NAME    what follows was written by that task; TASK is "-" for nobody in particular
+//	RS:job JOB           the log belongs to that job; each file of a worker's log says so near its beginning
+//	RS:time NS           when the next line was written, in Unix nanoseconds; each further byte adds one nanosecond
 //
-// So a place in a log is one number, however often the file has changed, and the lines of one task can be told from those of others.
+// So a place in a log is one number, however often the file has changed, and the lines of one task can be told from those of others. A time is
+// unique within the directory, so it orders the lines of all logs, and is the cursor of a search. Readers skip marks that they do not know.
 package logdir
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -33,6 +37,8 @@ type Limits struct {
 	TotalBytes int64
 	// Files is how many files there may be; 0 is 4,096.
 	Files int
+
+	searchBytes int // how much one search reads; tests lower it
 }
 
 func (l Limits) complete() Limits {
@@ -45,6 +51,7 @@ func (l Limits) complete() Limits {
 	if l.Files == 0 {
 		l.Files = 4096
 	}
+	l.searchBytes = cmp.Or(l.searchBytes, searchBytes)
 	return l
 }
 
@@ -56,9 +63,14 @@ type Dir struct {
 	path   string
 	limits Limits
 
-	mu      sync.Mutex // guards all below
-	entries []*entry   // the oldest first
-	total   int64      // of their sizes
+	indexMu sync.Mutex // guards indexes; taken before mu
+	indexes map[string]*index
+
+	mu      sync.Mutex         // guards all below
+	entries []*entry           // the oldest first
+	total   int64              // of their sizes
+	clock   int64              // the latest time that was given out
+	writing map[int64]struct{} // the times of the unfinished writes
 }
 
 // entry is one file.
@@ -73,7 +85,7 @@ func Open(dir string, limits Limits) (*Dir, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("open log directory: %w", err)
 	}
-	d := &Dir{path: dir, limits: limits.complete()}
+	d := &Dir{path: dir, limits: limits.complete(), indexes: make(map[string]*index), writing: make(map[int64]struct{})}
 	found, err := d.stat("")
 	if err != nil {
 		return nil, fmt.Errorf("open log directory: %w", err)

@@ -60,11 +60,7 @@ func (d *Dir) Read(q Query) (*Page, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer func() {
-		for _, s := range segments {
-			_ = s.file.Close() // only read from
-		}
-	}()
+	defer closeSegments(segments)
 	c := &cursor{segments: segments, task: q.Task, at: max(q.From, 0), inside: q.Inside, live: live}
 	if q.Tail >= 0 {
 		if err := c.seekTail(min(q.Tail, TailMax)); err != nil {

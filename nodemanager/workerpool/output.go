@@ -307,7 +307,7 @@ func (c *capture) put(line []byte) {
 		c.fileSource = c.source
 		c.batch = append(c.batch, logdir.TaskMark(c.source.task, c.source.name)...)
 	}
-	c.batch = append(append(c.batch, line...), '\n')
+	c.batch = logdir.AppendLine(c.batch, line)
 }
 
 // flush writes the batched lines to the file. A write error does not stop the capture, because the disk may have space again later.

@@ -194,7 +194,7 @@ func (p *Pool) capture(pr *Process, logName string, kind takeover.Kind) {
 			},
 		}
 		if logName != "" && p.cfg.Logs != nil {
-			c.file = p.cfg.Logs.Create(LogName(logName, pr.worker, pr.pid, stream))
+			c.file = p.cfg.Logs.CreateTimed(LogName(logName, pr.worker, pr.pid, stream), pr.job.String())
 		}
 		pr.readers[i] = c
 		pr.copying.Go(func() { c.run(pr.outputs[i]) })
