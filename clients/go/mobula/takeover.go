@@ -14,6 +14,7 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/session"
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/usermetrics"
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/worker"
+	"github.com/mobula-dev/mobula/internal/stacks"
 	"github.com/mobula-dev/mobula/internal/takeover"
 	"github.com/mobula-dev/mobula/internal/telemetry"
 )
@@ -92,6 +93,10 @@ func runWorker(child *takeover.Child) error {
 		core.Warn("tracing is off: " + err.Error())
 	}
 	w := worker.New()
+	if l, err := stacks.Listen(ctx, child.Worker); err == nil { // Otherwise the node reports that the worker gives no stacks.
+		defer l.Close() //nolint:errcheck // It only stops Serve.
+		go stacks.Serve(l, w.Stacks)
+	}
 	var metrics *usermetrics.Report
 	s, err := session.Open(ctx, child.Conn(), session.Config{
 		Hello: &mobulav1.Hello{

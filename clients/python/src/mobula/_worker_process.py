@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, NoReturn
 
 from mobula._session import takeover
 from mobula._session.process import process, raise_file_limit
-from mobula._worker import children, stdio
+from mobula._worker import children, stacks, stdio
 from mobula._worker.worker import Worker, leave
 
 if TYPE_CHECKING:
@@ -132,6 +132,7 @@ def main(role: takeover.Role) -> NoReturn:
     process.session, process.worker = s, worker
     process.info.update({"address": s.address, "gcs_address": s.address, "node_id": s.node_id.hex(), "namespace": s.namespace})
     _handle_signals(worker)
+    stacks.serve(worker)
     if any(name.startswith("OTEL_") or name == "MOBULA_TRACING_HOOK" for name in os.environ):
         _trace(s, role.worker)
     children.call_before(stdio.install(worker.source))

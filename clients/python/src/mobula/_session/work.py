@@ -205,6 +205,10 @@ class Work:
         else:
             self._runs[threading.get_ident()] = execute
 
+    def by_thread(self) -> dict[int, session_pb2.Execute]:
+        """Returns the running tasks by the ids of their threads. Any thread may call it."""
+        return self._runs.copy()
+
     def _waiting_task(self) -> session_pb2.Execute | None:
         """Returns the task that a wait of the calling thread blocks. For a thread that user code started, it is any running task."""
         own: session_pb2.Execute | None = getattr(self._task, "execute", None)

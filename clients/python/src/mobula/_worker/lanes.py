@@ -37,6 +37,10 @@ class Lanes(Protocol):
     def close(self) -> None:
         """Stops starting calls."""
 
+    def coroutines(self) -> dict[int, Any]:
+        """Returns the coroutines of the calls that have started, by handle. It may be called on any thread."""
+        ...
+
 
 def _limits(worker: Worker) -> dict[str, int]:
     assert worker.actor_template is not None
@@ -102,6 +106,10 @@ class Threads:
         """Stops starting calls."""
         with self._lock:
             self._closed = True
+
+    def coroutines(self) -> dict[int, Any]:
+        """Returns nothing, because each call has a thread."""
+        return {}
 
 
 def _group(worker: Worker, execute: session_pb2.Execute, groups: dict[str, Any]) -> str:
@@ -216,6 +224,10 @@ class Loop:
     def close(self) -> None:
         """Stops starting calls."""
         self._closed = True
+
+    def coroutines(self) -> dict[int, Any]:
+        """Returns the coroutines of the calls that have started, by handle."""
+        return {handle: task.get_coro() for handle, task in self._running.copy().items() if task is not None}
 
     def arrived(self) -> None:
         """Schedules `drain` because messages have arrived. It may be called on any thread."""

@@ -1,0 +1,60 @@
+package stacks
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"os"
+	"reflect"
+	"testing"
+	"time"
+
+	"github.com/mobula-dev/mobula/internal/id"
+)
+
+func TestReadTellsAMissingWorkerFromASilentOne(t *testing.T) {
+	t.Parallel()
+	worker := id.Worker([]byte(rand.Text()))
+	if _, err := Read(t.Context(), worker); !errors.Is(err, ErrUnsupported) {
+		t.Errorf("without a listener: %v", err)
+	}
+	l, err := Listen(t.Context(), worker)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	brief, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
+	defer cancel()
+	if _, err := Read(brief, worker); !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("without an answer: %v", err)
+	}
+	want := Snapshot{Threads: []Thread{{Name: "main", Frames: []string{"f (a.go:1)"}}}}
+	go Serve(l, func() Snapshot { return want })
+	if got, err := Read(t.Context(), worker); err != nil || !reflect.DeepEqual(*got, want) {
+		t.Errorf("got %+v, %v", got, err)
+	}
+}
+
+func TestAProcessWithoutTheServingThreadIsNotSignalled(t *testing.T) {
+	t.Parallel()
+	if _, err := ReadBlocked(t.Context(), os.Getpid()); !errors.Is(err, errNotBlocked) {
+		t.Errorf("got %v", err)
+	}
+}
+
+func FuzzParsers(f *testing.F) {
+	f.Add("goroutine 7 [sleep]:\nmain.f(0x1, {0x2})\n\t/a.go:3 +0x1d\n...5 frames elided...\ncreated by main.g in goroutine 1\n\t/a.go:9\n\ngoroutine 8")
+	f.Add("Thread 0x1 (most recent call first):\n  File \"a.py\", line 3 in f\n  File \"m/_worker/worker.py\", line 9 in _perform\n\nCurrent thread")
+	f.Fuzz(func(t *testing.T, text string) {
+		for _, g := range ParseGoroutines(text) {
+			if len(g.Calls) == 0 {
+				t.Errorf("%q has no frames", g.Name)
+			}
+		}
+		for _, thread := range parseFaulthandler(text).Threads {
+			if len(thread.Frames) == 0 {
+				t.Errorf("%q has no frames", thread.Name)
+			}
+		}
+	})
+}
