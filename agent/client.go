@@ -73,6 +73,7 @@ func (e *APIError) Refused() bool {
 // Client asks a node about its state.
 type Client struct {
 	mobulav1.NodeServiceClient
+	mobulav1.InspectServiceClient
 	conn *grpc.ClientConn
 	dir  string
 }
@@ -100,7 +101,7 @@ func Dial(ctx context.Context, address string) (*Client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("connect to the node at %s: %w", address, err)
 	}
-	return &Client{NodeServiceClient: mobulav1.NewNodeServiceClient(conn), conn: conn, dir: dir}, nil
+	return &Client{NodeServiceClient: mobulav1.NewNodeServiceClient(conn), InspectServiceClient: mobulav1.NewInspectServiceClient(conn), conn: conn, dir: dir}, nil
 }
 
 // Conn returns the connection, for the other services of the node.

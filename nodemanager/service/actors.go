@@ -216,7 +216,7 @@ func (ab *actorTable) releaseHandle(a *actor) {
 
 // onCreated is called when an actor's constructor has returned in a worker.
 func (ab *actorTable) onCreated(a *actor, w *worker) {
-	a.lastWorker = w
+	a.lastWorker, w.hosted = w, w.hosting(ab.shared, a.id)
 	a.Lane().Record = a
 	ab.recordAlive(a)
 	ab.durable.persist(a)

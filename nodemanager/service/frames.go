@@ -140,6 +140,10 @@ func (n *Node) onQuery(s *session, q *mobulav1.Query) error {
 		n.queries.answerLater(s, q, r, func(ctx context.Context) error { n.explainer.onQuery(ctx, s, k.Explain, r); return nil })
 		return nil
 	case *mobulav1.Query_State:
+		if k.State.GetMethod() == publishStatus { // It is handled at once, so that documents keep their order.
+			r.Error = n.statusBoard.publish(s, k.State.GetRequest())
+			break
+		}
 		n.queries.answerLater(s, q, r, func(ctx context.Context) error { return n.lister.stateCall(ctx, k.State, r) })
 		return nil
 	case *mobulav1.Query_CreatePlacementGroup, *mobulav1.Query_RemovePlacementGroup, *mobulav1.Query_ListPlacementGroups:

@@ -63,6 +63,9 @@ func (jt *jobTable) values() iter.Seq[*job] { return maps.Values(jt.byID) }
 
 // driverGone is called when a job's driver has exited. The job's work on this node is stopped, except for what outlives the driver.
 func (jt *jobTable) driverGone(j *job, cause error) {
+	if j.driver != nil && j.driver.stopped != nil {
+		cause = j.driver.stopped
+	}
 	j.driver, j.driverNode = nil, driverNode{}
 	if j.driverLink == nil {
 		jt.recordEnd(j, cause)
@@ -272,7 +275,9 @@ func (jt *jobTable) endOf(j *job, cause error) *mobulav1.FinishJob {
 	m := &mobulav1.FinishJob{
 		JobId: j.id[:], Status: mobulav1.JobStatus_JOB_STATUS_SUCCEEDED, Cause: &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_EXITED, Message: "the driver exited normally"},
 	}
-	if cause != nil {
+	if stopped, ok := errors.AsType[*jobStoppedError](cause); ok {
+		m.Status, m.Cause = mobulav1.JobStatus_JOB_STATUS_STOPPED, &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_KILLED, Message: stopped.Error()}
+	} else if cause != nil {
 		m.Status = mobulav1.JobStatus_JOB_STATUS_FAILED
 		m.Cause = &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_CRASHED, Message: "driver lost: " + cause.Error(), Node: jt.nodeRef()}
 	}

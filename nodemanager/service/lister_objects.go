@@ -77,14 +77,7 @@ func (ls *lister) objectRow(o *ownership.Object) *mobulav1.ObjectInfo {
 	if j := jobOf(o); j != nil {
 		row.JobId = bytes.Clone(j.id[:])
 	}
-	switch m := o.Producer.(type) {
-	case *task:
-		row.CallSite, row.Function = m.from.callSite(m.first.CallSite), m.tmpl.name
-	case *item:
-		row.CallSite, row.Function = m.task.from.callSite(o.CallSite), m.task.tmpl.name
-	case *put:
-		row.CallSite = m.from.callSite(o.CallSite)
-	}
+	row.CallSite, row.Function = originOf(o)
 	if v := o.Value(); v != nil {
 		row.SizeBytes, row.Stored, row.NodeId = v.Size, v.Stored, bytes.Clone(ls.id[:])
 		if x := ls.remote.get(o.ID); x != nil && v.Stored {

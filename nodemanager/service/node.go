@@ -72,6 +72,9 @@ type Node struct {
 	drainer        *drainer
 	explainer      *explainer
 	lister         *lister
+	inspector      *inspector
+	stopper        *stopper
+	statusBoard    *statusBoard
 	sessions       *sessionServer
 
 	wake         *time.Timer        // calls tick
@@ -146,6 +149,7 @@ func (n *Node) AttachState(s *stateapi.Server) {
 	s.Attach(&stateapi.Node{
 		ID: n.id, Address: cmp.Or(n.cfg.NetworkAddress, n.cfg.Address), Loop: nodeLock{n.loop}, Source: n.lister, Peers: n.fanout,
 		Recorder: n.recorder, ControlPlane: n.cfg.ControlPlane, Logs: n.cfg.Logs, Explain: n.explainer.explain, Drain: n.drainer.drain,
+		Inspect: n.inspector, Stop: n.stopper.stop, Statuses: n.statusBoard.statuses,
 	})
 	n.lister.setServer(s)
 }

@@ -22,6 +22,8 @@ type session struct {
 	unpins     bool // the client sends one Unpin for every pin
 	goodbye    bool // the client has announced that it closes the session
 
+	stopped *jobStoppedError // set once a driver has been told that its job is stopped
+
 	templates    []*template     // the templates that the client has registered, by its number minus one
 	callSites    []string        // the call sites that the client has registered, by its number minus one
 	sent         map[uint32]bool // the templates that were sent to the worker, by the node's number

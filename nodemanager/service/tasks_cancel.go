@@ -17,6 +17,9 @@ const cancelGrace = time.Second
 // interruptGrace replaces cancelGrace for Python, where the function gets a KeyboardInterrupt and may clean up.
 const interruptGrace = 5 * time.Second
 
+// cancelledByProgram ends the message of a task that its own program has cancelled.
+const cancelledByProgram = "was cancelled"
+
 // onCancel cancels the task that produces an object. If a peer owns the object, the frame is passed on to that peer.
 func (ts *taskTable) onCancel(s *session, m *mobulav1.Cancel) error {
 	oid, err := id.ObjectFromBytes(m.GetObjectId())
@@ -26,9 +29,9 @@ func (ts *taskTable) onCancel(s *session, m *mobulav1.Cancel) error {
 	if o := ts.objects.lookup(s, oid); o != nil {
 		switch producer := o.Producer.(type) {
 		case *task:
-			ts.cancel(producer.latest(), m.GetForce(), m.GetRecursive())
+			ts.cancel(producer.latest(), m.GetForce(), m.GetRecursive(), cancelledByProgram)
 		case *item:
-			ts.cancel(producer.task.latest(), m.GetForce(), m.GetRecursive())
+			ts.cancel(producer.task.latest(), m.GetForce(), m.GetRecursive(), cancelledByProgram)
 		case *borrowedObject:
 			if o.Value() == nil {
 				producer.state.Apply(ownertransfer.Stop)
@@ -41,12 +44,13 @@ func (ts *taskTable) onCancel(s *session, m *mobulav1.Cancel) error {
 	return nil
 }
 
-// cancel cancels a task. If recursive is set, it also cancels the tasks that the task has submitted.
-func (ts *taskTable) cancel(t *task, force, recursive bool) {
+// cancel cancels a task. If recursive is set, it also cancels the tasks that the task has submitted. predicate follows the
+// function's name in the error.
+func (ts *taskTable) cancel(t *task, force, recursive bool, predicate string) {
 	if recursive && t.Run != 0 {
 		parent := t.Run
 		for _, c := range slices.Clone(ts.children[parent]) {
-			ts.cancel(c, force, true)
+			ts.cancel(c, force, true, predicate)
 		}
 	}
 	if t.Done() || t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR {
@@ -56,7 +60,7 @@ func (ts *taskTable) cancel(t *task, force, recursive bool) {
 		force = false // Cancelling a call never kills its actor.
 	}
 	ts.stop(t, &mobulav1.ErrorValue{
-		Kind: mobulav1.ErrorKind_ERROR_KIND_CANCELLED, Message: t.tmpl.name + " was cancelled",
+		Kind: mobulav1.ErrorKind_ERROR_KIND_CANCELLED, Message: t.tmpl.name + " " + predicate,
 	}, force)
 }
 

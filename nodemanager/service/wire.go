@@ -61,6 +61,9 @@ func (n *Node) wire(stop context.CancelFunc) {
 	n.drainer = &drainer{shared: n.shared, durable: n.durable, loop: n.loop, recorder: n.recorder, jobs: n.jobs, actors: n.actors, remote: n.remote}
 	n.explainer = &explainer{shared: n.shared, loop: n.loop, fanout: n.fanout, running: n.running, jobs: n.jobs, objects: n.objects, envs: n.envs, actors: n.actors, remote: n.remote}
 	n.lister = &lister{shared: n.shared, loop: n.loop, running: n.running, history: n.history, jobs: n.jobs, workers: n.workers, actors: n.actors, locations: n.locations, remote: n.remote, groups: n.groups, drainer: n.drainer}
+	n.inspector = &inspector{shared: n.shared, loop: n.loop, running: n.running, workers: n.workers, remote: n.remote, lister: n.lister}
+	n.stopper = &stopper{shared: n.shared, loop: n.loop, jobs: n.jobs, tasks: n.tasks, actors: n.actors}
+	n.statusBoard = &statusBoard{shared: n.shared, loop: n.loop}
 	n.sessions = &sessionServer{shared: n.shared, loop: n.loop, artifacts: n.artifacts, storage: n.storage, jobs: n.jobs, workers: n.workers, output: n.output, peers: n.peers}
 }
 

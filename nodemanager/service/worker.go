@@ -30,8 +30,9 @@ type worker struct {
 	abandonedRefs map[uint64]abandonedRefs   // the objects that those tasks may still read, by handle
 	started       time.Time
 	ready         bool
-	killed        string // why the node killed it, or ""
-	lastDispatch  int64  // when it got its latest task or actor, on the node's clock
+	killed        string      // why the node killed it, or ""
+	lastDispatch  int64       // when it got its latest task or actor, on the node's clock
+	hosted        hostedActor // the latest actor that it has hosted, by which that actor's logs are found
 	// oomKilled says that the node killed the worker because memory was short.
 	oomKilled bool
 }

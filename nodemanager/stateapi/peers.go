@@ -49,6 +49,7 @@ type Peers struct {
 // peer is a client for one other node.
 type peer struct {
 	mobulav1.NodeServiceClient
+	inspect mobulav1.InspectServiceClient
 	id      id.Node
 	address string
 	close   context.CancelFunc
@@ -65,12 +66,17 @@ func (ps *Peers) inCluster() bool { return ps.dial != nil }
 
 // askAll calls ask for every live peer, on several goroutines at once, and reports which calls failed.
 func (ps *Peers) askAll(ctx context.Context, ask func(context.Context, *peer) error) *mobulav1.Coverage {
+	return ps.askEach(ctx, peersAtOnce, ask)
+}
+
+// askEach is askAll with a limit on the calls that run at a time.
+func (ps *Peers) askEach(ctx context.Context, atOnce int, ask func(context.Context, *peer) error) *mobulav1.Coverage {
 	all, err := ps.live(ctx)
 	if err != nil {
 		return &mobulav1.Coverage{Nodes: 1, Missing: []*mobulav1.MissingNode{{Reason: "the other nodes could not be listed: " + status.Convert(err).Message()}}}
 	}
 	missing := make([]*mobulav1.MissingNode, len(all))
-	slots := make(chan struct{}, peersAtOnce)
+	slots := make(chan struct{}, atOnce)
 	var calls sync.WaitGroup
 	for i, p := range all {
 		slots <- struct{}{}
@@ -201,6 +207,7 @@ func (ps *Peers) newPeer(node id.Node, address string) (*peer, error) {
 		return nil, status.Errorf(codes.Internal, "create a client for node %v: %v", node, err)
 	}
 	p.NodeServiceClient = mobulav1.NewNodeServiceClient(conn)
+	p.inspect = mobulav1.NewInspectServiceClient(conn)
 	ctx, cancel := context.WithCancel(ps.ctx)
 	p.close = cancel
 	ps.loop.Lock()

@@ -84,6 +84,11 @@ type Node struct {
 	Explain func(id []byte, ownedOnly bool) Explanation
 	// Drain starts to drain the node unless it is draining already, and returns what keeps the node from leaving.
 	Drain func(ctx context.Context, reason string) (*mobulav1.DrainResponse, error)
+	// Inspect provides what InspectService reads, and Statuses returns the status documents of libraries.
+	Inspect  InspectSource
+	Statuses func() []*mobulav1.LibraryStatus
+	// Stop carries out a validated request. It returns NOT_FOUND unless this is the node that must act.
+	Stop func(*mobulav1.StopRequest) (*mobulav1.StopResponse, error)
 }
 
 // Server implements mobulav1.NodeServiceServer. It is created before the node, because one gRPC server serves both the state API and the
@@ -92,13 +97,22 @@ type Server struct {
 	mobulav1.UnimplementedNodeServiceServer
 	cfg  Config
 	node atomic.Pointer[Node] // nil until Attach
+
+	inspector *Inspector
 }
 
 // New returns a server that answers UNAVAILABLE until Attach is called.
-func New(cfg Config) *Server { return &Server{cfg: cfg} }
+func New(cfg Config) *Server {
+	s := &Server{cfg: cfg}
+	s.inspector = &Inspector{server: s, sampling: make(chan struct{}, samplingCallsMax)}
+	return s
+}
 
 // Register adds the service to a gRPC server that has not started yet. That server must authorize the calls.
-func (s *Server) Register(r grpc.ServiceRegistrar) { mobulav1.RegisterNodeServiceServer(r, s) }
+func (s *Server) Register(r grpc.ServiceRegistrar) {
+	mobulav1.RegisterNodeServiceServer(r, s)
+	mobulav1.RegisterInspectServiceServer(r, s.inspector)
+}
 
 // Attach sets the node whose state is served.
 func (s *Server) Attach(n *Node) { s.node.Store(n) }
