@@ -52,6 +52,16 @@ class Queries:
             raise GetTimeout(f"the node manager (pid {connection.node_pid}) {stopped(connection.node_pid) or f'did not answer within {timeout} s'}")
         return reply
 
+    def tell(self, query: session_pb2.Query) -> bool:
+        """Has the flusher send a query whose reply is ignored. Returns False if the session has ended or the node does not keep up."""
+        connection, data = self._connection, frame(frames.QUERY, query.SerializeToString())
+        with connection.lock:
+            if connection.closed or connection.conn.out_bytes > frames.FRAME_MAX:
+                return False
+            connection.append(data)
+        connection.arm()
+        return True
+
     def _on_reply(self, payload: bytes) -> None:
         reply = session_pb2.Reply.FromString(payload)
         self._watchdog.answered(reply.id)

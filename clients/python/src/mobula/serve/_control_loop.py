@@ -23,6 +23,7 @@ from mobula.serve._reconcile import reconcile
 from mobula.serve._replica_set import FAILURES, ReplicaSet, spawn
 from mobula.serve._scaling import Scaling
 from mobula.serve._specs import AppSpec, Table
+from mobula.serve._status import status_publisher
 from mobula.serve.exceptions import RayServeException
 
 _ROUND_S = 0.1
@@ -106,7 +107,9 @@ class ControlLoop:
         await self.until(lambda: not self.proxies.holds(replica_id))
 
     async def _run(self) -> None:
+        status = status_publisher(self.state, self.nodes)
         while not self.ended:
+            status.poll()
             self._due.clear()
             try:
                 await self._round()
@@ -123,6 +126,7 @@ class ControlLoop:
             self._round_finished = asyncio.Event()
             with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(self._due.wait(), _ROUND_S)
+        status.finish()
         for task in self._tasks[1:]:
             task.cancel()
 

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 import mobula
 from mobula._annotations import read_signature
+from mobula._session.status import Document, StatusPublisher
 from mobula.air import Checkpoint, Context
 from mobula.air._location import Location
 from mobula.air._metrics import Metrics, flatten, number
@@ -62,10 +63,22 @@ class Run:
         self._size = demand.size_beside(0)
         self._looked = 0.0  # when the group last looked for room
         self._returned: object = None
+        self._failures = self._reports = 0
+        self._latest: Document = {}  # the metrics and the checkpoint that were last reported
+        self._status = StatusPublisher("train", self._describe)
 
     def complete(self) -> object:
         """Trains to the end, and returns what the function returned on rank 0."""
-        failures, allowed = 0, self._config.failure_config.max_failures
+        with self._status:
+            return self._complete()
+
+    def _describe(self) -> Document:
+        context = self._context
+        where = {"name": context.trial_name, "path": context._storage.path if context._storage else context.trial_dir}
+        return {**where, "workers": self._size, "failures": self._failures, "reports": self._reports, **self._latest}
+
+    def _complete(self) -> object:
+        allowed = self._config.failure_config.max_failures
         while True:
             try:
                 if self._attempt():
@@ -74,10 +87,10 @@ class Run:
             except WorkerGroupError as error:
                 for callback in self._callbacks:
                     callback.after_exception(self._told, error.worker_failures)
-                failures += 1
-                if 0 <= allowed < failures:
+                self._failures += 1
+                if 0 <= allowed < self._failures:
                     raise
-                say(f"failure {failures}: {str(error).splitlines()[0]}")
+                say(f"failure {self._failures}: {str(error).splitlines()[0]}")
                 self._size = self._demand.size_beside(self._size)
 
     def _say(self, text: str) -> None:
@@ -86,6 +99,7 @@ class Run:
 
     def _attempt(self) -> bool:
         """Runs one group. Reports whether the training is over, which it is not if the group makes way for a larger one."""
+        self._status.changed()
         trainer = self._trainer
         checkpoint = self._record.resume() or trainer.resume_from_checkpoint
         if checkpoint:
@@ -115,6 +129,9 @@ class Run:
         sources = {rank: report.directory for rank, report in enumerate(reports) if report.directory}
         name = next((report.name for report in reports if report.name), None)
         row, checkpoint = self._record.add(reports[0].metrics, partial(_gather_files, group, sources) if sources else None, name)
+        self._reports += 1
+        self._latest = {**self._latest, "metrics": reports[0].metrics, **({"checkpoint": checkpoint.path} if checkpoint else {})}
+        self._status.changed()
         for callback in self._callbacks:
             callback.after_report(self._told, [report.metrics for report in reports], checkpoint)
         return row, checkpoint

@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from mobula import _cloudpickle
+from mobula._session.status import StatusPublisher
 from mobula.air._config import run_location
 from mobula.air._location import Location
 from mobula.air._storage import write_whole
@@ -25,6 +26,7 @@ from mobula.tune._generator import TrialGenerator
 from mobula.tune._plan import Plan, Resume
 from mobula.tune._revive import Reviver
 from mobula.tune._runner import Runner
+from mobula.tune._status import status_publisher
 from mobula.tune._text import to_json, warn
 from mobula.tune._trial import Trial
 from mobula.tune.schedulers import TrialScheduler
@@ -65,8 +67,9 @@ def conduct(plan: Plan, resume: Resume | None = None) -> ExperimentAnalysis:
         if not resume:
             _begin(workspace, settings)
             journal.begin(state)
+        status = stack.enter_context(status_publisher(plan, location, runner.trials))
         try:
-            interrupted = _run_trials(runner, display)
+            interrupted = _run_trials(runner, display, status)
             _write_overview(workspace.directory, runner.trials, state.seed if generator.searcher is None else None)
             for callback in plan.callbacks:
                 callback.on_experiment_end(trials=runner.trials)
@@ -88,7 +91,7 @@ def conduct(plan: Plan, resume: Resume | None = None) -> ExperimentAnalysis:
     return analysis
 
 
-def _run_trials(runner: Runner, display: Display) -> bool:
+def _run_trials(runner: Runner, display: Display, status: StatusPublisher) -> bool:
     """Runs the loop to its end, and reports whether it was interrupted."""
     runner.commit(snapshot=True)
     with display.showing(runner.trials), _catching_interrupt() as interrupted:
@@ -96,6 +99,7 @@ def _run_trials(runner: Runner, display: Display) -> bool:
             if interrupted:
                 runner.wind_down(TrialScheduler.PAUSE)
             display.refresh()
+            status.poll()
     runner.commit(snapshot=True)
     return bool(interrupted)
 

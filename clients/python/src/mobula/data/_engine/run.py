@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 import mobula
 from mobula._session.process import process, session
+from mobula._session.status import StatusPublisher
 from mobula.data._engine.compute import Compute, TaskPoolStrategy
 from mobula.data._engine.progress import INTERVAL_S, ProgressBar
 from mobula.data._engine.stats import RunStats
@@ -41,6 +42,7 @@ class Run:
         widest: the most tasks or actors that one of its stages has at a time.
         block_bytes: the size of blocks, such that the budget has room for four of them for each CPU.
         stages: those that have begun and not ended.
+        status: publishes its figures for the dashboard.
     """
 
     def __init__(self, context: DataContext, operators: Sequence[tuple[str, Compute]] = ()) -> None:
@@ -63,6 +65,7 @@ class Run:
         self.cpus = max(1, int(self._usable["CPU"]))
         stores = self._session.limits.store_bytes * len(self._nodes) - (excluded.object_store_memory or 0)
         self.stats = RunStats(int(min(stores / _STORE_SHARE, limits.object_store_memory or math.inf)))
+        self.status = StatusPublisher("data", self.stats.describe, rows="operators")
         fitting = max(_BLOCK_BYTES_MIN, self.stats.budget_bytes // (4 * self.cpus))
         self.block_bytes = min(fitting, int(context.target_max_block_size or fitting))
 
@@ -125,6 +128,7 @@ class Run:
 
     def wait(self, waiting: Stage, also: list[Any]) -> None:
         """Waits until a task of any stage has something that its stage would take, or one of some refs is ready, and has it taken."""
+        self.status.changed()
         awaited = [stream for stage in self.stages for stream in stage.awaited()] + also
         if not self._arrives(awaited) and not self._warned:
             self._warned = True

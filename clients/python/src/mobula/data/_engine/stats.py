@@ -34,6 +34,13 @@ class RunStats:
     stages: list[StageStats] = field(default_factory=list)
     wall_s: float | None = None
 
+    def describe(self) -> dict[str, object]:
+        """Returns the fields of the run's status document."""
+        operators = [
+            {"name": s.name, "rows": s.rows, "bytes": s.output_bytes, "blocks": s.blocks, "running": s.tasks - s.tasks_ended} for s in self.stages
+        ]
+        return {"name": " -> ".join(s.name for s in self.stages), "operators": operators}
+
     def __str__(self) -> str:
         rows = [("operator", "tasks", "blocks", "rows", "output", "CPU", "holds", "held at most")]
         for s in self.stages:
