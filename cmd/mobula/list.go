@@ -57,6 +57,7 @@ func newList() *cobra.Command {
 		newListOf("groups", "List placement groups", groupColumns(), listGroups, mobulav1.PlacementGroupInfo_State_name, "job"),
 		newListOf("runtime-envs", "List the runtime environments of running jobs", runtimeEnvColumns(), listRuntimeEnvs, nil),
 		newListOf("events", "List the events of nodes, jobs, workers and actors, newest first", eventColumns(), listEvents, nil),
+		newListOf("libraries", "List the latest status of Serve, Tune, Train and Data; --json has the details", libraryColumns(), listLibraries, nil, "job"),
 		newListOf("workers", "List worker processes, including recently exited ones", workerColumns(), listWorkers, mobulav1.WorkerState_name, "job"),
 	)
 	return cmd
@@ -115,7 +116,7 @@ func newListOf[T any](noun, short string, columns []column[T], list lister[T], s
 	var state, job string
 	var asJSON bool
 	cmd := &cobra.Command{
-		Use: noun, Short: short, Long: short + ".", Args: cobra.NoArgs, Aliases: []string{strings.TrimSuffix(noun, "s")},
+		Use: noun, Short: short, Long: short + ".", Args: cobra.NoArgs, Aliases: []string{strings.TrimSuffix(strings.Replace(noun, "ies", "y", 1), "s")},
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			if q.state, err = parseState(state, states); err == nil {
 				q.job, err = parseJob(job)

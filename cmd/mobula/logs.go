@@ -30,7 +30,12 @@ previous file of 8 MiB each.
 In a cluster, the command searches all nodes. If several nodes have a log with that name or process
 id, it shows the log of the node that it is connected to, or of the node given by --node.
 
+With --grep, --job or --function, the command searches the output of all workers on all nodes, and
+prints the lines in the order of their times. --worker, --actor, --task and --node narrow the search.
+
   mobula logs
+  mobula logs --grep "out of memory"
+  mobula logs --job 5be0c38e3b0a4f72a1d3c0ffee000001 --tail 100 --follow
   mobula logs node.log --tail 20 --node 5be0c38e
   mobula logs 4242 --follow
   mobula logs --actor 5be0c38e3b0a4f720000000000000007 --stream err`
@@ -39,6 +44,7 @@ id, it shows the log of the node that it is connected to, or of the node given b
 type logsOptions struct {
 	target              target
 	worker, actor, task string
+	grep, job, function string
 	stream              string
 	glob                string
 	node                string
@@ -60,7 +66,14 @@ func newLogs() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "logs [FILE | PID | ID]", Short: "Show worker output and node logs", Long: logsHelp, Args: cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			requests, err := o.requests(args)
+			var requests []*mobulav1.ReadLogRequest
+			var search *mobulav1.SearchLogsRequest
+			var err error
+			if o.searches(cmd) {
+				search, err = o.searchRequest(args)
+			} else {
+				requests, err = o.requests(args)
+			}
 			if err != nil {
 				return &usageError{err: err, command: cmd.CommandPath()}
 			}
@@ -68,9 +81,12 @@ func newLogs() *cobra.Command {
 			if err != nil {
 				return logsOfStoppedNode(err)
 			}
-			node, err := o.at(cmd.Context(), c)
+			node, err := nodeNamed(cmd.Context(), c, o.node)
 			switch {
 			case err != nil:
+			case search != nil:
+				search.NodeId = node
+				err = o.search(cmd, c, search)
 			case requests == nil:
 				err = o.list(cmd, c, node)
 			default:
@@ -84,13 +100,16 @@ func newLogs() *cobra.Command {
 	f.StringVar(&o.worker, "worker", "", "show the output of the worker with this id")
 	f.StringVar(&o.actor, "actor", "", "show the output of the latest process of the actor with this id")
 	f.StringVar(&o.task, "task", "", "show the output of the latest attempt of the task with this id")
+	f.StringVar(&o.grep, "grep", "", "search for lines that contain this `text`, in any case")
+	f.StringVar(&o.job, "job", "", "search the output of the job with this id")
+	f.StringVar(&o.function, "function", "", "search the output of functions and actor classes whose name contains this `text`")
 	f.StringVar(&o.stream, "stream", "both", "worker stream to show: out, err or both")
 	f.IntVarP(&o.tail, "tail", "n", -1, "show only this many `lines` from the end (default: all)")
 	f.Lookup("tail").DefValue = "0" // Hide the -1 that means all lines.
-	f.BoolVarP(&o.follow, "follow", "f", false, "keep printing new output until the worker exits")
+	f.BoolVarP(&o.follow, "follow", "f", false, "keep printing new output until the worker exits, or in a search until interrupted")
 	f.StringVar(&o.node, "node", "", "show only the logs of the node with this id or id prefix")
 	f.StringVar(&o.glob, "glob", "", `list only files that match a pattern, such as "worker-*.err"`)
-	f.BoolVar(&o.json, "json", false, "print the list as JSON")
+	f.BoolVar(&o.json, "json", false, "print the list as JSON, or each line of a search as a JSON object")
 	return cmd
 }
 
@@ -213,14 +232,14 @@ func requestOfArgument(arg string) *mobulav1.ReadLogRequest {
 	return &mobulav1.ReadLogRequest{Name: arg}
 }
 
-// at returns the id of the node that --node names, nil for none.
-func (o *logsOptions) at(ctx context.Context, c *agent.Client) ([]byte, error) {
-	if o.node == "" {
+// nodeNamed returns the id of the node that the value of --node names, nil for none.
+func nodeNamed(ctx context.Context, c *agent.Client, digits string) ([]byte, error) {
+	if digits == "" {
 		return nil, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	node, err := findNode(ctx, c, o.node)
+	node, err := findNode(ctx, c, digits)
 	return node.GetRecord().GetRef().GetNodeId(), err
 }
 

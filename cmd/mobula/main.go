@@ -108,7 +108,7 @@ func newRoot() *cobra.Command {
 	root.SetOut(os.Stdout)
 	root.SetErr(os.Stderr)
 	root.AddGroup(&cobra.Group{ID: "node", Title: "Run a node:"}, &cobra.Group{ID: "state", Title: "Inspect nodes and their work:"}, &cobra.Group{ID: "call", Title: "Call functions:"})
-	root.AddGroup(&cobra.Group{ID: "care", Title: "Manage a cluster:"})
+	root.AddGroup(&cobra.Group{ID: "stop", Title: "Stop work:"}, &cobra.Group{ID: "care", Title: "Manage a cluster:"})
 	add := func(group string, commands ...*cobra.Command) {
 		for _, c := range commands {
 			c.GroupID = group
@@ -116,8 +116,9 @@ func newRoot() *cobra.Command {
 		root.AddCommand(commands...)
 	}
 	add("node", newUp(), newJoin(), newDrain(), newDown(), newAddress())
-	add("state", newStatus(), newList(), newLogs(), newExplain(), newTimeline(), newDashboard(), newReport())
+	add("state", newStatus(), newList(), newLogs(), newExplain(), newMemory(), newStack(), newTimeline(), newDashboard(), newReport())
 	add("call", newDescribe(), newCall(), newServe())
+	add("stop", newStop(), newCancel(), newKill())
 	add("care", newControlPlane(), newToken(), newBackup(), newRestore())
 	root.AddCommand(newTune(), newVersion())
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return &usageError{err: err, command: cmd.CommandPath()} })

@@ -15,6 +15,8 @@ func TestHelpTeaches(t *testing.T) {
 	for name, args := range map[string][]string{
 		"help": {"--help"}, "help-up": {"up", "--help"}, "help-list": {"list", "--help"}, "help-list-tasks": {"list", "tasks", "--help"},
 		"help-logs": {"logs", "--help"}, "help-dashboard": {"dashboard", "--help"}, "help-report": {"report", "--help"},
+		"help-memory": {"memory", "--help"}, "help-stack": {"stack", "--help"},
+		"help-stop": {"stop", "--help"}, "help-cancel": {"cancel", "--help"}, "help-kill": {"kill", "--help"},
 		"version": {"version"},
 	} {
 		golden(t, name, must(t, args...))

@@ -1,0 +1,102 @@
+"""Serve, Tune, Train and Data publish their status, which ``mobula list libraries`` and the dashboard show."""
+
+from __future__ import annotations
+
+import json
+import math
+import subprocess
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from eventually import eventually
+
+import mobula
+import mobula.data
+from mobula import serve, train, tune
+from mobula._session import status
+from mobula.cluster_utils import Cluster
+
+Latest = Callable[[str, str], dict[str, Any]]
+
+
+@pytest.fixture(scope="module")
+def latest(binary: str) -> Iterator[Latest]:
+    """Gives a function that waits until the newest document of a library has a state, and returns it."""
+    cluster = Cluster(initialize_head=True, head_node_args={"num_cpus": 2})
+    mobula.init(cluster.address, log_to_driver=False)
+    assert cluster.head_node is not None
+    command = [binary, "list", "libraries", "--json", "--address", cluster.head_node.directory]
+
+    def newest(library: str, state: str) -> dict[str, Any]:
+        rows = [row["status"] for row in json.loads(subprocess.check_output(command))["libraries"] if row["library"] == library]
+        return rows[0] if rows and rows[0]["state"] == state else {}
+
+    yield lambda library, state: eventually(lambda: newest(library, state))
+    cluster.shutdown()
+
+
+def test_data_tells_rows_by_operator_and_a_failure(latest: Latest) -> None:
+    mobula.data.range(100).map_batches(lambda batch: batch).materialize()
+    last = latest("data", "FINISHED")["operators"][-1]
+    assert (last["rows"], last["running"]) == (100, 0) and last["bytes"] >= 800
+    with pytest.raises(ZeroDivisionError):
+        mobula.data.range(1).map(lambda row: {"x": 1 / 0}).materialize()
+    assert "ZeroDivisionError" in latest("data", "FAILED")["error"]
+
+
+def test_tune_lists_the_best_trial_first(latest: Latest, tmp_path: Path) -> None:
+    tune.Tuner(
+        lambda config: {"loss": config["x"]},
+        param_space={"x": tune.grid_search([2, 1, 3]), "password": "not searched"},
+        tune_config=tune.TuneConfig(metric="loss", mode="min"),
+        run_config=tune.RunConfig(name="search", storage_path=str(tmp_path), verbose=0),
+    ).fit()
+    document = latest("tune", "FINISHED")
+    assert (document["name"], document["counts"]) == ("search", {"TERMINATED": 3})
+    assert [(trial["config"], trial["metrics"]["loss"]) for trial in document["trials"]] == [({"x": x}, x) for x in (1, 2, 3)]
+
+
+def test_train_tells_its_latest_report(latest: Latest, tmp_path: Path) -> None:
+    def loop() -> None:
+        for loss in 2.0, math.nan:
+            train.report({"loss": loss})
+
+    train.DataParallelTrainer(loop, run_config=train.RunConfig(name="run", storage_path=str(tmp_path))).fit()
+    document = latest("train", "FINISHED")
+    assert [document[field] for field in ("name", "workers", "reports", "metrics")] == ["run", 1, 2, {"loss": None}]
+
+
+def test_serve_lists_its_deployments(latest: Latest) -> None:
+    @serve.deployment(ray_actor_options={"num_cpus": 0})
+    def hello() -> str:
+        return "hello"
+
+    serve.start(http_options={"port": 0})
+    try:
+        serve.run(hello.bind(), route_prefix="/hi")
+        fields = "route", "name", "status", "replicas"
+        eventually(
+            lambda: [[d[f] for f in fields] for d in latest("serve", "RUNNING")["deployments"]] == [["/hi", "hello", "HEALTHY", {"RUNNING": 1}]]
+        )
+    finally:
+        serve.shutdown()
+
+
+def test_a_burst_of_changes_is_published_twice_and_a_broken_description_is_harmless(latest: Latest, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(status, "INTERVAL_S", 3600)
+    described: list[int] = []
+    with status.StatusPublisher("train", lambda: {"name": "burst", "n": described.append(1) or len(described)}) as publisher:
+        for _ in range(1000):
+            publisher.changed()
+    with status.StatusPublisher("train", lambda: {"n": 1 / 0}) as broken:
+        broken.poll()
+    eventually(lambda: latest("train", "FINISHED").get("n") == 2)
+
+
+def test_a_document_is_cut_to_its_limit_and_counts_what_is_missing() -> None:
+    text = status.encode({"name": "\ud800" * 10**6, "rows": ({"text": "é" * 10**4, "value": object()} for _ in range(500))}, "rows")
+    document = json.loads(text)
+    assert status.BYTES_MAX // 2 < len(text.encode()) <= status.BYTES_MAX
+    assert len(document["rows"]) + document["omitted"] == 500 and document["rows"][0]["value"] == "<object>"
