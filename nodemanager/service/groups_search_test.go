@@ -106,6 +106,28 @@ func TestAListingOfGroupsDoesNotLeaveOutASilentOwner(t *testing.T) {
 	}
 }
 
+func TestAnActorStartsInItsOwnNodesBundleOfAnotherNodesGroup(t *testing.T) {
+	t.Parallel()
+	here, there := openTwo(t)
+	creator := here.driver(inShop)
+	gid, e := creator.group(1, func(q *mobulav1.CreatePlacementGroup) { strictSpread(q); q.Detached = true }, 1, 1)
+	if e != nil {
+		t.Fatal(e)
+	}
+	user := there.driver(inShop)
+	ready := user.submit(user.template(aFunction, inGroup(gid, 0)))
+	first := here.worker()
+	first.done(first.executes(ready), "reserved")
+	user.result(ready, 0)
+
+	c := user.submit(user.template(anActor, inGroup(gid, 1)))
+	w := there.worker()
+	w.done(w.executes(c), "in the bundle")
+	if got := user.result(c, 0); got != "in the bundle" {
+		t.Errorf("the result is %q", got)
+	}
+}
+
 func TestACallFromAnotherNodeThatCannotRunInItsGroupFails(t *testing.T) {
 	t.Parallel()
 	here, there := openTwo(t)

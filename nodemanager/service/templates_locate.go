@@ -68,7 +68,9 @@ func (t *template) groupOwner(p *placementGroup, g *mobulav1.SchedulingStrategy_
 	bundle := int(g.GetBundleIndex())
 	elsewhere := p != nil && (p.isRemoteBundle(bundle) || p.partial && bundle == -1 && !t.routing.fromPeer && !fitsBundle(p.pool, bundle, shape))
 	if owner, known := t.job.groups[string(g.GetPlacementGroupId())]; known {
-		return owner, p == nil || elsewhere || p.partial && !t.routing.fromPeer
+		// The group's owner would send an actor for one of this node's bundles back, and a node cannot run its own actor for a peer.
+		staysHere := t.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR && bundle >= 0 && p != nil && p.lane != nil && !p.removed
+		return owner, p == nil || elsewhere || p.partial && !t.routing.fromPeer && !staysHere
 	}
 	if driverLink := t.job.driverLink; driverLink != nil {
 		return driverLink.node, elsewhere || p == nil && !t.routing.fromPeer
