@@ -19,6 +19,7 @@ from mobula._session.process import session
 from mobula._session.session import Session
 from mobula._values import errors
 from mobula.exceptions import RayError
+from mobula.serve.exceptions import RayServeException
 from mobula.util.scheduling_strategies import NodeAffinitySchedulingStrategy
 
 NAMESPACE = "serve"
@@ -39,6 +40,17 @@ def find(name: str, s: Session | None = None, timeout_s: float = 60) -> ActorHan
         raise errors.from_error_value(reply.error)
     s.adopt(reply.actor.actor_id + INDEX_0)
     return handle_of_template(reply.actor.actor_id, reply.actor.template, s)
+
+
+def find_controller(s: Session | None = None) -> ActorHandle[Any] | None:
+    """Returns the live controller, or None. Raises RayServeException for one of an earlier version, which can only be shut down."""
+    controller = find(CONTROLLER, s)
+    if controller is not None and not hasattr(controller, "submit"):
+        raise RayServeException(
+            "an earlier version of Mobula has started Serve on this cluster, and this version cannot use its controller. Its applications keep "
+            "serving. To upgrade, run `mobula serve shutdown` or call serve.shutdown(), which deletes them, and then deploy them again"
+        )
+    return controller
 
 
 def kill(name: str) -> None:

@@ -22,7 +22,7 @@ from mobula.serve._context import ReplicaContext
 from mobula.serve._controller import NOT_RUNNING, create_controller
 from mobula.serve._deployment import Application, Deployment, check_name, flatten
 from mobula.serve._replica_set import ServeLauncher
-from mobula.serve._specs import CALLS_MAX, AppSpec, DeploymentSpec, Settings
+from mobula.serve._specs import CALLS_MAX, Accepted, AppSpec, DeploymentSpec, Settings
 from mobula.serve.config import HTTPOptions, LoggingConfig, check_route, parse
 from mobula.serve.exceptions import RayServeException
 from mobula.serve.handle import DeploymentHandle
@@ -49,16 +49,17 @@ def answer(ref: ObjectRef[Any]) -> Any:
         raise
 
 
-def _controller() -> ActorHandle[Any] | None:
-    """Returns the controller, or None if Serve does not run. If Serve runs and its controller is gone for good, creates a new one."""
-    return _actors.find(_actors.CONTROLLER) or (create_controller() if _store.read(_store.STATE)[1] else None)
+def _controller(method: str) -> ActorHandle[Any] | None:
+    """Returns the controller for a call, or None if Serve does not run. If Serve runs and its controller is gone for good, creates a new one."""
+    found = _actors.find(_actors.CONTROLLER) if method == "shutdown" else _actors.find_controller()
+    return found or (create_controller() if _store.read(_store.STATE)[1] else None)
 
 
 def call(method: str, *args: object, starts: bool = False) -> Any:
     """Calls a method of the controller, and repeats the call if the controller dies. Raises RayServeException if Serve does not run."""
     deaths = 0
     while True:
-        if (controller := create_controller() if starts else _controller()) is None:
+        if (controller := create_controller() if starts else _controller(method)) is None:
             raise _NotRunning(NOT_RUNNING)
         try:
             return answer(getattr(controller, method).remote(*args))
@@ -84,7 +85,8 @@ def call_if_running(method: str, *args: object) -> Any:
 
 def start_serve(http: HTTPOptions | None, logging_config: LoggingConfig | None, *, detached: bool = True) -> HTTPOptions:
     """Starts Serve with these options unless it runs, and returns the HTTP options in force."""
-    create_controller()  # It opens the session if necessary.
+    if _actors.find_controller() is None:  # That opens the session if necessary.
+        create_controller()
     node = mobula.get_runtime_context().get_node_id()
     settings = Settings(http or HTTPOptions(), logging_config, os.path.abspath(find_binary()), node, detached)
     try:
@@ -128,10 +130,10 @@ def with_launcher(name: str, route_prefix: str | None, deployments: list[Deploym
 
 def deploy(specs: list[AppSpec], config: dict[str, Any] | None = None) -> None:
     """Gives applications to the controller, and returns when they run. ``config`` is the configuration file that they come from, if any."""
-    removed = call("submit", specs, config)
-    for spec in specs:
-        call("wait", spec.name, spec.id)
-    for name in removed:
+    accepted: Accepted = call("submit", specs, config)
+    for name, submission in accepted.deploying.items():
+        call("wait", name, submission)
+    for name in accepted.deleting:
         delete(name)
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
+from typing import Any
 
 from mobula.serve._autoscaling import bounds_of
 from mobula.serve._context import ReplicaRank
@@ -74,13 +75,35 @@ def delete(state: State, name: str) -> None:
 
 
 def _set_target(state: State, app: App, target: AppSpec | None) -> None:
+    configured = {d.key for former in app.specs() for d in former.deployments if d.user_config is not None}
     app.target = target
     for spec in target.deployments if target else ():
         assert target is not None
+        if spec.key in configured and spec.user_config is None:
+            _outdate_replicas(state, spec)
         before, bounds = state.deployments.pop(spec.key, None), bounds_of(spec, state.target_capacity)
         keeps_scale = before is not None and before.spec.config.autoscaling_config is not None
         replicas = bounds.clamp(before.target) if before and keeps_scale else bounds.initial
         state.deployments[spec.key] = Deployment(spec, target.launcher, replicas, lost=before.lost if before else 0)
+
+
+def _outdate_replicas(state: State, spec: DeploymentSpec) -> None:
+    """Has the replicas of a version replaced. A replica cannot undo a call of ``reconfigure``, so it cannot lose its ``user_config``."""
+    for replica in state.replicas_of(spec.key):
+        if replica.version == spec.version:
+            replica.version = ""
+
+
+def apply_file(state: State, config: dict[str, Any]) -> list[App]:
+    """Applies the options that a configuration file sets for all applications, and returns the running applications that must adjust."""
+    before = (state.target_capacity, state.logging_config())
+    state.config, state.target_capacity = config, config.get("target_capacity")
+    if (state.target_capacity, state.logging_config()) == before:
+        return []
+    adjusting = [app for app in state.apps.values() if app.status == ApplicationStatus.RUNNING]
+    for app in adjusting:
+        app.status = ApplicationStatus.DEPLOYING
+    return adjusting
 
 
 def options_of(state: State, replica: Replica) -> tuple[DeploymentSpec, ReplicaRank, int] | None:
@@ -89,8 +112,8 @@ def options_of(state: State, replica: Replica) -> tuple[DeploymentSpec, ReplicaR
     if deployment is None or deployment.spec.version != replica.version or replica.rank >= deployment.target:
         return None
     spec = deployment.spec
-    if spec.config.logging_config is None and state.settings.logging_config is not None:
-        spec = dataclasses.replace(spec, config=dataclasses.replace(spec.config, logging_config=state.settings.logging_config))
+    if spec.config.logging_config is None and (default := state.logging_config()) is not None:
+        spec = dataclasses.replace(spec, config=dataclasses.replace(spec.config, logging_config=default))
     return spec, rank_of(replica, state.replicas_of(replica.key)), deployment.target
 
 

@@ -16,7 +16,7 @@ from mobula._gen import controlplane_pb2, state_pb2
 from mobula._program import cluster
 from mobula._session.ask import ask_state
 from mobula.serve import _actors, _applications, _store
-from mobula.serve._controller_state import Phase, State, decode, encode
+from mobula.serve._controller_state import Phase, State, decode, encode, snapshot
 from mobula.serve._placement import Node
 from mobula.serve._proxy_set import ProxySet
 from mobula.serve._reconcile import reconcile
@@ -66,6 +66,7 @@ class ControlLoop:
         self.proxies = ProxySet(state, self.nodes, self.wake)
         self._replicas = ReplicaSet(state, self.nodes, self.wake, self._released)
         self._stored = b""
+        self._snapshot: list[object] = []  # of the stored state
         self._launchers, self._values = state.launchers(), state.stored_values()  # these are deleted once the stored state does not use them
         self._tasks = [spawn(self._run()), spawn(self._watch_nodes()), spawn(self._sweep())]
 
@@ -134,9 +135,10 @@ class ControlLoop:
         state, now = self.state, time.monotonic()
         self._decide(now)
         launchers, values = self._launchers - state.launchers(), self._values - state.stored_values()
-        if (data := encode(state)) != self._stored:
+        if (current := snapshot(state)) != self._snapshot:
+            data = encode(state)
             await asyncio.to_thread(self._store, data)
-            self._stored = data
+            self._stored, self._snapshot = data, current
             self.wake()  # One step often allows the next.
         self._launchers, self._values = self._launchers - launchers, self._values - values
         self.tables = {key: self._table(key, now) for key in state.deployments}

@@ -13,8 +13,7 @@ from mobula.serve import _actors, _applications, _store
 from mobula.serve._control_loop import ControlLoop
 from mobula.serve._controller_state import State, decode, encode
 from mobula.serve._replica_set import DRAINING_POLL_S, own_node_drains, spawn
-from mobula.serve._specs import CALLS_MAX, AppSpec, Endpoint, Settings, Table
-from mobula.serve.config import LoggingConfig, parse
+from mobula.serve._specs import CALLS_MAX, Accepted, AppSpec, Endpoint, Settings, Table
 from mobula.serve.exceptions import DeployError, RayServeException
 from mobula.serve.schema import ApplicationStatus, ServeStatus
 
@@ -113,10 +112,10 @@ class ServeController:
             loop.close()
             await loop.until(lambda: loop.ended)
 
-    async def submit(self, specs: list[AppSpec], config: dict[str, Any] | None = None) -> list[str]:
+    async def submit(self, specs: list[AppSpec], config: dict[str, Any] | None = None) -> Accepted:
         """Accepts all of the applications or none, and returns when they are stored. Raises DeployError.
 
-        If they come from a configuration file, the applications of earlier files that it lacks are deleted, and their names are returned.
+        If they come from a configuration file, the applications of earlier files that it lacks are deleted.
         """
         loop = await self._running()
         await loop.refresh_nodes()
@@ -135,17 +134,15 @@ class ServeController:
         submitted = dataclasses.replace(state, config={"config": config or state.config, "specs": specs})
         if len(encode(submitted)) > _SUBMITTED_BYTES_MAX:
             raise DeployError(f"the options of all applications would take more than {_SUBMITTED_BYTES_MAX >> 10} KiB in the control plane")
-        if config is not None:
-            state.config, state.target_capacity = config, capacity
-            if config.get("logging_config") is not None:
-                state.settings = dataclasses.replace(state.settings, logging_config=parse(LoggingConfig, config["logging_config"]))
         for name in removed:
             _applications.delete(state, name)
+        adjusting = [] if config is None else _applications.apply_file(state, config)
+        accepted = Accepted({app.name: app.submission for app in adjusting} | {spec.name: spec.id for spec in specs}, removed)
         for spec in specs:
             if spec.name not in state.apps or state.apps[spec.name].submission != spec.id:
                 _applications.submit(state, spec, time.time())
         await loop.published()
-        return removed
+        return accepted
 
     async def wait(self, name: str, submission: str) -> None:
         """Returns when an application runs as submitted. Raises DeployError."""

@@ -8,15 +8,17 @@ from __future__ import annotations
 
 import dataclasses
 import enum
+import functools
 import json
 import os
 import zlib
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
 from mobula.serve._specs import AppSpec, Batching, DeploymentSpec, Endpoint, Settings
 from mobula.serve._store import StoredValue
-from mobula.serve.config import AutoscalingConfig, DeploymentConfig, HTTPOptions, LoggingConfig
+from mobula.serve.config import AutoscalingConfig, DeploymentConfig, HTTPOptions, LoggingConfig, parse
 from mobula.serve.exceptions import RayServeException
 from mobula.serve.schema import ApplicationStatus
 
@@ -102,6 +104,11 @@ class State:
     replicas: dict[str, Replica] = field(default_factory=dict)  # by id, oldest first
     proxies: dict[str, str] = field(default_factory=dict)  # the names of their actors, by node
 
+    def logging_config(self) -> LoggingConfig | None:
+        """Returns the logging options of the deployments that have none: those of the file, or else those with which Serve was started."""
+        of_file = (self.config or {}).get("logging_config")
+        return self.settings.logging_config if of_file is None else parse(LoggingConfig, of_file)
+
     def replicas_of(self, key: str) -> list[Replica]:
         """Returns the replicas of a deployment in all phases."""
         return [replica for replica in self.replicas.values() if replica.key == key]
@@ -118,12 +125,28 @@ class State:
         return {value for spec in (*specs, *(d.spec for d in self.deployments.values())) for value in spec.stored_values()}
 
 
-def _fields(value: Any) -> object:
+def _fields(value: Any) -> Any:
     if isinstance(value, os.PathLike):
         return os.fspath(value)
     if isinstance(value, StoredValue):
         return {"id": value.id, "pieces": value.pieces, "digest": value.digest}
-    return {f.name: getattr(value, f.name) for f in dataclasses.fields(value) if "volatile" not in f.metadata}
+    kind: type = type(value)
+    return {name: getattr(value, name) for name in _stored_fields(kind)}
+
+
+@functools.cache
+def _stored_fields(kind: Any) -> list[str]:
+    return [f.name for f in dataclasses.fields(kind) if "volatile" not in f.metadata]
+
+
+def snapshot(state: State) -> list[object]:
+    """Returns a value that changes whenever the stored form of a state changes. It is much cheaper to create and compare than that form.
+
+    It copies only the mutable classes of this module. Their other fields are replaced and never modified, so they compare by identity.
+    """
+    tables: list[Mapping[str, object]] = [state.apps, state.deployments, state.replicas, state.endpoints, state.proxies]
+    records = [state, *state.apps.values(), *state.deployments.values(), *state.replicas.values()]
+    return [*(list(table.items()) for table in tables), *map(_fields, records)]
 
 
 def encode(state: State) -> bytes:

@@ -16,7 +16,7 @@ from mobula.exceptions import RayError, RayTaskError
 from mobula.serve import _actors, _api
 from mobula.serve._manifest import ApplicationEntry, Manifest, as_json, parse_manifest
 from mobula.serve._specs import AppSpec
-from mobula.serve.config import HTTPOptions, LoggingConfig, parse
+from mobula.serve.config import HTTPOptions, parse
 from mobula.serve.exceptions import DeployError, RayServeException
 
 
@@ -27,6 +27,7 @@ def deploy_config(config: dict[str, Any], *, declarative: bool = True, path: str
     replicas are replaced if they were deployed with another ``revision``.
     """
     manifest, submitted = parse_manifest(config), as_json(config)
+    _actors.find_controller()  # It refuses an earlier version of Serve before the imports take their time.
     with contextlib.ExitStack() as undo:
         building = []
         for entry in (_with_snapshots(entry, path) for entry in manifest.entries()):
@@ -71,7 +72,7 @@ def _start(manifest: Manifest) -> None:
     """Starts Serve unless it runs. Raises DeployError if it runs with other HTTP options than the file sets."""
     given = manifest.given_http_options()
     wanted = parse(HTTPOptions, given)
-    in_force = _api.start_serve(wanted, None if manifest.logging_config is None else parse(LoggingConfig, manifest.logging_config))
+    in_force = _api.start_serve(wanted, None)  # The controller reads the logging options from the current file.
     if differing := [name for name in given if getattr(in_force, name) != getattr(wanted, name)]:
         details = ", ".join(f"{name} is {getattr(in_force, name)!r}, not {getattr(wanted, name)!r}" for name in differing)
         raise DeployError(f"Serve runs already with other HTTP options ({details}): run `mobula serve shutdown` first to change them")

@@ -83,20 +83,28 @@ class ServeLauncher:
         return deployments, fingerprint
 
     async def launch(self, spec: DeploymentSpec, replica_id: str, node_id: str) -> None:
-        """Creates a replica's actor without waiting for its process. Its placement group, if it has one, gets the same name."""
+        """Creates a replica's actor on a node, without waiting for its process. If it has a placement group, that node has the first bundle."""
         c, name = spec.config, _actors.REPLICA + replica_id
         options = {"num_cpus": 1, "max_concurrency": CALLS_MAX, **c.ray_actor_options}
-        if not c.placement_group_bundles:
+        if c.placement_group_bundles:
+            options["scheduling_strategy"] = PlacementGroupSchedulingStrategy(get_placement_group(name), 0, placement_group_capture_child_tasks=True)
+        else:
             options |= {"label_selector": None, "fallback_strategy": None}  # The controller has applied them.
-            await _actors.create_on(node_id, ServeReplica, name, options, spec, replica_id, self._refs)
-            return
-        group = placement_group([dict(bundle) for bundle in c.placement_group_bundles], c.placement_group_strategy, name=name, lifetime="detached")
-        options["scheduling_strategy"] = PlacementGroupSchedulingStrategy(group, 0, placement_group_capture_child_tasks=True)
-        _actors.create(ServeReplica, name, options, spec, replica_id, self._refs)
+        await _actors.create_on(node_id, ServeReplica, name, options, spec, replica_id, self._refs)
 
-    async def group_is_pending(self, replica_id: str) -> bool:
-        """Reports whether a replica's placement group waits for resources."""
-        return bool(placement_group_table(get_placement_group(_actors.REPLICA + replica_id))["state"] != "CREATED")
+    async def create_group(self, spec: DeploymentSpec, replica_id: str) -> None:
+        """Creates a replica's placement group, which has the name of its actor."""
+        bundles = [dict(bundle) for bundle in spec.config.placement_group_bundles or ()]
+        placement_group(bundles, spec.config.placement_group_strategy, name=_actors.REPLICA + replica_id, lifetime="detached")
+
+    async def node_of_group(self, replica_id: str) -> str:
+        """Returns the node with the first bundle of a replica's placement group. Returns "" if the group still lacks resources after a moment."""
+        group, deadline = get_placement_group(_actors.REPLICA + replica_id), time.monotonic() + _PLACED_POLL_S
+        while (table := placement_group_table(group))["state"] != "CREATED":
+            if time.monotonic() > deadline:
+                return ""
+            await asyncio.sleep(_PLACED_POLL_S / 10)
+        return str(table["bundles_to_node_id"][0])
 
     async def remove_group(self, replica_id: str) -> None:
         """Removes a replica's placement group, if it has one. The controller may belong to a job that cannot see the group."""
@@ -183,8 +191,7 @@ class ReplicaSet:
         if options is None and replica.phase == Phase.STARTING:
             return None
         if options is not None and replica.id not in self._adopted:
-            launcher = await find_launcher(replica.launcher or self._state.deployments[replica.key].launcher)
-            await launcher.launch.remote(options[0], replica.id, replica.node)
+            await self._launch(replica, options[0])
         if (actor := await self._find(replica)) is None:
             if replica.id in self._adopted:
                 return None
@@ -200,6 +207,16 @@ class ReplicaSet:
         self._actors[replica.id] = actor
         self._changed()
         return actor, checks_health
+
+    async def _launch(self, replica: Replica, spec: DeploymentSpec) -> None:
+        """Creates a replica's actor. The node on which it runs must own it, so a placement group is placed first."""
+        launcher, node = await find_launcher(replica.launcher or self._state.deployments[replica.key].launcher), replica.node
+        if replica.launcher:
+            await launcher.create_group.remote(spec, replica.id)
+            while not (node := await launcher.node_of_group.remote(replica.id)):
+                replica.waiting = True
+            replica.waiting = False
+        await launcher.launch.remote(spec, replica.id, node)
 
     async def _find(self, replica: Replica) -> ActorHandle[Any] | None:
         while True:
@@ -228,9 +245,6 @@ class ReplicaSet:
     def _lacks_resources(self, replica: Replica, actor: ActorHandle[Any]) -> bool:
         from mobula.util import state
 
-        if replica.launcher:
-            launcher = _actors.find(replica.launcher)
-            return launcher is not None and bool(mobula.get(launcher.group_is_pending.remote(replica.id)))
         node = self._nodes.get(replica.node)
         if node is None or fits(replica.demand, node.free):
             return False

@@ -93,6 +93,7 @@ class Router:
         self._key = key
         self._id = secrets.token_hex(8)
         if not _store.read(_store.STATE, self._session)[1]:
+            _actors.find_controller(self._session)  # It raises for an earlier version of Serve, which has stored no state.
             raise RayServeException("Serve does not run on this cluster: serve.run or serve.start starts it")
         self._guard = threading.RLock()  # guards the fields below; taken by itself, which an interrupt cannot leave half done
         self._changed = threading.Condition(self._guard)

@@ -76,6 +76,13 @@ class AppSpec:
     entry: dict[str, Any] | None = None  # its entry in the configuration file, as submitted; None if it does not come from a file
 
 
+class Accepted(NamedTuple):
+    """What a submission has started. It has taken effect when these applications run or are gone."""
+
+    deploying: dict[str, str]  # the ids of their specs, by name; a file's target capacity also affects applications that it does not list
+    deleting: list[str]
+
+
 @dataclass(frozen=True, slots=True)
 class Settings:
     """The options with which Serve was started."""

@@ -9,11 +9,11 @@ import pytest
 
 from mobula.serve import _applications, _store
 from mobula.serve._autoscaling import Autoscaler, bounds_of
-from mobula.serve._controller_state import FORMAT, Deployment, Phase, Replica, State, decode, encode
+from mobula.serve._controller_state import FORMAT, Deployment, Phase, Replica, State, decode, encode, snapshot
 from mobula.serve._placement import Node, choose_node, proxy_nodes, rank_of
 from mobula.serve._reconcile import reconcile
-from mobula.serve._specs import AppSpec, DeploymentSpec, Settings
-from mobula.serve.config import AutoscalingConfig, DeploymentConfig, HTTPOptions
+from mobula.serve._specs import AppSpec, DeploymentSpec, Endpoint, Settings
+from mobula.serve.config import AutoscalingConfig, DeploymentConfig, HTTPOptions, LoggingConfig
 from mobula.serve.exceptions import DeployError, RayServeException
 
 SAMPLE = Path(__file__).with_name("stored_state_1.json")
@@ -163,6 +163,42 @@ def test_the_same_file_gives_a_new_launcher_only_to_an_application_whose_replica
     state.deployments["app/D"].failures = failures
     _applications.submit(state, dataclasses.replace(app, launcher="second"), 0)
     assert state.launchers() == {launcher}
+
+
+@pytest.mark.parametrize(
+    ("options", "status"), [({}, "RUNNING"), ({"target_capacity": 50}, "DEPLOYING"), ({"logging_config": {"log_level": "DEBUG"}}, "DEPLOYING")]
+)
+def test_an_unchanged_application_is_deploying_until_it_follows_the_options_of_its_file(options, status):
+    started_with = LoggingConfig(log_level="ERROR")
+    state, app = State(Settings(HTTPOptions(), started_with, "", "a")), application("app", "/", fingerprint="same")
+    _applications.submit(state, app, 0)
+    state.apps["app"].status = "RUNNING"
+    _applications.apply_file(state, options)
+    _applications.submit(state, app, 0)
+    assert state.apps["app"].status == status
+    _applications.apply_file(state, {})
+    assert (state.target_capacity, state.logging_config()) == (None, started_with)
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        lambda state: None,
+        lambda state: setattr(state.deployments["shop/Shop"], "failures", 1),
+        lambda state: setattr(state.deployments["shop/Shop"], "target", 2),
+        lambda state: setattr(next(iter(state.replicas.values())), "phase", Phase.STOPPING),
+        lambda state: setattr(state, "closing", True),
+        lambda state: state.replicas.clear(),
+        lambda state: state.proxies.update(b="proxy"),
+        lambda state: state.endpoints.update(e=Endpoint("/e", [], {})),
+        lambda state: _applications.delete(state, "shop"),
+    ],
+)
+def test_a_snapshot_changes_exactly_when_the_stored_form_does(change):
+    state = decode(zlib.compress(SAMPLE.read_bytes()))
+    stored, taken = encode(state), snapshot(state)
+    change(state)
+    assert (snapshot(state) == taken) == (encode(state) == stored)
 
 
 def test_the_first_stored_format_is_read_and_written():

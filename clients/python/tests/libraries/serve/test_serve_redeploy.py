@@ -1,5 +1,6 @@
 """What a second deployment replaces and keeps, and what a refused one leaves behind."""
 
+import logging
 import os
 import subprocess
 import sys
@@ -8,6 +9,7 @@ import threading
 import pytest
 import requests
 from eventually import eventually
+from serving import replicas
 
 import mobula
 from mobula import serve
@@ -21,6 +23,7 @@ pytestmark = pytest.mark.usefixtures("url")
 
 APP = """
 import asyncio
+import logging
 import os
 import mobula
 from mobula import serve
@@ -39,6 +42,9 @@ class Say:
 
     def __call__(self):
         return [self.word + MARK, os.getpid()]
+
+    def log_level(self):
+        return logging.getLogger("mobula.serve").level
 
 app = Say.bind()
 """
@@ -77,6 +83,26 @@ def test_a_change_of_a_file_inside_its_working_dir_keeps_the_replicas(url, code)
     _, pid = serve.get_app_handle("default").remote().result()
     deploy(deployments=[{"name": "Say", "user_config": "s"}])
     assert requests.get(url).json() == ["ones!", pid]
+
+
+def test_options_that_are_removed_from_a_file_stop_applying(url, code):
+    entry = {"import_path": "say:app", "runtime_env": {"working_dir": os.fspath(code)}}
+    configured = {**entry, "deployments": [{"name": "Say", "user_config": "s"}]}
+    deploy_config({"applications": [configured], "logging_config": {"log_level": "DEBUG"}})
+    handle = serve.get_app_handle("default")
+    first = handle.remote().result()
+    assert (first[0], handle.log_level.remote().result()) == ("ones!", logging.DEBUG)
+    deploy_config({"applications": [configured]})
+    assert (handle.remote().result(), handle.log_level.remote().result()) == (first, logging.INFO)
+    deploy_config({"applications": [entry]})
+    assert requests.get(url).json()[0] == "one!"
+
+
+def test_a_new_target_capacity_is_in_force_when_the_deployment_returns():
+    serve.run(serve.deployment(lambda: None, name="Nothing", num_replicas=2).bind())
+    for capacity, running in ((50, 1), (None, 2)):
+        deploy_config({"applications": [], "target_capacity": capacity})
+        assert replicas("Nothing") == {"RUNNING": running}
 
 
 def test_the_placement_groups_of_another_program_are_removed(url):

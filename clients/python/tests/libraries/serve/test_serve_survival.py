@@ -7,11 +7,12 @@ import signal
 import subprocess
 import sys
 import tempfile
-import time
+import warnings
 from pathlib import Path
 
 import pytest
 import requests
+from eventually import eventually
 from serving import asking, children
 
 import mobula
@@ -31,15 +32,6 @@ class Where:
 
 app = Where.bind()
 """
-
-
-def wait_for(condition):
-    """Waits for a condition that may need a lost node to be declared dead."""
-    deadline = time.monotonic() + 120
-    while not (value := condition()):
-        assert time.monotonic() < deadline, serve.status()
-        time.sleep(0.1)
-    return value
 
 
 class Nodes:
@@ -62,11 +54,12 @@ class Nodes:
     def kill(self, node):
         os.kill(int((self.root / node / "pid").read_text().split()[0]), signal.SIGKILL)
 
-    def deploy(self, node, replicas, **options):
+    def deploy(self, node, replicas, deployment=None, **options):
         (self.root / "code").mkdir(exist_ok=True)
         (self.root / "code" / "where.py").write_text(APP)
         environment = {"working_dir": "code", "env_vars": {"STAGE": "live"}}
-        entry = {"import_path": "where:app", "runtime_env": environment, "deployments": [{"name": "Where", "num_replicas": replicas}]}
+        deployments = [{"name": "Where", "num_replicas": replicas, **(deployment or {})}]
+        entry = {"import_path": "where:app", "runtime_env": environment, "deployments": deployments}
         (self.root / "serve.yaml").write_text(json.dumps({"http_options": {"port": 0}, "applications": [entry], **options}))
         self.command(node, "serve", "deploy", "serve.yaml")
         shutil.rmtree(self.root / "code")
@@ -84,7 +77,9 @@ def nodes(binary, monkeypatch):
 
 
 def pid_of(class_name):
-    return next((a.pid for a in state.list_actors(filters=[("state", "=", "ALIVE")]) if a.class_name == class_name), None)
+    with warnings.catch_warnings(action="ignore"):  # A killed node is missing from the listing.
+        actors = state.list_actors(filters=[("state", "=", "ALIVE")], raise_on_missing_output=False)
+    return next((a.pid for a in actors if a.class_name == class_name), None)
 
 
 def places(url):
@@ -107,7 +102,7 @@ def test_replicas_outlive_the_controller_and_the_proxy():
         replica, controller = handle.remote().result(), pid_of("ServeController")
         with asking(lambda: requests.get(url).text, lambda: handle.remote().result()) as answers:
             os.kill(controller, signal.SIGKILL)
-            wait_for(lambda: pid_of("ServeController") not in (None, controller))
+            eventually(lambda: pid_of("ServeController") not in (None, controller))
             serve.run(app.options(max_ongoing_requests=3).bind())
         assert answers == {replica}
 
@@ -116,13 +111,13 @@ def test_replicas_outlive_the_controller_and_the_proxy():
         os.kill(controller, signal.SIGSTOP)
         try:
             os.kill(proxy, signal.SIGKILL)
-            wait_for(lambda: proxy not in children(parent))
+            eventually(lambda: proxy not in children(parent))
             assert requests.get(url).text == replica
         finally:
             os.kill(controller, signal.SIGCONT)
 
         os.kill(int(replica), signal.SIGKILL)
-        wait_for(lambda: pid_of("ServeReplica") not in (None, int(replica)))
+        eventually(lambda: pid_of("ServeReplica") not in (None, int(replica)))
         assert requests.get(url).text == handle.remote().result() != replica
     finally:
         mobula.shutdown()
@@ -133,8 +128,33 @@ def test_a_start_does_not_join_a_serve_whose_program_has_exited():
     try:
         serve.start("Disabled", detached=False)
         _actors.kill(_actors.OWNER)
-        wait_for(lambda: _actors.find(_actors.OWNER) is None)
+        eventually(lambda: _actors.find(_actors.OWNER) is None)
         assert serve.start(http_port=0).root_url
+    finally:
+        mobula.shutdown()
+
+
+def test_the_controller_of_an_earlier_version_is_refused_and_can_be_shut_down():
+    class ServeController:
+        """Has the methods of commit 688c983 that share their names with today's."""
+
+        async def start(self):
+            return "running"
+
+        def status(self): ...
+
+        async def shutdown(self): ...
+
+    mobula.init(num_cpus=1)
+    try:
+        earlier = _actors.create(ServeController, _actors.CONTROLLER, {})
+        app = serve.deployment(lambda: None, name="Nothing").bind()
+        for attempt in (serve.start, serve.status, lambda: serve.run(app), lambda: serve.handle.DeploymentHandle("Nothing", "default").remote()):
+            with pytest.raises(serve.exceptions.RayServeException, match=r"earlier version.*mobula serve shutdown"):
+                attempt()
+        assert mobula.get(earlier.start.remote()) == "running"
+        serve.shutdown()
+        assert serve.start("Disabled").root_url is None
     finally:
         mobula.shutdown()
 
@@ -148,11 +168,11 @@ def test_a_drain_moves_replicas_and_loses_no_request(nodes, controller_node):
     head, urls = mobula.get_runtime_context().get_node_id(), _api.call("proxy_urls")
     (member,) = urls.keys() - {head}
     assert [requests.get(f"{url}/-/healthz").text for url in urls.values()] == ["success"] * 2
-    wait_for(lambda: {node for node, _ in places(urls[member])} == {head, member})
+    eventually(lambda: {node for node, _ in places(urls[member])} == {head, member})
     with asking(lambda: requests.get(urls[head]).status_code) as statuses:
         nodes.command("head", "drain", member, "--timeout", "120s")
     assert statuses == {200}
-    wait_for(lambda: is_running(2) and list(serve.status().proxies) == [head])
+    eventually(lambda: is_running(2) and list(serve.status().proxies) == [head])
     assert {node for node, _ in places(urls[head])} == {head}
 
 
@@ -166,7 +186,7 @@ def test_an_application_outlives_the_node_from_which_it_was_deployed(nodes, how)
     head = mobula.get_runtime_context().get_node_id()
     assert list(serve.status().proxies) == [head]
     url, handle = serve.connect().root_url, serve.get_app_handle("default")
-    before = wait_for(lambda: len(found := places(url)) == 2 and found)
+    before = eventually(lambda: len(found := places(url)) == 2 and found)
     (staying,) = [place for place in before if place[0] == head]
     ((member, _),) = before - {staying}
     handle.remote().result()
@@ -178,10 +198,25 @@ def test_an_application_outlives_the_node_from_which_it_was_deployed(nodes, how)
         with asking(lambda: requests.get(url).status_code, lambda: handle.remote().result().split()[2]) as answers:
             nodes.command("head", "drain", member, "--timeout", "120s")
         assert answers == {200, "live"}
-    after = wait_for(lambda: len(found := places(url)) == 2 and found != before and found)
+    after = eventually(lambda: len(found := places(url)) == 2 and found != before and found)
     assert staying in after
-    wait_for(lambda: is_running(2))
+    eventually(lambda: is_running(2))
     assert handle.remote().result().startswith(head)
+
+
+@pytest.mark.slow
+def test_a_replica_in_a_placement_group_outlives_the_node_of_its_launcher(nodes):
+    nodes.start("head", 2)
+    nodes.start("member", 0)
+    nodes.deploy("member", 1, {"placement_group_bundles": [{"CPU": 1}, {"CPU": 1}]}, proxy_location="HeadOnly")
+    mobula.init(str(nodes.root / "head"))
+    url, launcher = serve.connect().root_url, pid_of("ServeLauncher")
+    before = places(url)
+    nodes.kill("member")
+    eventually(lambda: pid_of("ServeLauncher") not in (None, launcher) and is_running(1))
+    assert places(url) == before
+    serve.delete("default")
+    eventually(lambda: mobula.available_resources().get("CPU") == 2)
 
 
 @pytest.mark.slow
@@ -191,8 +226,8 @@ def test_applications_come_back_after_a_restart(nodes):
     nodes.command("head", "down")
     nodes.start("head", 2)
     mobula.init(str(nodes.root / "head"))
-    wait_for(lambda: pid_of("ServeReplica"))  # without a call of Serve
-    wait_for(lambda: is_running(1) and list(serve.status().proxies.values()) == ["HEALTHY"])
+    eventually(lambda: pid_of("ServeReplica"))  # without a call of Serve
+    eventually(lambda: is_running(1) and list(serve.status().proxies.values()) == ["HEALTHY"])
     assert places(serve.connect().root_url)
     assert "where:app" in nodes.command("head", "serve", "config")
 
@@ -205,4 +240,4 @@ def test_serve_that_is_not_detached_stops_with_its_program(nodes):
     serve.run(serve.deployment(lambda: None, name="Nothing").bind())
     mobula.shutdown()
     mobula.init(str(nodes.root / "head"))
-    wait_for(lambda: not serve.status().applications and not pid_of("ServeReplica"))
+    eventually(lambda: not serve.status().applications and not pid_of("ServeReplica"))
