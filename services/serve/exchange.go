@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/internal/serve/pool"
 	"github.com/mobula-dev/mobula/internal/serve/proxy"
 	"github.com/mobula-dev/mobula/services/serve/socket"
@@ -172,34 +173,47 @@ type httpCall struct {
 	key      string
 	parts    chan part     // ends with a part that is the last or has an error
 	finished chan struct{} // closed when nobody reads parts any more
+	gathered bool          // the replica's gatherer counts the call
 	discards bool          // finished is closed; only the handler's goroutine uses this field
 }
 
+// start submits the call, possibly a moment later together with others. The caller must call finish.
 func (x *exchange) start(to *replica) *httpCall {
 	detached := context.WithoutCancel(x.r.Context())
-	items := to.http.Stream(detached, x.head, x.body) // Leaving the loop over the items cancels the call.
 	c := &httpCall{to: to, key: x.key, parts: make(chan part), finished: make(chan struct{})}
 	c.ctx, c.cancel = context.WithCancel(detached)
-	go func() {
-		defer c.cancel()
-		var p part
-		for item, err := range items.All(c.ctx) {
-			if p.last {
-				continue
-			}
-			if err == nil {
-				p, err = decodePart(item)
-			}
-			if p.err = err; err != nil {
-				break
-			}
-			c.pass(p)
+	submit := func() {
+		if c.ctx.Err() == nil { // Otherwise the client has left while the call was waiting.
+			go c.read(to.http.Stream(detached, x.head, x.body))
 		}
-		if !p.last {
-			c.pass(part{err: cmp.Or(p.err, errUnfinished)})
-		}
-	}()
+	}
+	if c.gathered = len(x.body) <= gatherBodyMax; c.gathered {
+		to.calls.add(submit)
+	} else {
+		submit()
+	}
 	return c
+}
+
+// read passes on the parts until the call has finished. Leaving the loop over the items cancels the call.
+func (c *httpCall) read(items mobula.Stream[[]byte]) {
+	defer c.cancel()
+	var p part
+	for item, err := range items.All(c.ctx) {
+		if p.last {
+			continue
+		}
+		if err == nil {
+			p, err = decodePart(item)
+		}
+		if p.err = err; err != nil {
+			break
+		}
+		c.pass(p)
+	}
+	if !p.last {
+		c.pass(part{err: cmp.Or(p.err, errUnfinished)})
+	}
 }
 
 func (c *httpCall) pass(p part) {
@@ -214,6 +228,9 @@ func (c *httpCall) finish() {
 	if !c.discards {
 		c.discards = true
 		close(c.finished)
+		if c.gathered {
+			c.to.calls.done()
+		}
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 type replica struct {
 	actor   mobula.Handle
 	http    mobula.PythonFunc[[]byte]
+	calls   gatherer
 	managed *managed // nil for an assigned replica, which the controller watches and stops by itself
 }
 

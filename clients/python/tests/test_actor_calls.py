@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import os
+import time
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -74,3 +76,22 @@ def test_an_actor_can_have_a_handle_of_itself_and_ends_all_the_same() -> None:
     pid = mobula.get(s.pid.remote())
     del s
     eventually(lambda: not os.path.exists(f"/proc/{pid}"), "the actor ends")
+
+
+def test_results_that_an_async_actor_has_gathered_arrive_while_a_later_call_blocks_its_loop(tmp_path: Path) -> None:
+    @mobula.remote(num_cpus=0)
+    class Blocking:
+        async def wait(self, path: Path) -> bool:
+            while not path.exists():
+                time.sleep(0.01)
+            return True
+
+    actor = Blocking.remote()
+    first, second = tmp_path / "first", tmp_path / "second"
+    mobula.get(actor.wait.remote(tmp_path))
+    refs = [actor.wait.remote(path) for path in (first, *[tmp_path] * 8, second, *[tmp_path] * 8)]
+    mobula.wait(refs, timeout=0.1)  # Meanwhile the calls queue up behind the first one.
+    first.touch()
+    assert all(mobula.get(refs[:9], timeout=60))
+    second.touch()
+    assert all(mobula.get(refs, timeout=60))

@@ -23,6 +23,7 @@ worker's main thread runs tasks, so the node sends it SIGURG when an urgent fram
 
 Frames are appended to one buffer. The appending thread writes the first few frames of a burst immediately, and later writes on every 32nd frame. The
 next waiting thread writes the remaining frames, or the flusher thread writes them within a few milliseconds.
+While an async actor has a backlog of calls, their results are gathered for a few milliseconds in the same way (`Connection.kick_result`).
 
 # Locks
 

@@ -33,6 +33,8 @@ T = TypeVar("T")
 
 _RELEASE_SECONDS = 0.01
 _FLUSH_SECONDS = 0.001
+_BACKLOG_MIN, _GATHER_SECONDS = 3, 0.005
+"""While at least this many calls are about to start in an event loop, their results are written at most once in this time."""
 _LOOK_SECONDS = 1.0
 """How often a follower checks that there is a leader. An interrupt during a change of leader can lose a wake-up."""
 
@@ -56,6 +58,8 @@ class Connection(Objects):
         self.role = role
         self.node_pid = welcome.node_pid
         self.in_loop = False  # True if an event loop on the main thread reads and runs the callbacks
+        self.backlog = 0  # how many calls that event loop has scheduled and not started
+        self._gather_until = 0.0
         self._pid = os.getpid()
         self._main = threading.main_thread().ident
         self._root = welcome.id_root
@@ -97,6 +101,19 @@ class Connection(Objects):
                 return
             self.append(data)
         self._kick()
+
+    def kick_result(self) -> None:
+        """Like `kick`, for a result or an item. While the event loop has a backlog, they are gathered, because each write wakes two processes.
+
+        The last calls of the backlog write them. If a call blocks the loop before that, the flusher writes them.
+        """
+        if self.backlog < _BACKLOG_MIN:
+            self._kick()
+        elif (now := time.monotonic()) >= self._gather_until:
+            self._gather_until = now + _GATHER_SECONDS
+            self.flush()
+        else:
+            self._arm()
 
     def _flush(self) -> None:
         try:

@@ -67,7 +67,7 @@ class Items:
             self._used += size + ITEM_OVERHEAD
             connection.append(data)
         if not ending:
-            connection.kick()
+            connection.kick_result()
 
     def on_yield(self, execute: session_pb2.Execute, index: int, callback: Callable[[], object]) -> None:
         """Calls callback once when `may_yield` may have become true: immediately, or later on the reading thread."""

@@ -188,7 +188,9 @@ class Work:
         with connection.lock:
             self.items.forget(handle)
             connection.append(data)
-        if self.inbox or self._callback is not None or connection.led:
+        if self._callback is not None:
+            connection.kick_result()
+        elif self.inbox or connection.led:
             connection.kick()  # otherwise next_execute writes it
 
     def was_done(self, handle: int) -> None:

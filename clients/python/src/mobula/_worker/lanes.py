@@ -157,10 +157,12 @@ class Loop:
 
     def _start(self, execute: session_pb2.Execute, group: str) -> None:
         self._running[execute.handle] = None
+        self._worker.session.backlog += 1
         self._loop.create_task(self._run(execute, self._worker.enter(execute), group))  # the loop references it until it has started
 
     async def _run(self, execute: session_pb2.Execute, task: Task, group: str) -> None:
         self._running[execute.handle] = asyncio.current_task()
+        self._worker.session.backlog -= 1
         try:
             await self._execute(execute, task)
         finally:

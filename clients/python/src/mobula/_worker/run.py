@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import os
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Iterator
-from functools import partial
+from functools import cache, partial
 from itertools import islice
-from types import AsyncGeneratorType, GeneratorType
+from types import AsyncGeneratorType, GeneratorType, ModuleType
 from typing import TYPE_CHECKING, Any
 
 from mobula import _values
@@ -123,24 +123,36 @@ def arguments(s: Session, execute: session_pb2.Execute, entry: Entry, function: 
         return [], {}
     stored = s.work.open_value(execute.args, execute)
     args = _values.unpack_args(stored.format, stored.meta, stored.buffers, stored.refs)
-    # These arguments did not fit in the frame, or were lost and are being reconstructed. The node holds them until the call finishes.
-    left_out = [r.object_id for r in execute.resolved if not r.value]
-    got = dict(zip(left_out, s.get(left_out), strict=False)) if left_out else {}
-    typed: list[int] = []
-    for r in execute.resolved:
-        stored = s.work.open_value(r.value, execute, r.object_id) if r.value else got[r.object_id]
-        if args[r.position]:  # the ref came from a generated stub
-            typed.append(r.position)
-        args[r.position] = argument(stored)
+    typed = _resolve(s, execute, args) if execute.resolved else []
     kwargs: dict[str, Any] = {}
     if execute.keywords:
         n = len(args) - len(execute.keywords)
         args, kwargs = args[:n], dict(zip(execute.keywords, args[n:], strict=True))
     if not entry.portable and not typed:
         return args, kwargs
-    from mobula._worker.declared import fit
+    return _declared().fit(function, args, kwargs, None if entry.portable else typed)  # type: ignore[no-any-return]
 
-    return fit(function, args, kwargs, None if entry.portable else typed)
+
+def _resolve(s: Session, execute: session_pb2.Execute, args: list[Any]) -> list[int]:
+    """Puts the values of the refs among the arguments in place. Returns the positions of the refs that came from a generated stub."""
+    # These arguments did not fit in the frame, or were lost and are being reconstructed. The node holds them until the call finishes.
+    left_out = [r.object_id for r in execute.resolved if not r.value]
+    got = dict(zip(left_out, s.get(left_out), strict=False)) if left_out else {}
+    typed: list[int] = []
+    for r in execute.resolved:
+        stored = s.work.open_value(r.value, execute, r.object_id) if r.value else got[r.object_id]
+        if args[r.position]:
+            typed.append(r.position)
+        args[r.position] = argument(stored)
+    return typed
+
+
+@cache
+def _declared() -> ModuleType:
+    """Imports the conversions on first use. An import statement in `arguments` would cost every call from another language some microseconds."""
+    from mobula._worker import declared
+
+    return declared
 
 
 _NONE = [_values.pack(None)]
@@ -257,31 +269,34 @@ async def stream_async(s: Session, entry: Entry, value: AsyncIterator[Any], exec
 class StreamWriter:
     """Writes items to the running call's stream from a coroutine that cannot yield, such as a callback. The call must return no other items."""
 
-    __slots__ = ("_ahead", "_execute", "_session", "items")
+    __slots__ = ("_session", "_task", "items")
 
     def __init__(self) -> None:
         task = current.get()
         assert task is not None and process.session is not None
-        self._session, self._execute, self._ahead = process.session, task.execute, task.template.options.generator_backpressure
+        self._session, self._task = process.session, task
         self.items = 0
 
     async def give(self, item: object, *, ending: bool = False) -> None:
         """Sends an item as soon as credit and the call's backpressure allow it. Set ``ending`` if the call returns right afterwards."""
+        if self.items:  # The first item needs no credit.
+            await self._wait_for_room()
+        self._session.work.items.yield_item(self._task.execute, self.items + 1, _values.pack(item), ending=ending)
+        self.items += 1
+
+    async def _wait_for_room(self) -> None:
         import asyncio
 
-        items, execute = self._session.work.items, self._execute
-        if self.items:
-            await asyncio.sleep(0)  # a producer that never waits must not starve other calls, and must be cancellable
+        items, execute, ahead = self._session.work.items, self._task.execute, self._task.template.options.generator_backpressure
+        await asyncio.sleep(0)  # a producer that never waits must not starve other calls, and must be cancellable
         while True:
             index = self.items + 1
             if not items.may_yield(execute, index):
                 await _told(asyncio.get_running_loop(), partial(items.on_yield, execute, index))
-            elif self._ahead > 0 and not items.may_go_on(execute, index - self._ahead):
-                await _told(asyncio.get_running_loop(), partial(items.on_consumed, execute, index - self._ahead))
+            elif ahead > 0 and not items.may_go_on(execute, index - ahead):
+                await _told(asyncio.get_running_loop(), partial(items.on_consumed, execute, index - ahead))
             else:
-                break
-        items.yield_item(execute, index, _values.pack(item), ending=ending)
-        self.items = index
+                return
 
 
 def _told(loop: asyncio.AbstractEventLoop, ask: Callable[[Callable[[], object]], None]) -> asyncio.Future[None]:

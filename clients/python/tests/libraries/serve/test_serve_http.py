@@ -1,6 +1,7 @@
 """What a plain callable gets and gives over HTTP."""
 
 import asyncio
+import contextlib
 import dataclasses
 import datetime
 import gc
@@ -154,6 +155,25 @@ def test_a_background_task_outlives_the_client(url):
     assert requests.get(url).text == "soon"
     events.set.remote("left")
     mobula.get(events.wait.remote("done"))
+
+
+def test_each_of_many_concurrent_requests_gets_its_own_answer(url):
+    @serve.deployment(max_ongoing_requests=32)
+    class Together:
+        def __init__(self):
+            self.everyone = asyncio.Barrier(32)
+
+        async def __call__(self, request):
+            await self.everyone.wait()  # So a call that the proxy holds back for ever blocks all of them.
+            return request.query_params["n"]
+
+    serve.run(Together.bind())
+    with contextlib.ExitStack() as stack:
+        clients = [stack.enter_context(connect(url)) for _ in range(32)]
+        for n, client in enumerate(clients):
+            client.sendall(b"GET /?n=%d HTTP/1.0\r\n\r\n" % n)
+        answers = [stack.enter_context(client.makefile("rb")).read() for client in clients]
+    assert [int(answer.rpartition(b"\n")[2]) for answer in answers] == list(range(32))
 
 
 def test_a_full_queue_answers_503(url):
