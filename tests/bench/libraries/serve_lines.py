@@ -10,8 +10,11 @@ import sys
 import time
 from http.client import HTTPConnection
 from pathlib import Path
+from statistics import median
+from urllib.parse import urlsplit
 
 OPTIONS = {"logging_config": {"enable_access_log": False}}
+RATE = "requests /s"
 
 
 def build_load() -> str:
@@ -115,52 +118,80 @@ def fastapi_app():
     return api
 
 
-def measure_server(name: str, generator: str, port: int, workers: int, seconds: int) -> dict[str, float]:
-    """Returns the throughput of a server that this process has started, and the CPU time of all its processes for a request."""
-    import psutil
-
-    def cpu_s() -> float:
-        return sum(sum(process.cpu_times()[:2]) for process in psutil.Process().children(recursive=True))
-
+def wait_for_workers(port: int, workers: int) -> None:
+    """Returns when that many processes have answered."""
     pids = set()
     while len(pids) < workers:
         try:
             pids.add(get(port, "/?n=1")["pid"])
         except ConnectionRefusedError:
             time.sleep(0.1)
-    command = [generator, "-connections", "64", "-for", f"{seconds}s", f"http://127.0.0.1:{port}/?n=1"]
-    subprocess.check_output(command)  # A node is still starting idle workers at first.
+
+
+def measure_round(generator: str, port: int, parts: dict[str, list[int]]) -> dict[str, float]:
+    """Returns the throughput of one second, and the CPU time of each part of a server. ``parts`` has their process ids."""
+    import psutil
+
+    def cpu_s() -> dict[str, float]:
+        return {name: sum(sum(psutil.Process(pid).cpu_times()[:2]) for pid in pids) for name, pids in parts.items()}
+
     before = cpu_s()
-    result = json.loads(subprocess.check_output(command))
+    result = json.loads(subprocess.check_output([generator, "-connections", "64", "-for", "1s", f"http://127.0.0.1:{port}/?n=1"]))
     assert not result["failed"], result
-    return {f"{name}, requests /s": result["per_second"], f"{name}, CPU for 1,000 requests (s)": 1000 * (cpu_s() - before) / result["answered"]}
+    used = {f"CPU of {name} for 1,000 requests (ms)": 1e6 * (now - before[name]) / result["answered"] for name, now in cpu_s().items()}
+    return {RATE: result["per_second"], **used}
+
+
+def parts_of_serve() -> dict[str, list[int]]:
+    """Returns the process ids of the replicas, the proxy and the node that this process has started."""
+    import psutil
+    from ray.util import state
+
+    actors = state.list_actors(filters=[("state", "=", "ALIVE")])
+    (holder,) = [psutil.Process(actor.pid) for actor in actors if actor.class_name == "ServeProxy"]
+    return {
+        "the replicas": [actor.pid for actor in actors if actor.class_name == "ServeReplica"],
+        "the proxy": [process.pid for process in holder.children()],
+        "the node": [next(process.pid for process in holder.parents() if process.ppid() == os.getpid())],
+    }
+
+
+def compare(generator: str, workers: int, rounds: int) -> dict[str, float]:
+    """Loads uvicorn and Serve in turn, so that a change in the machine's speed affects both. Returns the medians of the rounds."""
+    import psutil
+    import ray
+    from ray import serve
+
+    with socket.create_server(("127.0.0.1", 0)) as probe:
+        port = probe.getsockname()[1]
+    options = ["--factory", "--port", str(port), "--workers", str(workers), "--no-access-log", "--log-level", "warning"]
+    with subprocess.Popen([sys.executable, "-m", "uvicorn", "serve_lines:fastapi_app", *options]) as uvicorn:
+        try:
+            wait_for_workers(port, workers)
+            ray.init(num_cpus=4)
+            url = serve.start(http_options={"port": 0}, **OPTIONS).root_url
+            serve.run(serve.deployment(serve.ingress(fastapi_app)(), num_replicas=workers, max_ongoing_requests=64).bind())
+            processes = [uvicorn.pid, *(process.pid for process in psutil.Process(uvicorn.pid).children())]
+            servers = {
+                f"uvicorn with --workers {workers}": (port, {"the workers": processes}),
+                f"FastAPI with num_replicas={workers}": (urlsplit(url).port, parts_of_serve()),
+            }
+            _warm_up, *measured = [{name: measure_round(generator, *server) for name, server in servers.items()} for _ in range(1 + rounds)]
+        finally:
+            uvicorn.terminate()
+            ray.shutdown()
+    figures = {f"serve: {name}, {line}": median(r[name][line] for r in measured) for name, lines in measured[0].items() for line in lines}
+    shares = [100 * ours[RATE] / theirs[RATE] for theirs, ours in (r.values() for r in measured)]
+    summary = {"median": median(shares), "worst round": min(shares), "best round": max(shares)}
+    return figures | {f"serve: num_replicas={workers}, {which}, % of uvicorn's requests /s": share for which, share in summary.items()}
 
 
 def beside_uvicorn(peer: bool, quick: bool) -> dict[str, float]:
     """Measures one FastAPI application at 64 connections: under uvicorn with one and two workers, and under Serve with as many replicas."""
     if peer:
         return {}
-    import ray
-    from ray import serve
-
-    generator, seconds, figures = build_load(), 2 if quick else 10, {}
-    for workers in (1, 2):
-        with socket.create_server(("127.0.0.1", 0)) as probe:
-            port = probe.getsockname()[1]
-        options = ["--factory", "--port", str(port), "--workers", str(workers), "--no-access-log", "--log-level", "warning"]
-        with subprocess.Popen([sys.executable, "-m", "uvicorn", "serve_lines:fastapi_app", *options]) as server:
-            try:
-                theirs = measure_server(f"serve: uvicorn with --workers {workers}", generator, port, workers, seconds)
-            finally:
-                server.terminate()
-        ray.init(num_cpus=4)
-        serve.start(http_options={"port": port}, **OPTIONS)
-        serve.run(serve.deployment(serve.ingress(fastapi_app)(), num_replicas=workers, max_ongoing_requests=64).bind())
-        ours = measure_server(f"serve: FastAPI with num_replicas={workers}", generator, port, workers, seconds)
-        ray.shutdown()
-        share = 100 * next(iter(ours.values())) / next(iter(theirs.values()))
-        figures |= {**theirs, **ours, f"serve: num_replicas={workers}, % of uvicorn's requests /s": share}
-    return figures
+    generator, rounds = build_load(), 3 if quick else 9
+    return compare(generator, 1, rounds) | compare(generator, 2, rounds)
 
 
 MEASUREMENTS = [serving, beside_uvicorn]
