@@ -74,6 +74,7 @@ func (e *APIError) Refused() bool {
 type Client struct {
 	mobulav1.NodeServiceClient
 	mobulav1.InspectServiceClient
+	mobulav1.ActivityServiceClient
 	conn *grpc.ClientConn
 	dir  string
 }
@@ -101,7 +102,10 @@ func Dial(ctx context.Context, address string) (*Client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("connect to the node at %s: %w", address, err)
 	}
-	return &Client{NodeServiceClient: mobulav1.NewNodeServiceClient(conn), InspectServiceClient: mobulav1.NewInspectServiceClient(conn), conn: conn, dir: dir}, nil
+	return &Client{
+		NodeServiceClient: mobulav1.NewNodeServiceClient(conn), conn: conn, dir: dir,
+		InspectServiceClient: mobulav1.NewInspectServiceClient(conn), ActivityServiceClient: mobulav1.NewActivityServiceClient(conn),
+	}, nil
 }
 
 // Conn returns the connection, for the other services of the node.

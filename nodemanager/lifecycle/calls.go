@@ -30,8 +30,23 @@ func (c *calls) Waiting() int { return c.waiting }
 // InFlight returns the calls that the executor has, oldest first. Only the first Class.Capacity of them may have started.
 func (c *calls) InFlight() []*Task { return c.inFlight }
 
+// Capacity returns how many calls the actor may run at the same time.
+func (a *Actor) Capacity() int { return a.class.Capacity }
+
 // Running returns the calls that may have started.
 func (a *Actor) Running() []*Task { return a.inFlight[:min(len(a.inFlight), a.class.Capacity)] }
+
+// FirstWaiting returns a call at the head of a queue, or nil. It prefers the calls that are retried.
+func (c *calls) FirstWaiting() *Task {
+	for _, q := range append([]*queue{&c.front}, c.queues...) {
+		for _, t := range q.tasks[q.head:min(len(q.tasks), q.head+Window)] { // The queue may begin with many calls that were stopped.
+			if t != nil && t.phase != done {
+				return t
+			}
+		}
+	}
+	return nil
+}
 
 // queue holds the waiting calls of one caller, in order. A call that is taken out of order leaves a nil entry.
 type queue struct {
@@ -268,7 +283,7 @@ func (l *Machine) interruptCalls(a *Actor, cause *mobulav1.ErrorValue) {
 			if t.retries > 0 {
 				t.retries--
 			}
-			t.attempt++
+			l.nextAttempt(t, cause)
 		}
 		again = append(again, t)
 	}

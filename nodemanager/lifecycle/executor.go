@@ -235,12 +235,12 @@ func (l *Machine) retryOrFail(t *Task, cause *mobulav1.ErrorValue, c crash) {
 	case !verdict.Retry:
 		l.fail(t, t.crashError(cause, c.Alone))
 	case verdict.Pause > 0:
-		t.attempt++
+		l.nextAttempt(t, cause)
 		j := t.Spec.Job
 		j.paused = append(slices.DeleteFunc(j.paused, (*Task).Done), t)
 		l.emit(Effect{Kind: Pause, Task: t, Delay: verdict.Pause})
 	default:
-		t.attempt++
+		l.nextAttempt(t, cause)
 		l.sched.Requeue(&t.Sched, true, verdict.Isolate, l.now)
 	}
 }

@@ -86,6 +86,9 @@ const (
 	DetachJob
 	// EndJob: Job has neither a driver nor a detached actor. Report JobEnding, and then JobGone.
 	EndJob
+	// Retry: an attempt of Task has failed at Executor because of Error, which may be nil, and the task will run again. Ran is the run time
+	// if the executor returned the task. The effect needs no action.
+	Retry
 )
 
 // Effect is an action that the node manager must perform.

@@ -28,6 +28,9 @@ func (l *Machine) Forwarded(t *Task, x *Executor, now int64) {
 // ForwardedDirectly records that a function task is forwarded without being queued locally first. The task was just submitted, or its
 // last missing argument has just been resolved.
 func (l *Machine) ForwardedDirectly(t *Task, x *Executor, now int64) {
+	if t.missing > 0 {
+		t.stopAwaiting()
+	}
 	l.now, t.missing, t.Ready = now, 0, now
 	l.sched.Cancel(&t.Sched, now)
 	t.Sched.Class = t.Spec.Queue // needed if the task comes back
@@ -78,7 +81,7 @@ func (l *Machine) RemoteGone(x *Executor, tasks []*Task, cause *mobulav1.ErrorVa
 			if t.retries > 0 {
 				t.retries--
 			}
-			t.attempt++
+			l.nextAttempt(t, cause)
 			l.sched.Requeue(&t.Sched, true, false, now)
 		}
 	}

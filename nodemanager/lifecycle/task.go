@@ -38,7 +38,13 @@ type Spec struct {
 	Queue *scheduler.Class
 	// Class holds the options of the actors that a Creation creates.
 	Class Class
+
+	awaiting       int   // the number of unfinished tasks whose dependencies are not all resolved
+	latestAwaiting *Task // the task that joined them last, or nil if that task has left them
 }
+
+// Awaiting returns how many unfinished tasks wait for dependencies. latest is the task that began to wait last, or nil if it waits no more.
+func (s *Spec) Awaiting() (count int, latest *Task) { return s.awaiting, s.latestAwaiting }
 
 // phase is the state of a task. The package comment shows the transitions.
 type phase uint8
@@ -113,7 +119,20 @@ func (t *Task) Init(spec *Spec) { t.Spec, t.attempt, t.retries = spec, 1, spec.R
 func (t *Task) SetAttempt(incarnation uint32) { t.attempt = max(1, incarnation) }
 
 // Await adds one dependency that must be resolved before the task can run. The event ArgResolved follows.
-func (t *Task) Await() { t.missing++ }
+func (t *Task) Await() {
+	if t.missing++; t.missing == 1 && t.phase != done {
+		t.Spec.awaiting++
+		t.Spec.latestAwaiting = t
+	}
+}
+
+// stopAwaiting takes a task out of its Spec's count of tasks that wait for dependencies.
+func (t *Task) stopAwaiting() {
+	t.Spec.awaiting--
+	if t.Spec.latestAwaiting == t {
+		t.Spec.latestAwaiting = nil
+	}
+}
 
 // Missing returns the number of unresolved arguments.
 func (t *Task) Missing() int { return int(t.missing) }
@@ -194,7 +213,9 @@ func (l *Machine) ArgResolved(t *Task, failed bool, now int64) {
 	if t.phase == done {
 		return
 	}
-	t.missing--
+	if t.missing--; t.missing == 0 {
+		t.stopAwaiting()
+	}
 	if failed {
 		l.Fail(t, nil, now)
 		return
@@ -326,7 +347,7 @@ func (l *Machine) Failed(t *Task, e *mobulav1.ErrorValue, again bool, now int64)
 	case t.expiredBy(now): // the task noticed its deadline before the node's timer fired
 		l.fail(t, withExecutionOf(t.deadlineError(), e))
 	case again && t.retries != 0:
-		l.retry(t)
+		l.retry(t, e)
 		return true
 	case e == nil:
 		return false
@@ -347,12 +368,12 @@ func (l *Machine) Failed(t *Task, e *mobulav1.ErrorValue, again bool, now int64)
 }
 
 // retry runs a task again after an error that its options declare retryable.
-func (l *Machine) retry(t *Task) {
+func (l *Machine) retry(t *Task, e *mobulav1.ErrorValue) {
 	if t.retries > 0 {
 		t.retries--
 	}
-	t.attempt++
-	t.Ready, l.last.ran = l.now, 0 // this run was not the task's last
+	l.nextAttempt(t, e)
+	t.Ready = l.now
 	if t.Spec.Kind == Call {
 		t.actor.front.push(t)
 		t.actor.waiting++
@@ -360,6 +381,17 @@ func (l *Machine) retry(t *Task) {
 		return
 	}
 	l.submit(t)
+}
+
+// nextAttempt counts an attempt that has failed because of cause. The task has just left its executor.
+func (l *Machine) nextAttempt(t *Task, cause *mobulav1.ErrorValue) {
+	t.attempt++
+	e := Effect{Kind: Retry, Task: t, Error: cause}
+	if l.last.task == t {
+		e.Executor, e.Ran = l.last.executor, l.last.ran
+		l.last.ran = 0 // This run was not the task's last.
+	}
+	l.emit(e)
 }
 
 // Fail fails a task that is not running.
@@ -383,4 +415,7 @@ func (l *Machine) markDone(t *Task) {
 		panic("invariant: task " + t.Spec.Name + " ended twice")
 	}
 	t.phase = done
+	if t.missing > 0 {
+		t.stopAwaiting()
+	}
 }

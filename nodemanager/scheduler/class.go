@@ -104,6 +104,9 @@ func (c *Class) Spec() Spec { return c.spec }
 // Queued returns the number of queued tasks.
 func (c *Class) Queued() int { return c.queue.n }
 
+// First returns the task at the head of the queue, or nil.
+func (c *Class) First() *Task { return c.queue.first }
+
 // Infeasible reports whether this node can never run the class.
 func (c *Class) Infeasible() bool { return c.infeasible }
 
@@ -192,6 +195,15 @@ func (j *Job) Tasks(match func(*Class) bool) []*Task {
 		list(&j.waiting, false)
 	}
 	return tasks
+}
+
+// Waiting yields the job's tasks that wait for arguments, oldest first. The scheduler must get no event meanwhile.
+func (j *Job) Waiting(yield func(*Task) bool) {
+	for t := j.waiting.first; t != nil; t = t.next {
+		if !yield(t) {
+			return
+		}
+	}
 }
 
 // NewJob adds a job.

@@ -64,6 +64,15 @@ func (w *Worker) State() string { return w.state.String() }
 // Lanes returns the number of lanes that are leased on the worker.
 func (w *Worker) Lanes() int { return len(w.lanes.lanes) }
 
+// Heads yields the first task of each of the worker's lanes. These are the tasks that have begun.
+func (w *Worker) Heads(yield func(*Task) bool) {
+	for _, l := range w.lanes.lanes {
+		if t := l.tasks.first; t != nil && !yield(t) {
+			return
+		}
+	}
+}
+
 // Actors returns the lanes of the actors that the worker hosts.
 func (w *Worker) Actors() []*Lane {
 	var actors []*Lane

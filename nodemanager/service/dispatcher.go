@@ -23,18 +23,19 @@ const executeOverhead = 32 << 10
 //   - The calls of an actor reach its worker in order, even if the arguments of a later call arrive first.
 type dispatcher struct {
 	*shared
-	loop    *eventLoop
-	running *runningTasks
-	tracing *taskTracer
-	storage *storeDriver
-	objects *objectTable
-	workers *workerTable
-	oom     *oom.Monitor
-	envs    *envBuilder
-	tasks   *taskTable
-	streams *streamRouter
-	actors  *actorTable
-	remote  *remoteObjects
+	loop     *eventLoop
+	running  *runningTasks
+	activity *activityRecorder
+	tracing  *taskTracer
+	storage  *storeDriver
+	objects  *objectTable
+	workers  *workerTable
+	oom      *oom.Monitor
+	envs     *envBuilder
+	tasks    *taskTable
+	streams  *streamRouter
+	actors   *actorTable
+	remote   *remoteObjects
 
 	explainer deadlockDetector
 
@@ -121,6 +122,8 @@ func (dp *dispatcher) sendExecute(t *task, w *worker, lane uint32, gpus []uint32
 	t.MarkSent()
 	s := w.session
 	t.Run = dp.running.add(t)
+	slot := dp.running.slot(t.Run)
+	slot.sent, slot.lane = dp.loop.now(), lane
 	if t.tmpl.kind != mobulav1.TemplateKind_TEMPLATE_KIND_METHOD {
 		w.lastDispatch = dp.loop.now()
 	}

@@ -32,6 +32,7 @@ func (dp *dispatcher) onDone(s *session, payload []byte) error {
 	}
 	w := t.worker()
 	w.process.Served()
+	dp.activity.onReturned(t, w, m.GetRunNs(), m.GetFailed())
 	dp.takeBack(t)
 	if m.GetExitWorker() {
 		dp.workers.onLeaving(w)

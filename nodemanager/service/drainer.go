@@ -43,6 +43,7 @@ type drainer struct {
 	*shared
 	loop     *eventLoop
 	recorder *recorder.Recorder
+	events   *eventLog
 	jobs     *jobTable
 	actors   *actorTable
 	remote   *remoteObjects
@@ -110,6 +111,7 @@ func (dn *drainer) begin(reason string) {
 	dn.reason = cmp.Or(reason, "it is drained")
 	dn.progress.checked = make(chan struct{})
 	dn.log.Info("draining the node: it accepts no new work, and shuts down when nothing depends on it", "reason", dn.reason)
+	dn.events.addNodeWarning(mobulav1.EventKind_EVENT_KIND_DRAINING, "node is draining: "+dn.reason)
 	dn.loop.goBackground(dn.leaveWhenIdle)
 }
 

@@ -20,6 +20,8 @@ func (n *Node) lifecycleEffect(e lifecycle.Effect) {
 		n.tasks.onFailed(taskBehind(e.Task), e)
 	case lifecycle.Drop:
 		n.tasks.finish(taskBehind(e.Task), e.Executor, 0)
+	case lifecycle.Retry:
+		n.activity.onRetry(taskBehind(e.Task), e)
 	case lifecycle.Unassign:
 		t, w := taskBehind(e.Task), workerBehind(e.Executor)
 		if e.StillRunning {
@@ -50,6 +52,7 @@ func (n *Node) lifecycleEffect(e lifecycle.Effect) {
 		n.actors.dropFromWorker(actorOf(e.Actor), e)
 	case lifecycle.ActorDied:
 		n.actors.onDead(actorOf(e.Actor), e.Error)
+		n.activity.onActorDied(actorOf(e.Actor))
 	case lifecycle.Progress:
 		n.loop.send(workerBehind(e.Executor).session, mobulav1.FrameKind_FRAME_KIND_CONSUMED, &mobulav1.Consumed{Handle: e.Task.Run, Items: e.Count})
 	case lifecycle.Grant:

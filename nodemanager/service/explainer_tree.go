@@ -73,9 +73,18 @@ func (e *explanation) line(depth int, format string, args ...any) bool {
 	return true
 }
 
+// about notes what the last line is about.
+func (e *explanation) about(step *mobulav1.ExplanationStep) {
+	if e.Subjects == nil {
+		e.Subjects = make(map[int]*mobulav1.ExplanationStep)
+	}
+	e.Subjects[len(e.Lines)-1] = step
+}
+
 // actor explains an actor and, while it is being created, its constructor.
 func (e *explanation) actor(a *actor) {
 	e.line(0, "actor %s: %v, incarnation %d, %d calls waiting, %d at its process", a, a.State(), a.Incarnation(), a.Waiting(), len(a.InFlight()))
+	e.about(&mobulav1.ExplanationStep{ActorId: bytes.Clone(a.id[:]), Function: a.tmpl.name})
 	if x := a.Executor(); x != nil && linkBehind(x) != nil && a.State() != lifecycle.Dead {
 		e.Lines[0] += ", at " + linkBehind(x).name()
 		e.referTo(0, linkBehind(x).node, a.id[:])
@@ -87,6 +96,7 @@ func (e *explanation) actor(a *actor) {
 		e.object(a.handle, 1)
 	case a.State() == lifecycle.Restarting:
 		e.line(1, "its constructor runs again: %v", e.explainer.sched.Explain(&a.CreationTask().Sched, e.now))
+		e.about(e.explainer.stepOf(taskBehind(a.CreationTask())))
 	}
 }
 
@@ -110,13 +120,19 @@ func (e *explanation) object(o *ownership.Object, depth int) {
 	}
 	e.seen[o], e.ancestors[o] = true, true
 	defer delete(e.ancestors, o)
-	if !e.line(depth, "object %v: %s", o.ID, e.explainer.explainObject(o)) || o.Value() != nil {
+	if !e.line(depth, "object %v: %s", o.ID, e.explainer.explainObject(o)) {
+		return
+	}
+	t, ok := o.Producer.(*task)
+	if ok {
+		e.about(e.explainer.stepOf(t))
+	}
+	if o.Value() != nil {
 		return
 	}
 	if l := e.explainer.producingPeer(o); l != nil {
 		e.referTo(depth, l.node, o.ID[:])
 	}
-	t, ok := o.Producer.(*task)
 	if !ok || t.Done() {
 		return
 	}

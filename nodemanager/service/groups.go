@@ -65,6 +65,7 @@ type placementGroup struct {
 	task        scheduler.Task  // the request for the resources
 	lane        *scheduler.Lane // nil until the resources are reserved on this node
 	multiNode   *multiNodeGroup // nil unless this node owns the group and places it through the control plane
+	created     int64           // when this node created the record, on its clock; 0 for a group that it has adopted
 	removed     bool
 	detached    bool   // the group outlives its job
 	nameVersion uint64 // the version of the key that holds the group's name; 0 if there is no key
@@ -115,7 +116,7 @@ func (pg *placementGroups) create(s *session, q *mobulav1.CreatePlacementGroup) 
 	if err != nil {
 		return badRequest(fmt.Sprintf("placement group: %v", err))
 	}
-	p := &placementGroup{id: [16]byte(q.GetPlacementGroupId()), job: s.job, sched: s.job.sched, detached: q.GetDetached()}
+	p := &placementGroup{id: [16]byte(q.GetPlacementGroupId()), job: s.job, sched: s.job.sched, detached: q.GetDetached(), created: pg.loop.now()}
 	p.info = &mobulav1.PlacementGroupInfo{
 		PlacementGroupId: p.id[:], Name: q.GetName(), Strategy: q.GetStrategy(), Bundles: q.GetBundles(),
 		State: mobulav1.PlacementGroupInfo_STATE_PENDING,

@@ -38,6 +38,7 @@ type multiNodeGroup struct {
 	avoid       [][]byte          // the ids of the nodes that failed in the last attempt
 	failures    int               // the number of failed attempts
 	reason      string            // why the group is pending
+	infeasible  bool              // the control plane has answered that no set of the live nodes could hold the bundles
 	adopting    bool              // the current attempt takes over the bundles that a previous owner has reserved
 	allReserved bool              // all bundles have been reserved at least once
 }
@@ -100,6 +101,7 @@ func (pg *placementGroups) onPlanned(p *placementGroup, r *mobulav1.PlaceBundles
 			unplaced++
 		}
 	}
+	s.infeasible = r.GetNever()
 	if err != nil || len(r.GetRooms()) != unplaced {
 		if s.reason = r.GetReason(); err != nil {
 			s.reason = fmt.Sprintf("the control plane could not place the bundles: %v", err)

@@ -132,6 +132,21 @@ func leftovers(n *Node) string {
 			return why
 		}
 	}
+	return unsettledCounts(n)
+}
+
+// unsettledCounts names a function of which the node counts tasks as unfinished, or returns "". It needs the node's lock.
+func unsettledCounts(n *Node) string {
+	for record := range n.activity.records().Jobs() {
+		for _, f := range record.Share(nil, false, 0).GetFunctions() {
+			if f.GetSubmitted() != f.GetFinished()+f.GetFailed() {
+				return fmt.Sprintf("the counts of a function do not add up: %v", f)
+			}
+		}
+	}
+	if left := len(n.activity.crashedConstructors); left > 0 {
+		return fmt.Sprintf("%d crashed constructors are left", left)
+	}
 	return ""
 }
 

@@ -1,22 +1,44 @@
 package service
 
 import (
+	"time"
+
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/errorvalue"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/activity"
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
 )
 
 // historyMax is how many finished tasks the node remembers, over all jobs. They take about 2 MB.
 const historyMax = 10_000
 
+const (
+	// notableMax is how many tasks of each notable kind the node remembers beyond historyMax.
+	notableMax = 256
+	// slowTask is the run time from which a task is notable.
+	slowTask = time.Second
+	// notableErrorMax is the size of an encoded error from which the error of a notable task is shortened.
+	notableErrorMax = 8 << 10
+)
+
 // taskHistory remembers the most recently finished tasks for the state API, whether or not their results are still held. It has at most
 // historyMax entries, and overwrites the oldest. It omits tasks with the option no_task_events. All of its methods need the node's lock.
+//
+// It keeps notable tasks for longer: failed tasks, slow tasks, and the tasks that stand for a group of failures. Only find returns those.
 type taskHistory struct {
 	loop    *eventLoop
 	running *runningTasks
 
 	ring   []finishedTask
 	newest int // the index of the last entry that was written
+
+	failed, slow, examples activity.Ring[finishedTask]
+}
+
+func newTaskHistory(loop *eventLoop, running *runningTasks) *taskHistory {
+	ring := activity.NewRing[finishedTask](notableMax)
+	return &taskHistory{loop: loop, running: running, failed: ring, slow: ring, examples: ring}
 }
 
 // finishedTask is an entry of the history. Its times are on the node's clock. It does not refer to the task's session, which
@@ -53,6 +75,11 @@ func (th *taskHistory) add(t *task, last *lifecycle.Executor, ran int64) {
 		th.newest = (th.newest + 1) % historyMax
 	}
 	e := &th.ring[th.newest]
+	if e.failed {
+		th.failed.Add(e.shortened())
+	} else if e.started > 0 && e.finished-e.started >= int64(slowTask) {
+		th.slow.Add(*e)
+	}
 	*e = finishedTask{
 		id: t.id(), tmpl: t.tmpl, forwarded: t.forwardedHere(), attempt: t.Attempt(), callSite: t.from.callSite(t.first.CallSite),
 		submitted: t.submitted, argsReady: t.Ready, finished: th.loop.now(),
@@ -78,17 +105,42 @@ func (th *taskHistory) add(t *task, last *lifecycle.Executor, ran int64) {
 	}
 }
 
+// keepAsExample keeps a task that add has just been given, because the task stands for a group of failures.
+func (th *taskHistory) keepAsExample(t *task) {
+	if !t.tmpl.options.GetNoTaskEvents() {
+		th.examples.Add(th.ring[th.newest].shortened())
+	}
+}
+
+// shortened returns a copy of the entry whose error has a bounded size.
+func (e *finishedTask) shortened() finishedTask {
+	short := *e
+	if len(e.err) > notableErrorMax {
+		short.err = errorvalue.Encode(activity.ShortenError(errorvalue.Decode(e.err)))
+	}
+	return short
+}
+
 // all returns a copy of the entries, in no particular order.
 func (th *taskHistory) all() []finishedTask { return append([]finishedTask(nil), th.ring...) }
 
-// find returns the entry of a finished task, or nil.
+// find returns the latest entry of a finished task, or nil. A task has several entries if it was reconstructed, or is a restarted constructor.
 func (th *taskHistory) find(tid id.Task) *finishedTask {
-	for i := range th.ring {
-		if e := &th.ring[i]; e.id == tid {
-			return e
+	var found *finishedTask
+	consider := func(e *finishedTask) {
+		if e.id == tid && (found == nil || e.finished > found.finished) {
+			found = e
 		}
 	}
-	return nil
+	for i := range th.ring {
+		consider(&th.ring[i])
+	}
+	for _, notable := range []*activity.Ring[finishedTask]{&th.failed, &th.slow, &th.examples} {
+		for e := range notable.All() {
+			consider(e)
+		}
+	}
+	return found
 }
 
 func (e *finishedTask) state() mobulav1.TaskState {

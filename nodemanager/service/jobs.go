@@ -34,6 +34,7 @@ type jobTable struct {
 	loop      *eventLoop
 	recorder  *recorder.Recorder
 	artifacts *artifact.Cache
+	events    *eventLog
 
 	drainer drainStatus
 

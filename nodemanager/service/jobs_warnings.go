@@ -86,6 +86,7 @@ func (jt *jobTable) describeShortfall(shape *resource.Shape) string {
 // warn logs a warning, and sends it to the job's driver if there is one.
 func (jt *jobTable) warn(j *job, lines ...string) {
 	jt.log.Info("a driver is warned", "job", j.id, "warning", strings.Join(lines, " "))
+	jt.events.addDriverWarning(j, lines)
 	if j.driver != nil {
 		jt.loop.send(j.driver, mobulav1.FrameKind_FRAME_KIND_NOTICE, &mobulav1.Notice{Kind: mobulav1.Notice_KIND_WARNING, Lines: lines})
 	}

@@ -32,6 +32,7 @@ type lister struct {
 	loop      *eventLoop
 	running   *runningTasks
 	history   *taskHistory
+	events    *eventLog
 	jobs      *jobTable
 	workers   *workerTable
 	actors    *actorTable
@@ -171,7 +172,11 @@ func (ls *lister) Groups(ctx context.Context, visit func(stateapi.Group), pause 
 func (ls *lister) Events(ctx context.Context, visit func(*mobulav1.EventInfo), pause func()) error {
 	ls.loop.lock()
 	exits, dead := ls.workers.recentExits(), ls.actors.recentlyDead()
+	warnings := ls.events.all()
 	ls.loop.unlock()
+	for _, e := range warnings {
+		visit(proto.CloneOf(e))
+	}
 	if err := scan(ctx, ls.loop, slices.Values(exits), rowPiece, func(e workerExit) { visit(ls.workerEvent(e)) }, pause); err != nil {
 		return err
 	}

@@ -21,10 +21,7 @@ func (ls *lister) Tasks(ctx context.Context, visit func(stateapi.Task), pause fu
 	for i := range finished {
 		e := &finished[i]
 		inHistory[e.id] = true
-		visit(stateapi.Task{
-			Entry: stateapi.Entry{ID: e.id[:], JobID: e.tmpl.job.id[:], Item: e}, Function: e.tmpl.name, Kind: e.tmpl.kind,
-			State: e.state(), SubmittedUnixNs: ls.wall(e.submitted), OwnedByPeer: e.forwarded,
-		})
+		visit(ls.finishedTaskEntry(e))
 	}
 	return scan(ctx, ls.loop, ls.dir.All(), scanPiece, func(o *ownership.Object) {
 		t, ok := o.Producer.(*task)
@@ -32,12 +29,49 @@ func (ls *lister) Tasks(ctx context.Context, visit func(stateapi.Task), pause fu
 			return
 		}
 		if t = t.latest(); !t.Done() || !inHistory[t.id()] {
-			visit(stateapi.Task{
-				Entry: stateapi.Entry{ID: t.idBytes(), JobID: t.tmpl.job.id[:], Item: t}, Function: t.tmpl.name, Kind: t.tmpl.kind,
-				State: t.state(), SubmittedUnixNs: ls.wall(t.submitted), OwnedByPeer: t.forwardedHere(),
-			})
+			visit(ls.taskEntry(t))
 		}
 	}, pause)
+}
+
+// taskEntry describes a task to a scan.
+func (ls *lister) taskEntry(t *task) stateapi.Task {
+	x := stateapi.Task{
+		Entry: stateapi.Entry{ID: t.idBytes(), JobID: t.tmpl.job.id[:], Item: t}, Function: t.tmpl.name, Kind: t.tmpl.kind,
+		State: t.state(), SubmittedUnixNs: ls.wall(t.submitted), OwnedByPeer: t.forwardedHere(),
+	}
+	if a := t.actor(); a != nil {
+		x.ActorID = a.id[:]
+	}
+	if p := ls.running.get(t.parent); p != nil {
+		x.ParentID = p.idBytes()
+	}
+	if w := t.worker(); w != nil && t.Run != 0 {
+		x.NodeID, x.WorkerID = ls.id[:], w.id[:]
+	} else if l := t.forwardedTo(); l != nil {
+		x.NodeID = l.node[:]
+	}
+	return x
+}
+
+// finishedTaskEntry describes an entry of the history to a scan. It does not need the lock.
+func (ls *lister) finishedTaskEntry(e *finishedTask) stateapi.Task {
+	x := stateapi.Task{
+		Entry: stateapi.Entry{ID: e.id[:], JobID: e.tmpl.job.id[:], Item: e}, Function: e.tmpl.name, Kind: e.tmpl.kind,
+		State: e.state(), SubmittedUnixNs: ls.wall(e.submitted), OwnedByPeer: e.forwarded,
+	}
+	if e.ofActor {
+		x.ActorID = e.actor[:]
+	}
+	if e.parent != (id.Task{}) {
+		x.ParentID = e.parent[:]
+	}
+	if e.worker != nil {
+		x.NodeID, x.WorkerID = ls.id[:], e.worker.id[:]
+	} else if e.remoteNode != (id.Node{}) {
+		x.NodeID = e.remoteNode[:]
+	}
+	return x
 }
 
 // listedBy reports whether o is the task's first result that is still held. A scan of all objects uses it to list each task once.

@@ -60,8 +60,12 @@ func (ls *lister) workerEvent(e workerExit) *mobulav1.EventInfo {
 	w := e.worker
 	t := e.exitType()
 	intended := t == mobulav1.ExitType_EXIT_TYPE_INTENDED_SYSTEM_EXIT || t == mobulav1.ExitType_EXIT_TYPE_INTENDED_USER_EXIT
+	kind := mobulav1.EventKind_EVENT_KIND_UNSPECIFIED
+	if t == mobulav1.ExitType_EXIT_TYPE_NODE_OUT_OF_MEMORY {
+		kind = mobulav1.EventKind_EVENT_KIND_OUT_OF_MEMORY
+	}
 	return &mobulav1.EventInfo{
 		UnixNs: e.reason.Ended.UnixNano(), Source: mobulav1.EventSource_EVENT_SOURCE_WORKER, Severity: stateapi.Severity(intended), Id: bytes.Clone(w.id[:]),
-		JobId: bytes.Clone(w.job.id[:]), Pid: w.pid(), Message: stateapi.Shorten("worker exited: " + e.reason.String()), NodeId: bytes.Clone(ls.id[:]),
+		JobId: bytes.Clone(w.job.id[:]), Pid: w.pid(), Message: stateapi.Shorten("worker exited: " + e.reason.String()), NodeId: bytes.Clone(ls.id[:]), Kind: kind,
 	}
 }

@@ -33,12 +33,15 @@ type Node struct {
 	artifacts      *artifact.Cache
 	running        *runningTasks
 	history        *taskHistory
+	activity       *activityRecorder
+	events         *eventLog
 	tracing        *taskTracer
 	storage        *storeDriver
 	jobs           *jobTable
 	queries        *queryServer
 	objects        *objectTable
 	workers        *workerTable
+	usage          *usageSampler
 	output         *workerOutput
 	oomHost        *oomHost
 	oom            *oom.Monitor
@@ -72,6 +75,7 @@ type Node struct {
 	drainer        *drainer
 	explainer      *explainer
 	lister         *lister
+	reporter       *activityReporter
 	inspector      *inspector
 	stopper        *stopper
 	statusBoard    *statusBoard
@@ -124,6 +128,7 @@ func (n *Node) start(open func(*Node) (processes, error)) error {
 		n.workers.usePool(pool)
 		n.loop.goBackground(n.recorder.Run)
 		n.loop.goBackground(n.runControlEffects)
+		n.loop.goBackground(n.usage.run)
 		if n.cfg.Network != nil {
 			n.loop.goBackground(n.watcher.run)
 			n.loop.goBackground(n.detachedGroups.run)
@@ -150,6 +155,7 @@ func (n *Node) AttachState(s *stateapi.Server) {
 		ID: n.id, Address: cmp.Or(n.cfg.NetworkAddress, n.cfg.Address), Loop: nodeLock{n.loop}, Source: n.lister, Peers: n.fanout,
 		Recorder: n.recorder, ControlPlane: n.cfg.ControlPlane, Logs: n.cfg.Logs, Explain: n.explainer.explain, Drain: n.drainer.drain,
 		Inspect: n.inspector, Stop: n.stopper.stop, Statuses: n.statusBoard.statuses,
+		Activity: n.reporter,
 	})
 	n.lister.setServer(s)
 }

@@ -14,6 +14,8 @@ type runningTasks struct {
 // handleSlot is what the node notes about a task while a worker has it.
 type handleSlot struct {
 	task       *task // nil if the slot is empty
+	sent       int64 // when the task was sent, on the node's clock
+	lane       uint32
 	use        uint32
 	argsPinned bool // the task's stored arguments are pinned, and cannot be spilled
 }

@@ -37,6 +37,7 @@ type sessionServer struct {
 	*shared
 	loop      *eventLoop
 	artifacts *artifact.Cache
+	activity  *activityRecorder
 	storage   *storeDriver
 	jobs      *jobTable
 	workers   *workerTable
@@ -229,6 +230,7 @@ func (ss *sessionServer) openDriver(s *session, h *mobulav1.Hello, executable *o
 	ss.jobs.add(j)
 	ss.storage.openSession(s)
 	ss.jobs.recordStart(j, h)
+	ss.activity.onDriver(j, h.GetPid())
 	ss.workers.prestartFirst(j)
 	return nil
 }

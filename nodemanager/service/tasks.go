@@ -26,6 +26,7 @@ type taskTable struct {
 	loop      *eventLoop
 	running   *runningTasks
 	history   *taskHistory
+	activity  *activityRecorder
 	jobs      *jobTable
 	objects   *objectTable
 	envs      *envBuilder
@@ -185,6 +186,7 @@ func (ts *taskTable) enter(s *session, t *task, sequence uint64) error {
 	}
 	t.tmpl.job.charge(len(t.raw))
 	t.tmpl.job.count(t, 1)
+	ts.activity.onEntered(t)
 	t.tmpl.uses++
 	if s.link != nil {
 		s.link.take(t.tmpl)
@@ -316,6 +318,7 @@ func (ts *taskTable) schedule(t *task) {
 // nanoseconds the task ran there, or 0 if it did not run to completion.
 func (ts *taskTable) finish(t *task, last *lifecycle.Executor, ran int64) {
 	ts.history.add(t, last, ran)
+	ts.activity.onFinished(t)
 	ts.reconstruction.taskFinished(t)
 	if t.tmpl.job.driverLink != nil && !t.forwardedHere() {
 		ts.lineageRecords.taskFinished(t)

@@ -46,6 +46,7 @@ func (n *Node) endJob(j *job) {
 	}
 	n.workers.forgetJob(j)
 	n.jobs.remove(j)
+	n.activity.onJobEnded(j)
 }
 
 // sessionEnded drops what a closed session held. If it was a driver's session, the job ends. The caller must not hold the lock.
@@ -194,6 +195,7 @@ func (n *Node) workerEnded(wid id.Worker, exit workerpool.ExitReason) {
 	if w.Tasks() == 0 && len(w.Actors()) == 0 {
 		n.workers.startFailed(w.job, &startExitError{exit}) // This explains the failure if every worker exits before it gets a task.
 	}
+	n.activity.onWorkerExited(w)
 	n.lifecycle.ExecutorGone(&w.Executor, n.workers.crashError(w, exit), w.killed != "", n.loop.now())
 	n.loop.applyLifecycleEffects()
 	for _, handle := range slices.Sorted(maps.Keys(w.abandonedRefs)) {

@@ -6,6 +6,7 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/activity"
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
 )
@@ -43,6 +44,7 @@ type template struct {
 	assigned  map[string]int64 // the resources that its tasks are told they have; nil means one CPU
 	routing   templateRouting
 	lifecycle lifecycle.Spec
+	progress  *activity.Function // counts its tasks; nil before the first, and after the last use
 }
 
 // templateRouting says on which nodes the tasks of a template may run.

@@ -126,8 +126,8 @@ func (tp *templateTable) release(t *template) {
 	for _, l := range t.job.links {
 		tp.releaseNumber(l, t)
 	}
-	// Listings of finished tasks still refer to the template, but do not need its frame.
-	t.key, t.frame = "", &mobulav1.Template{Id: t.number, Class: t.frame.GetClass()}
+	// Listings of finished tasks still refer to the template, but do not need its frame or its counts.
+	t.key, t.frame, t.progress = "", &mobulav1.Template{Id: t.number, Class: t.frame.GetClass()}, nil
 }
 
 // releaseNumber unregisters a freed template at a peer.

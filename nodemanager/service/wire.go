@@ -6,6 +6,7 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/activity"
 	"github.com/mobula-dev/mobula/nodemanager/artifact"
 	"github.com/mobula-dev/mobula/nodemanager/oom"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
@@ -21,19 +22,22 @@ func (n *Node) wire(stop context.CancelFunc) {
 	n.fanout = stateapi.NewPeers(n.ctx, n.id, n.stateDialer(), n.recorder, nodeLock{n.loop})
 	n.artifacts = artifact.New(artifact.Config{NodeDir: n.directory(), Logger: n.log, Connect: func(node id.Node, address string) artifact.Peer { return n.transferClient(node, address) }})
 	n.running = new(runningTasks)
-	n.history = &taskHistory{loop: n.loop, running: n.running}
+	n.history = newTaskHistory(n.loop, n.running)
+	n.activity = newActivityRecorder(n.shared, n.loop, n.running, n.history)
+	n.events = &eventLog{shared: n.shared, loop: n.loop, recent: activity.NewRing[*mobulav1.EventInfo](eventsMax)}
 	n.tracing = &taskTracer{shared: n.shared, loop: n.loop}
 	n.storage = &storeDriver{shared: n.shared, loop: n.loop, reads: make(map[id.Object][]func())}
-	n.jobs = &jobTable{shared: n.shared, loop: n.loop, recorder: n.recorder, artifacts: n.artifacts, byID: make(map[id.Job]*job)}
+	n.jobs = &jobTable{shared: n.shared, events: n.events, loop: n.loop, recorder: n.recorder, artifacts: n.artifacts, byID: make(map[id.Job]*job)}
 	n.queries = &queryServer{shared: n.shared, loop: n.loop, recorder: n.recorder}
 	n.objects = &objectTable{shared: n.shared, loop: n.loop, storage: n.storage}
 	n.workers = &workerTable{shared: n.shared, loop: n.loop, byID: make(map[id.Worker]*worker), startErrors: make(map[id.Job]*mobulav1.ErrorValue)}
+	n.usage = &usageSampler{shared: n.shared, loop: n.loop, activity: n.activity, events: n.events, workers: n.workers, series: activity.NewSeries()}
 	n.output = &workerOutput{shared: n.shared, loop: n.loop, workers: n.workers}
 	n.oomHost = &oomHost{shared: n.shared, loop: n.loop, running: n.running, workers: n.workers}
 	n.oom = oom.New(n.cfg.Memory, nodeLock{n.loop}, n.oomHost, n.log)
 	n.envs = &envBuilder{shared: n.shared, loop: n.loop, artifacts: n.artifacts, workers: n.workers}
 	n.templates = &templateTable{shared: n.shared, loop: n.loop, artifacts: n.artifacts, objects: n.objects, workers: n.workers, envs: n.envs}
-	n.tasks = &taskTable{shared: n.shared, loop: n.loop, running: n.running, history: n.history, jobs: n.jobs, objects: n.objects, envs: n.envs, templates: n.templates, children: make(map[uint64][]*task), paused: make(map[*task]*time.Timer)}
+	n.tasks = &taskTable{shared: n.shared, activity: n.activity, loop: n.loop, running: n.running, history: n.history, jobs: n.jobs, objects: n.objects, envs: n.envs, templates: n.templates, children: make(map[uint64][]*task), paused: make(map[*task]*time.Timer)}
 	n.streams = &streamRouter{shared: n.shared, loop: n.loop, running: n.running, storage: n.storage, objects: n.objects, workers: n.workers}
 	n.actors = &actorTable{shared: n.shared, loop: n.loop, recorder: n.recorder, jobs: n.jobs, objects: n.objects, templates: n.templates, tasks: n.tasks, byID: make(map[id.Actor]*actor), created: make(chan struct{}, 1)}
 	n.peers = &peerLinks{shared: n.shared, loop: n.loop, storage: n.storage, jobs: n.jobs, unavailable: make(map[id.Node]string), bulk: make(map[id.Node]bulkClient)}
@@ -57,14 +61,15 @@ func (n *Node) wire(stop context.CancelFunc) {
 	n.durable = &durableActors{shared: n.shared, loop: n.loop, recorder: n.recorder, detachedGroups: n.detachedGroups, files: n.durableFiles, jobs: n.jobs, actors: n.actors, peers: n.peers, spillback: n.spillback, transfers: n.transfers}
 	n.relinker = &driverRelinker{shared: n.shared, loop: n.loop, jobs: n.jobs, actors: n.actors, peers: n.peers, groups: n.groups}
 	n.watcher = &nodeWatcher{shared: n.shared, loop: n.loop, jobs: n.jobs, peers: n.peers, durable: n.durable}
-	n.dispatcher = &dispatcher{shared: n.shared, loop: n.loop, running: n.running, tracing: n.tracing, storage: n.storage, objects: n.objects, workers: n.workers, oom: n.oom, envs: n.envs, tasks: n.tasks, streams: n.streams, actors: n.actors, remote: n.remote}
-	n.drainer = &drainer{shared: n.shared, durable: n.durable, loop: n.loop, recorder: n.recorder, jobs: n.jobs, actors: n.actors, remote: n.remote}
+	n.dispatcher = &dispatcher{shared: n.shared, activity: n.activity, loop: n.loop, running: n.running, tracing: n.tracing, storage: n.storage, objects: n.objects, workers: n.workers, oom: n.oom, envs: n.envs, tasks: n.tasks, streams: n.streams, actors: n.actors, remote: n.remote}
+	n.drainer = &drainer{shared: n.shared, events: n.events, durable: n.durable, loop: n.loop, recorder: n.recorder, jobs: n.jobs, actors: n.actors, remote: n.remote}
 	n.explainer = &explainer{shared: n.shared, loop: n.loop, fanout: n.fanout, running: n.running, jobs: n.jobs, objects: n.objects, envs: n.envs, actors: n.actors, remote: n.remote}
-	n.lister = &lister{shared: n.shared, loop: n.loop, running: n.running, history: n.history, jobs: n.jobs, workers: n.workers, actors: n.actors, locations: n.locations, remote: n.remote, groups: n.groups, drainer: n.drainer}
+	n.lister = &lister{shared: n.shared, events: n.events, loop: n.loop, running: n.running, history: n.history, jobs: n.jobs, workers: n.workers, actors: n.actors, locations: n.locations, remote: n.remote, groups: n.groups, drainer: n.drainer}
+	n.reporter = &activityReporter{shared: n.shared, loop: n.loop, history: n.history, activity: n.activity, jobs: n.jobs, workers: n.workers, usage: n.usage, envs: n.envs, actors: n.actors, spillback: n.spillback, groups: n.groups, explainer: n.explainer, lister: n.lister}
 	n.inspector = &inspector{shared: n.shared, loop: n.loop, running: n.running, workers: n.workers, remote: n.remote, lister: n.lister}
 	n.stopper = &stopper{shared: n.shared, loop: n.loop, jobs: n.jobs, tasks: n.tasks, actors: n.actors}
 	n.statusBoard = &statusBoard{shared: n.shared, loop: n.loop}
-	n.sessions = &sessionServer{shared: n.shared, loop: n.loop, artifacts: n.artifacts, storage: n.storage, jobs: n.jobs, workers: n.workers, output: n.output, peers: n.peers}
+	n.sessions = &sessionServer{shared: n.shared, activity: n.activity, loop: n.loop, artifacts: n.artifacts, storage: n.storage, jobs: n.jobs, workers: n.workers, output: n.output, peers: n.peers}
 }
 
 // wireUpward gives each component the interfaces and functions through which it calls higher layers.

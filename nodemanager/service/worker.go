@@ -5,6 +5,7 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/activity"
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 	"github.com/mobula-dev/mobula/nodemanager/workerpool"
@@ -35,6 +36,7 @@ type worker struct {
 	hosted        hostedActor // the latest actor that it has hosted, by which that actor's logs are found
 	// oomKilled says that the node killed the worker because memory was short.
 	oomKilled bool
+	lanes     []*activity.Lane // its rows in the task stream, by the numbers of its lanes; nil for a lane that has run nothing
 }
 
 // pid returns the process id, or 0 if the process has not started.

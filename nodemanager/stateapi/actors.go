@@ -10,7 +10,7 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 )
 
-// ListActors implements mobulav1.NodeServiceServer. The oldest actor comes first.
+// ListActors implements mobulav1.NodeServiceServer. The oldest actor comes first, unless the request asks for the newest.
 func (s *Server) ListActors(ctx context.Context, r *mobulav1.ListActorsRequest) (*mobulav1.ListActorsResponse, error) {
 	n, err := s.attached()
 	if err != nil {
@@ -27,7 +27,7 @@ func (s *Server) ListActors(ctx context.Context, r *mobulav1.ListActorsRequest) 
 	add := func(a Actor) {
 		if (len(ids) == 0 || ids[string(a.ID)]) && matches(r.GetActorId(), a.ID) && matches(r.GetJobId(), a.JobID) &&
 			(r.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_UNSPECIFIED || r.GetStatus() == a.Status) && strings.Contains(a.Class, r.GetClass()) {
-			list.add(a.CreatedUnixNs, a.ID, a.Item)
+			list.add(timeKey(a.CreatedUnixNs, r.GetNewestFirst()), a.ID, a.Item)
 		}
 	}
 	local := make(map[id.Actor]bool)

@@ -4,26 +4,29 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"slices"
 	"sync"
+
+	"google.golang.org/protobuf/proto"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
 // ListEvents implements mobulav1.NodeServiceServer. The newest event comes first. The list has only one page.
 //
-// Events are not stored. They are derived from each node's recently exited workers and dead actors, and from the control plane's records of
-// jobs and nodes.
+// Each node keeps its recent warnings. The other events are derived from each node's recently exited workers and dead actors, and from the
+// control plane's records of jobs and nodes.
 func (s *Server) ListEvents(ctx context.Context, r *mobulav1.ListEventsRequest) (*mobulav1.ListEventsResponse, error) {
 	n, err := s.attached()
 	if err != nil {
 		return nil, err
 	}
 	list, err := newShortlist(r.GetLimit(), nil)
-	if err != nil {
+	if err := cmp.Or(err, checkJob(r.GetJobId())); err != nil {
 		return nil, err
 	}
 	add := func(e *mobulav1.EventInfo) {
-		if e.GetUnixNs() > 0 { // otherwise it has not happened yet
+		if eventPasses(r, e) {
 			list.add(-e.GetUnixNs(), append(bytes.Clone(e.GetId()), byte(e.GetSeverity())), e)
 		}
 	}
@@ -50,20 +53,29 @@ func (s *Server) ListEvents(ctx context.Context, r *mobulav1.ListEventsRequest) 
 	rows, _, err := n.page(ctx, list)
 	resp := &mobulav1.ListEventsResponse{Events: typed[*mobulav1.EventInfo](rows), Total: list.total}
 	if err == nil && r.GetScope() == scopeCluster {
-		n.addPeerEvents(ctx, resp, list.limit)
+		n.addPeerEvents(ctx, r, resp, list.limit)
 	}
 	return resp, err
 }
 
+// eventPasses reports whether an event has happened, and passes the filters of a request.
+func eventPasses(r *mobulav1.ListEventsRequest, e *mobulav1.EventInfo) bool {
+	return e.GetUnixNs() > max(0, r.GetAfterUnixNs()) && matches(r.GetJobId(), e.GetJobId()) &&
+		(!r.GetProblemsOnly() || e.GetSeverity() != mobulav1.EventSeverity_EVENT_SEVERITY_INFO)
+}
+
 // addPeerEvents adds the events of the peers to a response.
-func (n *Node) addPeerEvents(ctx context.Context, resp *mobulav1.ListEventsResponse, limit int) {
+func (n *Node) addPeerEvents(ctx context.Context, r *mobulav1.ListEventsRequest, resp *mobulav1.ListEventsResponse, limit int) {
+	q := proto.CloneOf(r)
+	q.Scope, q.Limit = scopeShare, uint32(limit)
 	var mu sync.Mutex
 	resp.Coverage = n.Peers.askAll(ctx, func(ctx context.Context, p *peer) error {
-		share, err := p.ListEvents(ctx, &mobulav1.ListEventsRequest{Scope: scopeShare, Limit: uint32(limit)})
+		share, err := p.ListEvents(ctx, q)
+		events := slices.DeleteFunc(share.GetEvents(), func(e *mobulav1.EventInfo) bool { return !eventPasses(r, e) }) // Older nodes ignore the filters.
 		mu.Lock()
 		defer mu.Unlock()
-		resp.Total += share.GetTotal()
-		resp.Events = firstRows(limit, append(resp.Events, share.GetEvents()...), func(a, b *mobulav1.EventInfo) int {
+		resp.Total += share.GetTotal() - uint64(len(share.GetEvents())-len(events))
+		resp.Events = firstRows(limit, append(resp.Events, events...), func(a, b *mobulav1.EventInfo) int {
 			return cmp.Or(cmp.Compare(b.GetUnixNs(), a.GetUnixNs()), bytes.Compare(a.GetId(), b.GetId()))
 		})
 		return err

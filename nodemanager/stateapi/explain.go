@@ -1,6 +1,7 @@
 package stateapi
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -21,6 +22,8 @@ const explainHopsMax = 4
 type Explanation struct {
 	// Lines is the text. It is empty if the node does not know the id.
 	Lines []string
+	// Subjects says what some lines are about, by their indexes. The steps have no depth, text or node.
+	Subjects map[int]*mobulav1.ExplanationStep
 	// Referrals are the places where a peer knows more, in the order of their lines.
 	Referrals []Referral
 }
@@ -46,9 +49,10 @@ func (s *Server) Explain(ctx context.Context, r *mobulav1.ExplainRequest) (*mobu
 	e := n.Explain(r.GetId(), r.GetScope() == scopeShare)
 	switch {
 	case len(e.Lines) > 0 && r.GetScope() == scopeNode:
-		return &mobulav1.ExplainResponse{Text: strings.Join(e.Lines, "\n")}, nil
+		e.Referrals = nil
+		return n.Peers.expand(ctx, e, 0), nil
 	case len(e.Lines) > 0:
-		return &mobulav1.ExplainResponse{Text: n.Peers.Expand(ctx, e, r.GetHops()+1)}, nil
+		return n.Peers.expand(ctx, e, r.GetHops()+1), nil
 	case r.GetScope() == scopeCluster && r.GetHops() == 0 && n.Peers.inCluster():
 		return n.Peers.explainAtOwner(ctx, r.GetId())
 	default:
@@ -59,31 +63,66 @@ func (s *Server) Explain(ctx context.Context, r *mobulav1.ExplainRequest) (*mobu
 // Expand returns the text of an explanation, with the answer of a peer inserted at each referral. hops is the number of nodes that the
 // explanation has passed, including this one.
 func (ps *Peers) Expand(ctx context.Context, e Explanation, hops uint32) string {
-	if len(e.Referrals) == 0 || hops >= explainHopsMax {
-		return strings.Join(e.Lines, "\n")
+	return ps.expand(ctx, e, hops).GetText()
+}
+
+// expand is Expand, but it returns the steps too.
+func (ps *Peers) expand(ctx context.Context, e Explanation, hops uint32) *mobulav1.ExplainResponse {
+	lines, steps := slices.Clone(e.Lines), make([]*mobulav1.ExplanationStep, len(e.Lines))
+	for i, line := range e.Lines {
+		steps[i] = setLine(cmp.Or(e.Subjects[i], new(mobulav1.ExplanationStep)), line, ps.self)
 	}
-	answers := make([][]string, len(e.Referrals)) // only one goroutine writes each element
-	ps.askAll(ctx, func(ctx context.Context, p *peer) error {
-		for i, r := range e.Referrals {
+	for i, answer := range slices.Backward(ps.askReferrals(ctx, e.Referrals, hops)) {
+		r := e.Referrals[i]
+		var indented []string
+		for line := range strings.Lines(answer.GetText()) {
+			indented = append(indented, strings.Repeat("  ", r.Depth+1)+strings.TrimSuffix(line, "\n"))
+		}
+		below := stepsOf(answer, r.Node)
+		for _, step := range below {
+			step.Depth += uint32(r.Depth + 1)
+		}
+		lines, steps = slices.Insert(lines, r.Line, indented...), slices.Insert(steps, r.Line, below...)
+	}
+	return &mobulav1.ExplainResponse{Text: strings.Join(lines, "\n"), Steps: steps}
+}
+
+// askReferrals returns the peer's answer for each referral. The answer of a peer that is not alive is nil.
+func (ps *Peers) askReferrals(ctx context.Context, referrals []Referral, hops uint32) []*mobulav1.ExplainResponse {
+	if len(referrals) == 0 || hops >= explainHopsMax {
+		return nil
+	}
+	answers := make([]*mobulav1.ExplainResponse, len(referrals)) // only one goroutine writes each element
+	ps.askAll(ctx, func(ctx context.Context, p *peer) (err error) {
+		for i, r := range referrals {
 			if r.Node != p.id {
 				continue
 			}
-			resp, err := p.Explain(ctx, &mobulav1.ExplainRequest{Id: r.ID, Scope: scopeCluster, Hops: hops})
-			text := resp.GetText()
-			if err != nil {
-				text = "that node gave no details: " + p.describe(err)
-			}
-			for line := range strings.Lines(text) {
-				answers[i] = append(answers[i], strings.Repeat("  ", r.Depth+1)+strings.TrimSuffix(line, "\n"))
+			if answers[i], err = p.Explain(ctx, &mobulav1.ExplainRequest{Id: r.ID, Scope: scopeCluster, Hops: hops}); err != nil {
+				answers[i] = &mobulav1.ExplainResponse{Text: "that node gave no details: " + p.describe(err)}
 			}
 		}
 		return nil
 	})
-	lines := slices.Clone(e.Lines)
-	for i, r := range slices.Backward(e.Referrals) {
-		lines = slices.Insert(lines, r.Line, answers[i]...)
+	return answers
+}
+
+// stepsOf returns the steps of a peer's answer. If the peer is too old to send steps, they are derived from its text.
+func stepsOf(answer *mobulav1.ExplainResponse, peer id.Node) []*mobulav1.ExplanationStep {
+	steps := answer.GetSteps()
+	if len(steps) == 0 {
+		for line := range strings.Lines(answer.GetText()) {
+			steps = append(steps, setLine(new(mobulav1.ExplanationStep), strings.TrimSuffix(line, "\n"), peer))
+		}
 	}
-	return strings.Join(lines, "\n")
+	return steps
+}
+
+// setLine sets a step's text and depth from an indented line that a node has written, and returns the step.
+func setLine(step *mobulav1.ExplanationStep, line string, node id.Node) *mobulav1.ExplanationStep {
+	step.Text = strings.TrimLeft(line, " ")
+	step.Depth, step.NodeId = uint32(len(line)-len(step.Text))/2, node[:]
+	return step
 }
 
 // explainAtOwner asks all peers about an id, and returns the explanation of the peer that owns it.
@@ -98,7 +137,7 @@ func (ps *Peers) explainAtOwner(ctx context.Context, subject []byte) (*mobulav1.
 		if err == nil {
 			mu.Lock()
 			defer mu.Unlock()
-			found = &mobulav1.ExplainResponse{Text: fmt.Sprintf("at node %v:\n%s", p.id, resp.GetText())}
+			found = &mobulav1.ExplainResponse{Text: fmt.Sprintf("at node %v:\n%s", p.id, resp.GetText()), Steps: stepsOf(resp, p.id)}
 		}
 		return err
 	})

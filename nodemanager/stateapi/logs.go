@@ -96,6 +96,15 @@ func (s *Server) attachedWithLogs() (*Node, error) {
 // readLog reads a page of one of this node's logs.
 func (n *Node) readLog(r *mobulav1.ReadLogRequest) (*mobulav1.ReadLogResponse, error) {
 	name, alive, err := n.logName(r)
+	if code := status.Code(err); r.GetPid() != 0 && len(r.GetTaskId()) > 0 && (code == codes.NotFound || code == codes.FailedPrecondition) {
+		task := r.GetTaskId()
+		r = proto.CloneOf(r)
+		r.TaskId = nil
+		name, alive, err = n.logName(r)
+		if code == codes.NotFound { // Otherwise the task's lines cannot be told from the other lines of its process.
+			r.TaskId = task
+		}
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -128,7 +137,7 @@ func (n *Node) logName(r *mobulav1.ReadLogRequest) (name string, alive bool, err
 			selectors++
 		}
 	}
-	if selectors != 1 && (selectors != 2 || r.GetName() == "" || len(r.GetTaskId()) == 0) {
+	if selectors != 1 && (selectors != 2 || r.GetName() == "" && r.GetPid() == 0 || len(r.GetTaskId()) == 0) {
 		return "", false, status.Error(codes.InvalidArgument, "say whose log to read: give one of a file name, a worker, an actor, a task or a pid")
 	}
 	err = cmp.Or(checkID("worker", r.GetWorkerId(), len(id.Worker{})), checkID("actor", r.GetActorId(), id.TaskSize), checkID("task", r.GetTaskId(), id.TaskSize))

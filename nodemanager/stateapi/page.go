@@ -30,6 +30,14 @@ type candidate struct {
 	item any // a row, or an item for Source.Row
 }
 
+// timeKey returns the key of a row in a list that is ordered by time.
+func timeKey(unixNs int64, newestFirst bool) int64 {
+	if newestFirst {
+		return -unixNs
+	}
+	return unixNs
+}
+
 // candidateOf returns the position that a page token stands for.
 func candidateOf(token []byte) candidate {
 	return candidate{key: int64(binary.BigEndian.Uint64(token)), id: [20]byte(token[8:])}

@@ -49,11 +49,12 @@ type Peers struct {
 // peer is a client for one other node.
 type peer struct {
 	mobulav1.NodeServiceClient
-	inspect mobulav1.InspectServiceClient
-	id      id.Node
-	address string
-	close   context.CancelFunc
-	dialErr atomic.Pointer[error] // the outcome of the last attempt to connect
+	inspect  mobulav1.InspectServiceClient
+	activity mobulav1.ActivityServiceClient
+	id       id.Node
+	address  string
+	close    context.CancelFunc
+	dialErr  atomic.Pointer[error] // the outcome of the last attempt to connect
 }
 
 // NewPeers returns the peers of the node self. dial is nil if the node is not in a cluster. The connections close when ctx is cancelled.
@@ -208,6 +209,7 @@ func (ps *Peers) newPeer(node id.Node, address string) (*peer, error) {
 	}
 	p.NodeServiceClient = mobulav1.NewNodeServiceClient(conn)
 	p.inspect = mobulav1.NewInspectServiceClient(conn)
+	p.activity = mobulav1.NewActivityServiceClient(conn)
 	ctx, cancel := context.WithCancel(ps.ctx)
 	p.close = cancel
 	ps.loop.Lock()
@@ -233,6 +235,8 @@ func (p *peer) describe(err error) string {
 	switch {
 	case s.Code() == codes.DeadlineExceeded:
 		return "it did not answer within " + peerTimeout.String()
+	case s.Code() == codes.Unimplemented:
+		return "it runs an older version of Mobula, which cannot answer this request"
 	case s.Code() == codes.Unavailable && dialErr != nil && *dialErr != nil:
 		return (*dialErr).Error()
 	default:

@@ -41,7 +41,7 @@ type Source interface {
 	Jobs(ctx context.Context, visit func(Job), pause func()) error
 	// RuntimeEnvs visits the runtime environments of each running job. The job's own environment comes first.
 	RuntimeEnvs(ctx context.Context, visit func(jobStartedUnixNs int64, envs []*mobulav1.RuntimeEnvInfo), pause func()) error
-	// Events visits an event for each recent exit of a worker and each recent death of an actor.
+	// Events visits an event for each recent exit of a worker, each recent death of an actor, and each recent warning.
 	Events(ctx context.Context, visit func(*mobulav1.EventInfo), pause func()) error
 	// Row builds the row of an Item that a scan has reported. It returns nil if the item no longer exists.
 	Row(item any) proto.Message
@@ -70,6 +70,8 @@ type Task struct {
 	SubmittedUnixNs int64
 	// OwnedByPeer is true for a task that a peer has forwarded to this node.
 	OwnedByPeer bool
+	// These are the ids of the fields of TaskInfo. Each is nil if the task has none.
+	ActorID, ParentID, NodeID, WorkerID []byte
 }
 
 // Actor is an actor, as a scan reports it.

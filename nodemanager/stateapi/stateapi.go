@@ -73,6 +73,8 @@ type Node struct {
 	Loop Loop
 	// Source provides the node's own rows.
 	Source Source
+	// Activity provides the node's own part of the answers of ActivityService.
+	Activity ActivitySource
 	// Peers reaches the other nodes.
 	Peers *Peers
 	// Recorder lists the control plane's records, and ControlPlane reports the nodes' last heartbeats.
@@ -108,9 +110,10 @@ func New(cfg Config) *Server {
 	return s
 }
 
-// Register adds the service to a gRPC server that has not started yet. That server must authorize the calls.
+// Register adds the services to a gRPC server that has not started yet. That server must authorize the calls.
 func (s *Server) Register(r grpc.ServiceRegistrar) {
 	mobulav1.RegisterNodeServiceServer(r, s)
+	mobulav1.RegisterActivityServiceServer(r, s.Activity())
 	mobulav1.RegisterInspectServiceServer(r, s.inspector)
 }
 

@@ -8,13 +8,16 @@ import (
 	"strings"
 	"sync"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
 )
 
-// ListTasks implements mobulav1.NodeServiceServer. The oldest task comes first.
+// ListTasks implements mobulav1.NodeServiceServer. The oldest task comes first, unless the request asks for the newest.
 func (s *Server) ListTasks(ctx context.Context, r *mobulav1.ListTasksRequest) (*mobulav1.ListTasksResponse, error) {
 	n, err := s.attached()
 	if err != nil {
@@ -24,25 +27,49 @@ func (s *Server) ListTasks(ctx context.Context, r *mobulav1.ListTasksRequest) (*
 		return s.clusterTasks(ctx, n, r)
 	}
 	list, err := newShortlist(r.GetLimit(), r.GetPageToken())
-	if err := cmp.Or(err, checkJob(r.GetJobId()), checkText("function", r.GetFunction()), checkID("task", r.GetTaskId(), id.TaskSize)); err != nil {
+	if err := cmp.Or(err, checkTaskFilters(r)); err != nil {
 		return nil, err
 	}
 	ids, err := idSet("task", r.GetTaskIds())
 	if err != nil {
 		return nil, err
 	}
-	ownedOnly := r.GetScope() == scopeShare && len(ids) == 0 // an owner asks for its forwarded tasks by id
+	// An owner asks for its forwarded tasks by id. Only the node that runs a task knows the task's worker.
+	ownedOnly := r.GetScope() == scopeShare && len(ids) == 0 && len(r.GetWorkerId()) == 0
 	err = n.Source.Tasks(ctx, func(t Task) {
-		if (len(ids) == 0 || ids[string(t.ID)]) && matches(r.GetTaskId(), t.ID) && matches(r.GetJobId(), t.JobID) && (!ownedOnly || !t.OwnedByPeer) &&
-			(r.GetState() == mobulav1.TaskState_TASK_STATE_UNSPECIFIED || r.GetState() == t.State) && strings.Contains(t.Function, r.GetFunction()) {
-			list.add(t.SubmittedUnixNs, t.ID, t.Item)
+		if (len(ids) == 0 || ids[string(t.ID)]) && (!ownedOnly || !t.OwnedByPeer) && t.passes(r) {
+			list.add(timeKey(t.SubmittedUnixNs, r.GetNewestFirst()), t.ID, t.Item)
 		}
 	}, list.trim)
 	if err != nil {
 		return nil, err
 	}
 	rows, next, err := n.page(ctx, list)
-	return &mobulav1.ListTasksResponse{Tasks: typed[*mobulav1.TaskInfo](rows), Total: list.total, NextPageToken: next}, err
+	return &mobulav1.ListTasksResponse{Tasks: typed[*mobulav1.TaskInfo](rows), Total: list.total, NextPageToken: next, KnowsAllFilters: true}, err
+}
+
+func checkTaskFilters(r *mobulav1.ListTasksRequest) error {
+	return cmp.Or(checkJob(r.GetJobId()), checkText("function", r.GetFunction()), checkID("task", r.GetTaskId(), id.TaskSize),
+		checkID("actor", r.GetActorId(), id.TaskSize), checkID("parent task", r.GetParentTaskId(), id.TaskSize),
+		checkID("node", r.GetNodeId(), len(id.Node{})), checkID("worker", r.GetWorkerId(), len(id.Worker{})))
+}
+
+// passes reports whether a task passes the filters of a request.
+func (t *Task) passes(r *mobulav1.ListTasksRequest) bool {
+	return matches(r.GetTaskId(), t.ID) && matches(r.GetJobId(), t.JobID) && matches(r.GetActorId(), t.ActorID) &&
+		matches(r.GetParentTaskId(), t.ParentID) && matches(r.GetNodeId(), t.NodeID) && matches(r.GetWorkerId(), t.WorkerID) &&
+		(r.GetSubmittedAfterUnixNs() == 0 || t.SubmittedUnixNs > r.GetSubmittedAfterUnixNs()) &&
+		(r.GetState() == mobulav1.TaskState_TASK_STATE_UNSPECIFIED || r.GetState() == t.State) && strings.Contains(t.Function, r.GetFunction())
+}
+
+// listPeerTasks asks a peer for its tasks. It fails if the peer has ignored a part of the request, because the peer is too old.
+func listPeerTasks(c mobulav1.NodeServiceClient, ctx context.Context, r *mobulav1.ListTasksRequest, _ ...grpc.CallOption) (*mobulav1.ListTasksResponse, error) { //nolint:revive // gather takes method expressions
+	resp, err := c.ListTasks(ctx, r)
+	newFields := r.GetNewestFirst() || r.GetSubmittedAfterUnixNs() != 0 || len(r.GetActorId())+len(r.GetParentTaskId())+len(r.GetNodeId())+len(r.GetWorkerId()) > 0
+	if err == nil && newFields && !resp.GetKnowsAllFilters() {
+		return nil, status.Error(codes.Unimplemented, "the node does not know a filter")
+	}
+	return resp, err
 }
 
 func (s *Server) clusterTasks(ctx context.Context, n *Node, r *mobulav1.ListTasksRequest) (*mobulav1.ListTasksResponse, error) {
@@ -50,15 +77,17 @@ func (s *Server) clusterTasks(ctx context.Context, n *Node, r *mobulav1.ListTask
 	q.Scope, q.TaskIds = scopeShare, nil
 	m := &merger[*mobulav1.ListTasksResponse, *mobulav1.TaskInfo]{
 		rows: (*mobulav1.ListTasksResponse).GetTasks,
-		key:  func(t *mobulav1.TaskInfo) (int64, []byte) { return t.GetSubmittedUnixNs(), t.GetTaskId() },
+		key: func(t *mobulav1.TaskInfo) (int64, []byte) {
+			return timeKey(t.GetSubmittedUnixNs(), r.GetNewestFirst()), t.GetTaskId()
+		},
 	}
-	coverage, err := gather(ctx, n.Peers, m, q, s.ListTasks, mobulav1.NodeServiceClient.ListTasks)
+	coverage, err := gather(ctx, n.Peers, m, q, s.ListTasks, listPeerTasks)
 	if err != nil {
 		return nil, err
 	}
 	rows, next := m.page()
 	s.completeForwardedTasks(ctx, n, rows, r.GetState() == mobulav1.TaskState_TASK_STATE_UNSPECIFIED, coverage)
-	return &mobulav1.ListTasksResponse{Tasks: rows, Total: m.total, NextPageToken: next, Coverage: coverage}, nil
+	return &mobulav1.ListTasksResponse{Tasks: rows, Total: m.total, NextPageToken: next, Coverage: coverage, KnowsAllFilters: true}, nil
 }
 
 // completeForwardedTasks asks the nodes that execute forwarded tasks for each task's worker, start time and end time. If withStates is set, it

@@ -94,7 +94,7 @@ func servicesStayOutside(m *module) []string {
 // pureDirs hold state machines and models that take events in and give effects out.
 var pureDirs = []string{
 	"controlplane/state", "controlplane/placement", "nodemanager/lifecycle", "nodemanager/scheduler", "nodemanager/resource",
-	"nodemanager/location", "nodemanager/ownership", "nodemanager/ownertransfer", "nodemanager/reconstruction", "nodemanager/errorreason", "codegen/model",
+	"nodemanager/activity", "nodemanager/location", "nodemanager/ownership", "nodemanager/ownertransfer", "nodemanager/reconstruction", "nodemanager/errorreason", "codegen/model",
 }
 
 // pureLocal lists what pure packages may import from the module beside each other: names and schemas.

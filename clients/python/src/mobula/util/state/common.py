@@ -243,7 +243,7 @@ class RuntimeEnvState(_Row):
 
 @dataclass
 class ClusterEventState(_Row):
-    """Something that has happened. ``severity`` is INFO or ERROR, ``source_type`` NODE, JOB, WORKER or ACTOR; ``time`` is local."""
+    """Something that has happened. ``severity`` is INFO, WARNING or ERROR, ``source_type`` NODE, JOB, WORKER or ACTOR; ``time`` is local."""
 
     severity: str
     time: str

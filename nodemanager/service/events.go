@@ -1,0 +1,49 @@
+package service
+
+import (
+	"bytes"
+	"strings"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/nodemanager/activity"
+)
+
+// eventsMax is how many warnings the node remembers.
+const eventsMax = 500
+
+// eventLog remembers the node's recent warnings for the state API. When it is full, it overwrites the oldest. An event never changes after it
+// was added. All of its methods need the node's lock.
+type eventLog struct {
+	*shared
+	loop *eventLoop
+
+	recent activity.Ring[*mobulav1.EventInfo]
+}
+
+// addDriverWarning records a warning that a job's driver is sent.
+func (ev *eventLog) addDriverWarning(j *job, lines []string) {
+	ev.add(&mobulav1.EventInfo{
+		Source: mobulav1.EventSource_EVENT_SOURCE_JOB, Kind: mobulav1.EventKind_EVENT_KIND_DRIVER_WARNING, Id: bytes.Clone(j.id[:]), JobId: bytes.Clone(j.id[:]),
+		Message: strings.Join(lines, "\n"),
+	})
+}
+
+// addNodeWarning records a warning about this node.
+func (ev *eventLog) addNodeWarning(kind mobulav1.EventKind, message string) {
+	ev.add(&mobulav1.EventInfo{Source: mobulav1.EventSource_EVENT_SOURCE_NODE, Kind: kind, Id: ev.id[:], Pid: int32(ev.cfg.PID), Message: message})
+}
+
+func (ev *eventLog) add(e *mobulav1.EventInfo) {
+	e.UnixNs, e.Severity, e.NodeId = ev.wall(ev.loop.now()), mobulav1.EventSeverity_EVENT_SEVERITY_WARNING, ev.id[:]
+	e.Message = activity.Shorten(e.Message, activityTextMax)
+	ev.recent.Add(e)
+}
+
+// all returns the events, oldest first.
+func (ev *eventLog) all() []*mobulav1.EventInfo {
+	var events []*mobulav1.EventInfo
+	for e := range ev.recent.All() {
+		events = append(events, *e)
+	}
+	return events
+}
