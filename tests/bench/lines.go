@@ -30,7 +30,7 @@ const sharedSuffix = " (shared process)"
 const (
 	noCallbacks    = "out-of-scope callbacks are not part of the Go API"
 	noAsyncActors  = "async methods are Python's; a Go actor with MaxConcurrency is the concurrent line"
-	noGroups       = "placement groups are not part of the Go API"
+	noGroups       = "the Go benchmark does not have this line"
 	noRemoteDriver = "a driver needs a node on its machine"
 )
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -35,7 +36,7 @@ func number(x float64) string {
 	return b.String()
 }
 
-// header heads both kinds of table.
+// header heads the table for a terminal.
 var header = []string{"line", "unit", "Mobula", "±", "Ray", "times", "wanted", ""} //nolint:gochecknoglobals // constant
 
 // cells are the columns of a row.
@@ -148,28 +149,27 @@ func (r recording) write(dir, name string) error {
 	return nil
 }
 
-// markdown writes the run for people.
+// markdown writes the run as a page of the manual. The page leaves out the targets, which only the JSON and the terminal have.
 func (r recording) markdown() string {
 	var b strings.Builder
 	m := r.Machine
-	fmt.Fprintf(&b, "# Benchmark, %s\n\nCommit %s, %s; %s.\n\n", r.Date, r.Commit, m.Go, r.Settings)
-	fmt.Fprintf(&b, "Machine: %s, %d CPUs, %s, %s. Load average when it began %s, when it ended %s.\n\n", m.CPU, m.CPUs, m.Memory, m.System, m.LoadBefore, m.LoadAfter)
+	fmt.Fprintf(&b, "# Go benchmark\n\nThis run of `make bench` is from %s. Commit %s, %s; %s.\n\n", r.Date, r.Commit, m.Go, r.Settings)
+	fmt.Fprintf(&b, "Machine: %s, %d CPUs, %s, %s. The load average was %s at the start, and %s at the end.\n\n", m.CPU, m.CPUs, m.Memory, m.System, m.LoadBefore, m.LoadAfter)
 	b.WriteString(notes + "\n")
-	for i, c := range append([][]string{header}, cellsOf(r.Rows)...) {
-		b.WriteString("| " + strings.Join(c, " | ") + " |\n")
-		if i == 0 {
-			b.WriteString("|---|---|--:|--:|--:|--:|--:|---|\n")
-		}
+	b.WriteString("| Line | Unit | Mobula | ± | Ray | Times | Not measured because |\n|---|---|--:|--:|--:|--:|---|\n")
+	for _, row := range r.Rows {
+		failure, _, _ := strings.Cut(row.Error, "\n")
+		b.WriteString("| " + strings.Join(append(row.cells()[:6], cmp.Or(row.NotYet, failure)), " | ") + " |\n")
 	}
 	return b.String()
 }
 
 // notes say what the figures mean.
-const notes = `Mean and population standard deviation of the rounds of the timer of ` + "`ray microbenchmark`" + `, with no pause before a line. "Ray" is
-Ray 2.60 on a two-core machine of this kind, and "wanted" is what is wanted there; "times" is Mobula over Ray, or the other way round
-where less is better. A unit of the GB/s lines is Ray's: 0.8 for 838,860,800 bytes, that is 1.0486 billion bytes.
+const notes = `The benchmark uses the timer of ` + "`ray microbenchmark`" + `, without a pause before each line. "Mobula" is the mean of the rounds, and "±" is their
+population standard deviation. "Ray" is Ray 2.60 in a separate run on another two-core machine, so the ratios are only approximate. "Times" says
+how many times better Mobula is. The lines in GB/s use Ray's unit, which counts 838,860,800 bytes as 0.8, so one unit is 1.0486 billion bytes.
 
-The driver, the node and the workers are processes of their own. Tasks of the driver run in one Go worker process; clients and actors have
-a process each, but for the rows marked (shared process). A value that this process has put or got is kept by it: getting it again
-decodes it and asks nobody, where Ray asks its object store. A put of a small value does not wait for the node.
+The driver, the node and the workers are separate processes. The driver's tasks run in one Go worker. Each client and each actor has its own
+process, except in the lines marked "shared process". A process caches the values that it has put or read, so a repeated get only decodes the
+value, while Ray asks its object store. A put of a small value does not wait for the node.
 `

@@ -65,7 +65,7 @@ func TestRecordingNamesMachineCommitAndEveryRow(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, part := range []string{"2026-01-02", "Commit abc", "; settings.", "a CPU, 2 CPUs", "| a | /s | 1,234,568 |", "| not yet: later |"} {
+	for _, part := range []string{"2026-01-02", "Commit abc", "; settings.", "a CPU, 2 CPUs", "| a | /s | 1,234,568 |", "| later |", "| broke |"} {
 		if !strings.Contains(string(b), part) {
 			t.Errorf("%q is not in\n%s", part, b)
 		}
@@ -76,6 +76,25 @@ func TestRecordingNamesMachineCommitAndEveryRow(t *testing.T) {
 	var back recording
 	if err := json.Unmarshal(b, &back); err != nil || len(back.Rows) != 5 || back.Machine.CPU != "a CPU" {
 		t.Errorf("%+v, %v", back, err)
+	}
+}
+
+func TestRecordedPageShowsTheRecordedData(t *testing.T) {
+	t.Parallel()
+	data, err := os.ReadFile("results/two-cores-shared.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var r recording
+	if err := json.Unmarshal(data, &r); err != nil {
+		t.Fatal(err)
+	}
+	page, err := os.ReadFile("results/two-cores-shared.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if want := r.markdown(); string(page) != want {
+		t.Errorf("results/two-cores-shared.md should be\n%s", want)
 	}
 }
 
