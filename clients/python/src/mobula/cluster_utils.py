@@ -148,7 +148,7 @@ class ClusterNode:
         self._node.process.wait()
 
     def kill_all_processes(self, check_alive: bool = True, allow_graceful: bool = False, wait: bool = False) -> None:
-        """Ends the node and removes its directory: in order when allow_graceful, else at once."""
+        """Stops the node, gracefully if ``allow_graceful`` is true, and removes its directory."""
         if not allow_graceful:
             self.kill_raylet(check_alive)
         self._lifeline.close()
@@ -241,9 +241,9 @@ class Cluster:
         return node
 
     def remove_node(self, node: ClusterNode, allow_graceful: bool = True) -> None:
-        """Ends a node and returns when it has ended: in order, or at once, as when its machine is lost. The others end with the head.
+        """Stops a node gracefully, or kills it to simulate a lost machine, and waits until it has exited. Removing the head stops all nodes.
 
-        Raises ValueError for the node to which this process is connected, after it has disconnected it, and for one of another cluster.
+        Raises ValueError for a node of another cluster. For the node to which this process is connected, it disconnects and then raises ValueError.
         """
         if node not in self._order:
             raise ValueError(f"{node!r} is not a node of this cluster")

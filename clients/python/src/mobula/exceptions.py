@@ -1,5 +1,6 @@
-"""Every error of Mobula, by the names that programs written for Ray catch.
+"""Mobula's exceptions, under the names that programs written for Ray catch.
 
+```text
 RayError (MobulaError)
 ├── RayTaskError                      a task or method raised; also an instance of the class that it raised
 ├── TaskCancelledError
@@ -28,9 +29,10 @@ RayError (MobulaError)
     │   └── RayChannelTimeoutError    also a TimeoutError
     ├── RayCgraphCapacityExceeded, RayDirectTransportError, StreamingGeneratorReplayInconsistentError
     └── UnavailableError, SessionClosedError
+```
 
-An error that the runtime reports carries what it knows: `hint` (what to do), `execution` (whether the work may have
-happened), `call_site`, and `error`, the whole ErrorValue.
+An error from the runtime has the attributes `hint` (what to do), `execution` (whether the work may have run), `call_site`, and `error`, which is the
+whole ErrorValue.
 """
 
 from __future__ import annotations
@@ -55,7 +57,7 @@ class TaskCancelledError(RayError):
 
 
 class GetTimeoutError(RayError, TimeoutError):
-    """The time given to get was over before all values were there."""
+    """The timeout of get expired before all values were ready."""
 
 
 class RayActorError(RayError):
@@ -119,25 +121,25 @@ class _Worded(RayError):
 
 
 class WorkerCrashedError(_Worded):
-    """The process that ran the task ended before the task did."""
+    """The worker died while it ran the task."""
 
     _words = "The worker died unexpectedly while executing this task."
 
 
 class LocalRayletDiedError(_Worded):
-    """The node manager of the task's machine ended."""
+    """The node manager on the task's machine died."""
 
     _words = "The node manager of the task's machine died."
 
 
 class WorkerStartError(_Worded):
-    """A worker process could not be started, or did not take over."""
+    """A worker process could not be started, or did not connect to its node."""
 
     _words = "The worker could not be started."
 
 
 class NodeDiedError(RayError):
-    """A node ended, and the work with it."""
+    """The node that had the work died."""
 
     def __init__(self, message: str = "The node died.") -> None:
         super().__init__(message)
@@ -145,7 +147,7 @@ class NodeDiedError(RayError):
 
 
 class OutOfMemoryError(RayError):
-    """The process was ended because its machine, or its share of it, ran out of memory."""
+    """The worker was killed because its machine or container ran out of memory."""
 
     def __init__(self, message: str = "The worker was ended for lack of memory.") -> None:
         super().__init__(message)
@@ -217,7 +219,7 @@ class ObjectFreedError(ObjectLostError):
 
 
 class OwnerDiedError(ObjectLostError):
-    """The node that owned the object ended."""
+    """The node that owned the object died."""
 
     _words = "The node that owned it has died."
 
@@ -235,7 +237,7 @@ class ReferenceCountingAssertionError(ObjectLostError, AssertionError):
 
 
 class ObjectReconstructionFailedError(ObjectLostError):
-    """The task that makes the object could not be run again."""
+    """The object was lost, and the task that computed it could not run again."""
 
     _words = "It could not be reconstructed."
 
@@ -256,11 +258,11 @@ class ObjectReconstructionFailedError(ObjectLostError):
 
 
 class ObjectReconstructionFailedMaxAttemptsExceededError(ObjectReconstructionFailedError):
-    """The task that makes the object has no retries left."""
+    """The object was lost, and the task that computed it has no retries left."""
 
 
 class ObjectReconstructionFailedLineageEvictedError(ObjectReconstructionFailedError):
-    """How the object was made is no longer known."""
+    """The object was lost, and its lineage has been evicted."""
 
 
 class ObjectStoreFullError(_Worded):
@@ -288,7 +290,7 @@ class OufOfBandObjectRefSerializationException(RayError):
 
 
 class RuntimeEnvSetupError(RayError):
-    """The runtime environment of a task or actor could not be made."""
+    """The runtime environment of a task or an actor could not be built."""
 
     def __init__(self, error_message: str | None = None) -> None:
         super().__init__(*(() if error_message is None else (error_message,)))
@@ -300,7 +302,7 @@ class RuntimeEnvSetupError(RayError):
 
 
 class CrossLanguageError(RayError):
-    """A function in another language failed; the text is all that crossed."""
+    """A function in another language failed. The original error is described by its text."""
 
     def __init__(self, ray_exception: object = "") -> None:
         super().__init__(ray_exception)
@@ -308,15 +310,15 @@ class CrossLanguageError(RayError):
 
 
 class AsyncioActorExit(RayError):
-    """Raised inside an asyncio actor to end it."""
+    """Raised inside an asyncio actor to make it exit."""
 
 
 class UserCodeException(RayError):
-    """Code of the user raised while the runtime used it."""
+    """User code raised an exception while the runtime was calling it."""
 
 
 class UnserializableException(RayError):
-    """A task raised an exception that cannot be read here; the remote traceback is all that crossed."""
+    """A task raised an exception that this process cannot unpickle. Only its remote traceback is available."""
 
     def __init__(self, original_stack_trace: str = "") -> None:
         super().__init__(original_stack_trace)
@@ -372,7 +374,7 @@ class ActorHandleNotFoundError(ValueError, RayError):
 
 
 class BadValueError(RayError, TypeError):
-    """A value cannot be sent, or cannot be read as what is wanted."""
+    """A value cannot be sent, or cannot be read as the required type."""
 
 
 class StaleStubsError(RayError):
@@ -417,7 +419,7 @@ class UnavailableError(RaySystemError):
 
 
 class SessionClosedError(RaySystemError):
-    """The session, or the job, ended before the work did."""
+    """The session was closed, or the job finished, before the work was done."""
 
 
 RAY_EXCEPTION_TYPES = sorted(

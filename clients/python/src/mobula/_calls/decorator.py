@@ -49,16 +49,21 @@ def remote(*, num_returns: int | str, **options: Unpack[typed.TaskOptions]) -> t
 @overload
 def remote(**options: Unpack[typed.ActorOptions]) -> typed.ClassDecorator: ...
 def remote(*args: Any, **options: Any) -> Any:
-    """Makes a function or class remote: ``@remote``, or ``@remote(num_cpus=2, …)`` with options.
+    """Makes a function or a class remote. Write ``@remote``, or ``@remote(num_cpus=2, …)`` with options.
 
-    Calls of a remote function run as tasks, instances of a remote class are actors. Options of both: num_cpus, num_gpus, memory, resources,
-    accelerator_type, label_selector, fallback_strategy, name, runtime_env, scheduling_strategy, enable_task_events, _labels; of functions:
-    num_returns, portable, max_retries, retry_exceptions, max_calls, _generator_backpressure_num_objects; of classes: max_restarts, max_task_retries,
-    max_pending_calls, max_concurrency, concurrency_groups, allow_out_of_order_execution, lifetime, namespace, get_if_exists.
+    Each call of a remote function runs as a task, and each instance of a remote class is an actor.
+
+    Both take these options: num_cpus, num_gpus, memory, resources, accelerator_type, label_selector, fallback_strategy, name, runtime_env,
+    scheduling_strategy, enable_task_events and _labels.
+
+    Functions also take num_returns, portable, max_retries, retry_exceptions, max_calls and _generator_backpressure_num_objects.
+
+    Classes also take max_restarts, max_task_retries, max_pending_calls, max_concurrency, concurrency_groups, allow_out_of_order_execution,
+    lifetime, namespace and get_if_exists.
 
     Raises:
-        TypeError: for what is neither a function nor a class, and for options of the wrong type.
-        ValueError: for unknown options and impossible values.
+        TypeError: the argument is neither a function nor a class, or an option has the wrong type.
+        ValueError: an option is unknown, or its value is invalid.
     """
     if len(args) == 1 and not options and callable(args[0]):
         return _make(args[0], {})
@@ -90,19 +95,19 @@ def _is_cython(thing: Any) -> bool:
 
 
 def go_function(name: str, /, *, executable: str | os.PathLike[str] | None = None, **options: Unpack[typed.AnyTaskOptions]) -> ForeignFunction:
-    """Returns a remote function of Go by its name, "import/path.Function", as ``mobula-gen`` registered it in the program ``executable``.
+    """Returns a remote Go function by its name, "import/path.Function". The program must have stubs from ``mobula-gen``.
 
-    Arguments and results are portable: plain data, arrays, times, dataclasses, refs. A function of several results needs ``num_returns``, and one
-    that returns an ``iter.Seq`` needs ``num_returns="streaming"``: its calls return the stream of its items.
-    What fails shows with the ref: an error of the function is a RayTaskError whose cause is a CrossLanguageError.
+    Arguments and results must be portable, such as plain data, arrays, times, dataclasses and refs. A function with several results needs
+    ``num_returns``, and one that returns an ``iter.Seq`` needs ``num_returns="streaming"``. If the function fails, getting its ref raises an
+    exception that is both a RayTaskError and a CrossLanguageError.
 
     Args:
-        name: the function; in the main package of a program the import path is that of its directory.
-        executable: the Go program. Without it the program is the driver's own, which is for tasks of a Go driver.
-        options: those of a remote function.
+        name: the function's name. For a main package, use the import path of its directory.
+        executable: the path of the Go program. In a task of a Go driver, the default is the driver's program.
+        options: the options of a remote function.
 
     Raises:
-        TypeError, ValueError: as ``remote`` does.
+        TypeError, ValueError: as in ``remote``.
     """
     check_task(options, in_options=False, is_generator=True)
     return ForeignFunction(name, GO, options, _program(executable))
@@ -111,16 +116,16 @@ def go_function(name: str, /, *, executable: str | os.PathLike[str] | None = Non
 def go_actor(
     name: str, /, *, executable: str | os.PathLike[str] | None = None, constructor: str = "", **options: Unpack[typed.ActorOptions]
 ) -> ForeignActorClass:
-    """Returns an actor class of Go by its name, "import/path.Type". Its methods have the names that they have in Go.
+    """Returns a Go actor class by its name, "import/path.Type". Its methods keep their Go names.
 
     Args:
-        name: the type.
-        executable: as for `go_function`.
-        constructor: name of the function that makes the actor, by default that of the type with "New" before it.
-        options: those of a remote class.
+        name: the type's name.
+        executable: as in `go_function`.
+        constructor: the name of the function that creates the actor. The default is "New" followed by the type's name.
+        options: the options of a remote class.
 
     Raises:
-        TypeError, ValueError: as ``remote`` does.
+        TypeError, ValueError: as in ``remote``.
     """
     check_actor(options, in_options=False)
     package, _, short = name.rpartition(".")

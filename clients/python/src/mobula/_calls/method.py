@@ -22,9 +22,9 @@ METHOD_ATTRIBUTE = "__mobula_method__"
 
 
 class Actor:
-    """Base of a class of which type checkers shall know the actors' methods: those that ``@method`` decorates. It does nothing else.
+    """A base class that lets type checkers check calls of the methods that ``@method`` decorates. It has no effect at run time.
 
-    A checker takes a handle of such an actor for the class itself, ``type[Counter]``.
+    A type checker treats a handle of such an actor as the class itself, ``type[Counter]``.
     """
 
     if TYPE_CHECKING:

@@ -133,7 +133,7 @@ def own_address() -> str:
 
 
 def nodes() -> list[dict[str, Any]]:
-    """Returns what is known of each node, those that are dead too."""
+    """Returns a description of each node, including dead nodes."""
     from mobula._program.metrics import metrics_port
 
     _require_init("nodes")
@@ -182,11 +182,11 @@ def total_resources_per_node() -> dict[str, dict[str, float]]:
 
 
 def timeline(filename: str | None = None) -> list[dict[str, Any]] | None:
-    """Returns the tasks that the nodes remember as events of the Chrome trace viewer, or writes them as JSON.
+    """Returns the recently finished tasks as events for Chrome's trace viewer, or writes them to a JSON file.
 
-    A task that ran is a bar (``"ph": "X"``) of its worker: ``ts``, when it began, and ``dur`` are in microseconds, and ``args`` has its ids, state
-    and attempt. A node remembers the last 10,000 tasks that have ended. Times are by the clock of this program's node, as exactly as a question to
-    the other node takes.
+    Each task is a bar (``"ph": "X"``) in the row of its worker. Its start ``ts`` and its duration ``dur`` are in microseconds, and ``args`` has its
+    ids, state and attempt. Each node remembers its last 10,000 finished tasks. Times are converted to the clock of this program's node, with an
+    error of less than one round trip between the nodes.
     """
     from mobula._gen import state_pb2, task_pb2
     from mobula._program.state import LIMIT_MAX, SCAN_MAX, Listing

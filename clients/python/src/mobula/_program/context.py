@@ -12,10 +12,10 @@ if TYPE_CHECKING:
 
 
 class RuntimeContext:
-    """What a program may ask about where it runs. Ids are hexadecimal."""
+    """Describes the driver, task or actor in which the caller runs. Ids are hexadecimal."""
 
     def get(self) -> dict[str, Any]:
-        """Returns the ids of the job, the node, the task and the actor, and the namespace, as far as there are such."""
+        """Returns the namespace and the ids of the job, the node, the task and the actor. Ids that do not apply are left out."""
         out = {"job_id": self.job_id, "node_id": self.node_id, "namespace": self.namespace}
         for key, value in (("task_id", self.task_id), ("actor_id", self.actor_id)):
             if value is not None:
@@ -23,7 +23,7 @@ class RuntimeContext:
         return out
 
     def get_job_id(self) -> str:
-        """Returns the id of the job: of the driver, or of the driver for which this worker works."""
+        """Returns the id of the job to which this driver or worker belongs."""
         return self._session("Job ID").job_id.hex()
 
     def get_node_id(self) -> str:
@@ -79,7 +79,7 @@ class RuntimeContext:
         return None if task is None else task.template.name
 
     def get_actor_id(self) -> str | None:
-        """Returns the id of the actor in which this runs; None outside of one."""
+        """Returns the id of the current actor, or None outside an actor."""
         actor_id = self._actor_id()
         return actor_id.hex() if actor_id else None
 
@@ -90,7 +90,7 @@ class RuntimeContext:
         return process.worker.actor_id if process.worker is not None else b""
 
     def get_actor_name(self) -> str | None:
-        """Returns the name of the actor in which this runs: empty if it has none, None outside of an actor."""
+        """Returns the name of the current actor, which is empty if it has none. Returns None outside an actor."""
         if not self._actor_id() or process.worker is None:
             return None
         return process.worker.actor_name
@@ -132,7 +132,7 @@ class RuntimeContext:
 
     @property
     def was_current_actor_reconstructed(self) -> bool:
-        """Whether the actor in which this runs was restarted."""
+        """Whether the current actor has been restarted."""
         if not self._actor_id():
             raise RuntimeError("This method shouldn't be called inside Ray tasks.")
         task = running()
@@ -140,7 +140,7 @@ class RuntimeContext:
 
     @property
     def current_actor(self) -> Any:
-        """A handle of the actor in which this runs. It does not keep the actor alive."""
+        """A handle of the current actor. The handle does not keep the actor alive."""
         if not self._actor_id() or process.worker is None:
             raise RuntimeError("This method is only available in an actor.")
         return process.worker.own_handle()
@@ -157,7 +157,7 @@ class RuntimeContext:
 
     @property
     def should_capture_child_tasks_in_placement_group(self) -> bool:
-        """Whether what this task submits runs in its placement group."""
+        """Whether the work that this task submits runs in the task's placement group."""
         group = self._group()
         return False if group is None else group.capture_child_tasks
 
@@ -177,7 +177,7 @@ class RuntimeContext:
         return process.worker.assigned_resources()
 
     def get_accelerator_ids(self) -> dict[str, list[str]]:
-        """Returns the ids of the accelerators that the task or the actor has, by resource; only GPUs are known here."""
+        """Returns the ids of the accelerators of the current task or actor, by resource. Mobula detects only GPUs."""
         others: dict[str, list[str]] = {name: [] for name in ("HPU", "NPU", "TPU", "neuron_cores")}
         return {"GPU": [str(i) for i in assigned_gpus()], **others}
 
@@ -215,7 +215,7 @@ class RuntimeContext:
         return str(process.info.get("address") or getattr(session(), "address", ""))
 
     def is_canceled(self) -> bool:
-        """Reports whether the running task was cancelled. Tasks and methods that are not async may look now and then."""
+        """Reports whether the running task was cancelled. Tasks and methods that are not async can poll it."""
         if process.worker is None:
             raise RuntimeError("This method is only available when the process is a worker.")
         if process.worker.is_async:
@@ -228,7 +228,7 @@ _runtime_context = RuntimeContext()
 
 
 def get_runtime_context() -> RuntimeContext:
-    """Returns what a program may ask about the driver, task or actor in which it runs."""
+    """Returns a description of the driver, task or actor in which the caller runs."""
     session()
     return _runtime_context
 

@@ -15,15 +15,14 @@ __all__ = ["ActorPool"]
 
 
 class ActorPool:
-    """Runs calls on whichever of its actors is free.
+    """Distributes calls over a set of actors.
 
-    ``fn(actor, value)`` makes one call and returns its ref; a pool hands each value to an actor that has nothing else of the
-    pool's to do, and keeps values for which none is free until one is. Results come in the order of submission (``get_next``,
-    ``map``) or as they are ready (``get_next_unordered``, ``map_unordered``); the two must not be mixed within one series of
-    submissions. A pool is used from one thread.
+    ``fn(actor, value)`` makes one call and returns its ref. The pool gives each value to an idle actor, and queues the value while all actors are
+    busy. ``get_next`` and ``map`` return results in the order of submission, and ``get_next_unordered`` and ``map_unordered`` in the order of
+    completion. Do not mix the two orders in one series of submissions. A pool is not thread-safe.
 
-    An actor that has died costs the pool one result, whose turn raises ``ActorDiedError``, and gets nothing more. When the last one has
-    died, every value that is left raises it, until ``push`` brings another actor.
+    If an actor dies, its current call raises ``ActorDiedError``, and the actor leaves the pool. If all actors have died, every remaining value
+    raises that error, until ``push`` adds another actor.
     """
 
     def __init__(self, actors: Iterable[Any]) -> None:
@@ -37,9 +36,9 @@ class ActorPool:
         self._waiting: deque[tuple[Callable[[Any, Any], Any], Any]] = deque()
 
     def map(self, fn: Callable[[Any, V], Any], values: Iterable[V]) -> Iterator[Any]:
-        """Submits ``fn(actor, value)`` for all values and yields the results in their order.
+        """Submits ``fn(actor, value)`` for all values, and yields the results in the same order.
 
-        What was submitted before and not taken is waited for and forgotten. Raises what a call raised, when its turn comes.
+        It first waits for earlier submissions, and discards their results. If a call has failed, its exception is raised in place of its result.
         """
         self._drop_results()
         for value in values:
@@ -83,14 +82,14 @@ class ActorPool:
         self._next_submit += 1
 
     def has_next(self) -> bool:
-        """Reports whether there are results that were not taken."""
+        """Reports whether any submitted call has a result that was not yet returned."""
         return bool(self._actor_of)
 
     def get_next(self, timeout: float | None = None, ignore_if_timedout: bool = False) -> Any:
-        """Returns the next result in the order of submission.
+        """Returns the next result in the order of submission, or raises the exception of that call.
 
-        Raises ``StopIteration`` when there is none, ``TimeoutError`` when it is not ready within ``timeout`` seconds: it can then
-        be waited for again, unless ``ignore_if_timedout`` says to pass over it. Raises what the call raised.
+        Raises ``StopIteration`` if no result is pending, and ``TimeoutError`` if it is not ready within ``timeout`` seconds. After a timeout, you can
+        wait for the same result again, unless ``ignore_if_timedout`` has skipped it.
         """
         if not self.has_next():
             raise StopIteration("No more results to get")
@@ -111,10 +110,9 @@ class ActorPool:
         return mobula.get(ref)
 
     def get_next_unordered(self, timeout: float | None = None, ignore_if_timedout: bool = False) -> Any:
-        """Returns the result that is ready first, of those that were not taken.
+        """Returns the pending result that is ready first, or raises the exception of that call.
 
-        Raises ``StopIteration`` when there is none, ``TimeoutError`` when none is ready within ``timeout`` seconds. Raises what the
-        call raised.
+        Raises ``StopIteration`` if no result is pending, and ``TimeoutError`` if none is ready within ``timeout`` seconds.
         """
         if not self.has_next():
             raise StopIteration("No more results to get")

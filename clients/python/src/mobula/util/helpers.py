@@ -12,10 +12,10 @@ __all__ = ["as_completed", "get_node_ip_address", "map_unordered"]
 
 
 def as_completed(refs: Sequence[Any], *, chunk_size: int = 10, yield_obj_refs: bool = False, **kwargs: Any) -> Iterator[Any]:
-    """Yields the values of refs as they come, or the refs themselves with ``yield_obj_refs``.
+    """Yields the values of refs as they become ready. With ``yield_obj_refs``, it yields the refs themselves.
 
-    Waits for ``chunk_size`` of them at a time: 1 yields each as soon as it is there. Raises what a task raised when its turn comes.
-    ``kwargs`` are those of ``wait``; with a ``timeout`` in seconds, fewer may be yielded at a time.
+    It waits for ``chunk_size`` refs at a time, so 1 yields each value as early as possible. If a task has failed, its exception is raised in place of
+    its value. ``kwargs`` are passed to ``wait``. With a ``timeout`` in seconds, a chunk may be smaller.
     """
     if chunk_size < 1:
         raise ValueError(f"`chunk_size` must be >= 1, not {chunk_size}")
@@ -35,10 +35,10 @@ def map_unordered(
     yield_obj_refs: bool = False,
     **kwargs: Any,
 ) -> Iterator[Any]:
-    """Calls a remote function with every item and yields the values as they come, or their refs with ``yield_obj_refs``.
+    """Calls a remote function for every item, and yields the values as they become ready. With ``yield_obj_refs``, it yields their refs.
 
-    At most ``backpressure_size`` calls are under way, so that ``items`` may be endless; None sets no limit. ``chunk_size`` and ``kwargs``
-    are those of ``as_completed``.
+    At most ``backpressure_size`` calls are pending, so ``items`` may be infinite. None means no limit. ``chunk_size`` and ``kwargs`` are passed to
+    ``as_completed``.
     """
     if chunk_size < 1:
         raise ValueError(f"`chunk_size` must be >= 1, not {chunk_size}")

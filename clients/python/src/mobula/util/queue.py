@@ -1,8 +1,8 @@
 """A first-in, first-out queue that tasks, actors and drivers share.
 
-No item is lost when a process gives up waiting for one, or dies. The actor that keeps the items never sends one to somebody who has
-waited: it tells them to come, and whoever has not come within a second is passed over. What was on its way to somebody who was
-interrupted goes back to its place.
+No item is lost if a waiting reader is interrupted or dies. The queue's actor never sends an item to a waiting reader. It notifies the reader,
+which then fetches the item, and it skips a reader that has not done so within a second. If a reader is interrupted while an item is on its way,
+the item returns to its place.
 """
 
 from __future__ import annotations
@@ -32,25 +32,24 @@ _CALLS_MAX = 100_000
 
 
 class Empty(_Empty):
-    """The queue has nothing, or not as much, and the caller would not wait or waited too long."""
+    """The queue has too few items, and the call was non-blocking or timed out."""
 
 
 class Full(_Full):
-    """The queue has no room, and the caller would not wait or waited too long."""
+    """The queue has no room, and the call was non-blocking or timed out."""
 
 
 class Queue:
-    """A queue with the interface of :class:`asyncio.Queue` and of :mod:`queue`, kept by one actor.
+    """A queue with the interfaces of ``asyncio.Queue`` and ``queue.Queue``. An actor stores its items.
 
-    It can be passed to tasks and actors: all copies are the same queue. It ends with the actor: when no copy is left, or at
-    ``shutdown``.
+    You can pass it to tasks and actors, and all copies refer to the same queue. Its actor stops when no copy is left, or at ``shutdown``.
 
-    A ``get`` that is given up (by a time limit of the caller's, a cancelled task, Ctrl-C, the death of its process) takes nothing. A
-    ``put`` that is given up puts nothing, unless its item has been taken already.
+    A ``get`` takes no item if it is abandoned by a timeout, a cancellation, Ctrl-C or the death of its process. An abandoned ``put`` adds no item,
+    unless a reader has already taken that item.
 
     Args:
-        maxsize: items that the queue holds at most; 0 or less is without limit.
-        actor_options: options of the actor, such as ``{"num_cpus": 1, "name": "jobs"}``.
+        maxsize: the maximum number of items. 0 or less means no limit.
+        actor_options: the options of the actor, such as ``{"num_cpus": 1, "name": "jobs"}``.
     """
 
     def __init__(self, maxsize: int = 0, actor_options: dict[str, Any] | None = None) -> None:
@@ -88,7 +87,7 @@ class Queue:
         return full
 
     def put(self, item: Any, block: bool = True, timeout: float | None = None) -> None:
-        """Adds an item, waiting for room up to ``timeout`` seconds if ``block``. Raises :class:`Full`."""
+        """Adds an item, waiting for room up to ``timeout`` seconds if ``block``. Raises ``Full``."""
         with _Call(self._open) as call:
             call.add(item, _limit(block, timeout))
             call.wait()
@@ -99,7 +98,7 @@ class Queue:
             await call.add(item, _limit(block, timeout))
 
     def get(self, block: bool = True, timeout: float | None = None) -> Any:
-        """Takes the oldest item, waiting for one up to ``timeout`` seconds if ``block``. Raises :class:`Empty`."""
+        """Takes the oldest item, waiting for one up to ``timeout`` seconds if ``block``. Raises ``Empty``."""
         limit = _limit(block, timeout)
         with _Call(self._open) as call:
             call.take(limit)
@@ -116,21 +115,21 @@ class Queue:
             return taken[1]
 
     def put_nowait(self, item: Any) -> None:
-        """Adds an item without waiting. Raises :class:`Full`."""
+        """Adds an item without waiting. Raises ``Full``."""
         self.put(item, block=False)
 
     def put_nowait_batch(self, items: Iterable[Any]) -> None:
-        """Adds all items or none, without waiting. Raises :class:`Full`, ``TypeError`` when ``items`` is not iterable."""
+        """Adds all items or none, without waiting. Raises ``Full``, ``TypeError`` when ``items`` is not iterable."""
         if not isinstance(items, Iterable):
             raise TypeError("Argument 'items' must be an Iterable")
         mobula.get(self._open.put_nowait_batch.remote(list(items)))
 
     def get_nowait(self) -> Any:
-        """Takes the oldest item without waiting. Raises :class:`Empty`."""
+        """Takes the oldest item without waiting. Raises ``Empty``."""
         return self.get(block=False)
 
     def get_nowait_batch(self, num_items: int) -> list[Any]:
-        """Takes so many items or none, without waiting. Raises :class:`Empty`."""
+        """Takes so many items or none, without waiting. Raises ``Empty``."""
         if not isinstance(num_items, int):
             raise TypeError("Argument 'num_items' must be an int")
         if num_items < 0:
