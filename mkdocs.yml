@@ -116,6 +116,7 @@ nav:
           - python/go.md
       - operations.md
       - dashboard.md
+      - dashboard.md
       - tracing.md
   - Libraries:
       - libraries/data.md
@@ -139,6 +140,7 @@ nav:
           - Python: benchmarks/python.md
           - Libraries: benchmarks/libraries.md
       - changelog.md
+      - upgrading.md
   - Internals:
       - ARCHITECTURE.md
       - protocol.md
