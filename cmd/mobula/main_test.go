@@ -42,8 +42,12 @@ var scratch string
 
 func TestMain(m *testing.M) {
 	mobula.Takeover()
-	if os.Getenv(envDriver) != "" {
-		if err := drive(); err != nil {
+	if role := os.Getenv(envDriver); role != "" {
+		driver := drive
+		if role == manyTasksDriver {
+			driver = driveManyTasks
+		}
+		if err := driver(); err != nil {
 			fmt.Fprintln(os.Stderr, "driver:", err)
 			os.Exit(1)
 		}

@@ -17,7 +17,7 @@ func TestHelpTeaches(t *testing.T) {
 		"help-logs": {"logs", "--help"}, "help-dashboard": {"dashboard", "--help"}, "help-report": {"report", "--help"},
 		"help-memory": {"memory", "--help"}, "help-stack": {"stack", "--help"},
 		"help-stop": {"stop", "--help"}, "help-cancel": {"cancel", "--help"}, "help-kill": {"kill", "--help"},
-		"version": {"version"},
+		"help-summary": {"summary", "--help"}, "version": {"version"},
 	} {
 		golden(t, name, must(t, args...))
 	}

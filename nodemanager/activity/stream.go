@@ -16,6 +16,8 @@ const (
 	notableMax = 512
 	// Attempts that are shorter than shortNs are folded as they are recorded, into spans of up to foldNs.
 	shortNs, foldNs = 1e6, 20e6
+	// shiftMaxNs is how far an attempt is moved behind its report, so that it does not overlap the attempt before it.
+	shiftMaxNs = 1e9
 )
 
 // Lane is one lane of one worker. The caller creates it, and passes the same Lane for all attempts that run in it.
@@ -93,7 +95,7 @@ func (f *Function) Record(a Attempt) {
 	st, l := &f.job.stream, a.Lane
 	begun := a.Ended - a.RanNs
 	if !a.Concurrent { // A worker reports several attempts at once, although they ran one after another.
-		begun = max(begun, min(l.lastEnd, a.Ended))
+		begun = max(begun, min(l.lastEnd, a.Ended+shiftMaxNs))
 	}
 	ended := begun + a.RanNs
 	l.lastEnd = ended

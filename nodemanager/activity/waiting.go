@@ -25,7 +25,7 @@ func MergeWaiting(shares []*mobulav1.GetWaitingResponse) *mobulav1.GetWaitingRes
 	slices.SortStableFunc(resp.Groups, func(a, b *mobulav1.WaitingGroup) int {
 		const infeasible = mobulav1.WaitReason_WAIT_REASON_INFEASIBLE
 		return cmp.Or(trueFirst(a.GetReason() == infeasible, b.GetReason() == infeasible), oldestFirst(a.GetSinceUnixNs(), b.GetSinceUnixNs()),
-			cmp.Compare(a.GetFunction(), b.GetFunction()))
+			cmp.Compare(a.GetFunction(), b.GetFunction()), cmp.Compare(a.GetReason(), b.GetReason()))
 	})
 	for len(resp.Groups) > waitingRowsMax {
 		last := len(resp.Groups) - 1

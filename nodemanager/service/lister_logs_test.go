@@ -82,6 +82,9 @@ func TestALogIsFoundByWorkerPidOrActor(t *testing.T) {
 	if text, code := read(&mobulav1.ReadLogRequest{TaskId: made.id[:]}); code != codes.FailedPrecondition {
 		t.Errorf("the output of a Go function, which cannot be separated: %q, %v", text, code)
 	}
+	if text, code := read(&mobulav1.ReadLogRequest{TaskId: made.id[:], Pid: int32(k.process.PID()), Stream: mobulav1.LogStream_LOG_STREAM_ERR}); text != "hello\n" {
+		t.Errorf("the output of a Go function's process: %q, %v", text, code)
+	}
 	if err := f.Close(); err != nil {
 		t.Fatal(err)
 	}
