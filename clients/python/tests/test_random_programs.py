@@ -23,6 +23,8 @@ from mobula import exceptions
 _ONE_SERVER = (SERVERS[0], HOME, *SLOTS)
 _EARLIER_LACKS = (*FAULTS, *OPTIONAL, "nested_actor", "restart")
 """What the programs leave out beside nodes of the earlier version, which has known faults there."""
+_CHECKED_SEEDS = (1, 2, 3)
+"""The seeds that ``make check`` runs, as one job."""
 
 pytestmark = pytest.mark.timeout(1200, method="thread")  # A round uses the alarm signal itself.
 
@@ -62,13 +64,14 @@ def test_an_error_needs_a_rule_and_its_fault() -> None:
     assert guarantees.excuse(TypeError(), known["once"], node_lost=True) is None
 
 
-@pytest.mark.slow
-def test_programs_give_the_results_of_a_sequential_run(binary: str) -> None:
-    """The nodes do not fail here, because a fault meets the program at a different point in each run."""
+@pytest.mark.check
+def test_programs_give_the_results_of_a_sequential_run_while_nodes_are_killed_and_drained(binary: str) -> None:
+    """Has no pauses, because a busy machine can stretch one beyond a lease, and no partitions, because they need network namespaces."""
+    programs = {seed: generate(seed, without=["pause", "partition", "restart"]) for seed in _CHECKED_SEEDS}
+    assert {step.op for steps in programs.values() for step in steps} >= {"kill", "drain"}
     with _cluster(dict.fromkeys(_ONE_SERVER, binary)) as cluster:
-        for seed in (1, 2):
-            outcomes = run_round(cluster, f"seed {seed}", generate(seed, without=[*FAULTS, "restart"]), last=seed == 2)
-            assert outcomes["correct"] > 20
+        for seed, steps in programs.items():
+            assert run_round(cluster, f"seed {seed}", steps, last=seed == _CHECKED_SEEDS[-1])["correct"] > 20
 
 
 @pytest.mark.slow
