@@ -10,8 +10,9 @@ import (
 // queued on the node, where they can be cancelled or moved.
 const Window = 1024
 
-// Caller identifies a session that calls actors. Node is 0 for a session of this node.
-type Caller struct{ Node, Session uint32 }
+// Caller identifies a sequence of calls that keep their order. Session is the session that has submitted them to this node. Origin tells
+// apart the processes whose calls a remote node forwards in one session.
+type Caller struct{ Origin, Session uint32 }
 
 // calls holds the pending calls of an actor. Each caller has one queue, in which its calls wait in order until their arguments are
 // ready.
@@ -22,6 +23,7 @@ type calls struct {
 	waiting  int     // number of calls in all queues
 	inFlight []*Task // calls at the executor, oldest first
 	next     int     // position of the round robin in queues
+	pruneAt  int     // the number of queues at which the empty ones are deleted
 }
 
 // Waiting returns the number of queued calls.
@@ -100,11 +102,28 @@ func (c *calls) of(caller Caller) *queue {
 		if c.byCaller == nil {
 			c.byCaller = make(map[Caller]*queue)
 		}
+		if len(c.queues) >= max(c.pruneAt, queuesKept) {
+			c.prune()
+		}
 		q = &queue{caller: caller}
 		c.byCaller[caller] = q
 		c.queues = append(c.queues, q)
 	}
 	return q
+}
+
+// queuesKept is how many queues an actor may have before the empty ones are deleted.
+const queuesKept = 64
+
+// prune deletes the empty queues. That is necessary because nobody reports the exit of a caller on another node.
+func (c *calls) prune() {
+	c.queues = slices.DeleteFunc(c.queues, func(q *queue) bool {
+		if q.empty() {
+			delete(c.byCaller, q.caller)
+		}
+		return q.empty()
+	})
+	c.pruneAt = 2 * len(c.queues)
 }
 
 // CallerGone deletes the queue of a caller that has disconnected, if the queue is empty.
@@ -152,6 +171,35 @@ func (l *Machine) ResubmitCalls(a *Actor, again []*Task, now int64) {
 	}
 	a.waiting += len(again)
 	a.front = queue{tasks: append(again, a.front.tasks[a.front.head:]...)}
+	l.sendCalls(a)
+}
+
+// postponeCall returns a call that its executor has not received to the front of its caller's queue, together with that caller's later
+// calls.
+func (l *Machine) postponeCall(t *Task, callerOf func(*Task) Caller) {
+	a, caller := t.actor, callerOf(t)
+	var back []*Task
+	a.inFlight = slices.DeleteFunc(a.inFlight, func(other *Task) bool {
+		if other != t && (len(back) == 0 || other.Run != 0 || callerOf(other) != caller) {
+			return false
+		}
+		l.takeBack(other)
+		back = append(back, other)
+		return true
+	})
+	a.waiting += len(back)
+	a.front = queue{tasks: slices.DeleteFunc(a.front.tasks[a.front.head:], func(other *Task) bool {
+		if other == nil || other.phase == done || callerOf(other) != caller {
+			return false
+		}
+		back = append(back, other)
+		return true
+	})}
+	for !a.front.empty() && a.front.tasks[a.front.head] == nil {
+		a.front.head++
+	}
+	q := a.of(caller)
+	q.tasks, q.head = append(back, q.tasks[q.head:]...), 0
 	l.sendCalls(a)
 }
 

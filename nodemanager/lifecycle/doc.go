@@ -19,6 +19,8 @@
 //	                        │  done                              │  done, although it may still run
 //	                        └──── ExecutorGone, and it may retry ┘
 //
+// Postpone makes a task wait again if an argument is lost before the executor has received the task.
+//
 // Each task completes exactly once: with the event Finished, or with the effect Fail or Drop. If Stop is called for a task that an
 // executor has, the task is interrupted. The reason for the stop becomes its outcome when the task returns, its grace period expires or
 // its executor dies. The exceptions are a task that succeeds, and a call with Spec.CooperativeCancel that returns an error of its own.

@@ -257,6 +257,20 @@ func (t *Task) MarkUnsent() { t.phase = unsent }
 // MarkSent reverses MarkUnsent when the task is sent after all.
 func (t *Task) MarkSent() { t.phase = sent }
 
+// Postpone takes back a function task or a call that its executor has not received, because arguments were lost after they had been ready.
+// The node manager first calls Await for each of them. The task must not wait at its executor, because the reconstruction may need the
+// same resources or the same actor. callerOf returns the caller of an unfinished call.
+func (l *Machine) Postpone(t *Task, callerOf func(*Task) Caller, now int64) {
+	l.now, t.Ready = now, 0
+	if t.Spec.Kind == Call {
+		l.postponeCall(t, callerOf)
+		return
+	}
+	l.takeBack(t)
+	l.sched.Done(&t.Sched, 1, now)
+	l.submit(t)
+}
+
 // Unsendable fails a task that cannot be sent to any executor.
 func (l *Machine) Unsendable(t *Task, e *mobulav1.ErrorValue, now int64) {
 	l.now = now

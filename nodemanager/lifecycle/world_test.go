@@ -141,7 +141,7 @@ func (w *world) decide(a *instance, c NameClaim) {
 
 func (w *world) callActor(a *instance, spec *Spec, caller uint32, args int) *submission {
 	t := w.newTask(spec)
-	t.caller = Caller{Node: uint32(a.number), Session: caller} // in which order calls of two handles run is not promised
+	t.caller = Caller{Origin: uint32(a.number), Session: caller} // in which order calls of two handles run is not promised
 	for range args {
 		t.Await()
 	}

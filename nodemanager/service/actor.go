@@ -85,6 +85,34 @@ func actorOf(a *lifecycle.Actor) *actor {
 // caller identifies a session to the lifecycle machine.
 func (s *session) caller() lifecycle.Caller { return lifecycle.Caller{Session: uint32(s.id)} }
 
+// caller returns the caller of a call whose spec is m. Reconstructions have a caller of their own, because the later calls of the original
+// caller may wait for their results.
+func (t *task) caller(m *mobulav1.Submit) lifecycle.Caller {
+	c := t.from.caller()
+	if t.from.link != nil {
+		c.Origin = m.GetCaller()
+	}
+	if t.original() != t {
+		c.Origin = ^c.Origin
+	}
+	return c
+}
+
+// callerOf returns the caller of an unfinished call.
+func callerOf(call *lifecycle.Task) lifecycle.Caller {
+	t, m := taskBehind(call), new(mobulav1.Submit)
+	if err := m.UnmarshalVTUnsafe(t.raw); err != nil {
+		panic("invariant: decode a spec that was decoded before: " + err.Error())
+	}
+	return t.caller(m)
+}
+
+// callerNumber returns the number by which a peer tells a caller from others. If two callers share a number, their calls share one order.
+func callerNumber(c lifecycle.Caller) uint32 {
+	const oddMultiplier = 0x9e3779b1 // It spreads the small numbers of sessions over all bits.
+	return c.Origin*oddMultiplier + c.Session
+}
+
 // detached reports whether the actor's own options make it outlive its driver.
 func (a *actor) detached() bool {
 	return a.tmpl.options.GetLifetime() == mobulav1.Lifetime_LIFETIME_DETACHED

@@ -162,8 +162,8 @@ func (ab *actorTable) create(t *task) {
 }
 
 // call queues a call at its actor, or fails the call if the actor does not exist.
-func (ab *actorTable) call(s *session, t *task, actorID []byte) {
-	aid, err := id.FromBytes[id.Actor](actorID)
+func (ab *actorTable) call(s *session, t *task, m *mobulav1.Submit) {
+	aid, err := id.FromBytes[id.Actor](m.GetActorId())
 	if err != nil {
 		ab.tasks.fail(t, t.invalid(err.Error()))
 		return
@@ -189,7 +189,7 @@ func (ab *actorTable) call(s *session, t *task, actorID []byte) {
 		ab.tasks.fail(t, unknownActor(aid))
 		return
 	}
-	if ab.lifecycle.Call(&a.Actor, s.caller(), &t.Task, ab.loop.now()) {
+	if ab.lifecycle.Call(&a.Actor, t.caller(m), &t.Task, ab.loop.now()) {
 		ab.dir.Retain(a.handle) // A call holds the actor until the call has finished.
 	}
 	ab.loop.applyLifecycleEffects()

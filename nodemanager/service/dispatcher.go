@@ -20,7 +20,8 @@ const executeOverhead = 32 << 10
 // Invariants:
 //   - A task has a handle exactly while a worker has the task. Its stored arguments are pinned for that time.
 //   - The arguments of an abandoned task stay held and pinned until the worker returns the task or exits.
-//   - The calls of an actor reach its worker in order, even if the arguments of a later call arrive first.
+//   - The calls of one caller reach the actor's worker in order, even if the arguments of a later call arrive first.
+//   - Only a constructor occupies a worker while its arguments are being reconstructed.
 type dispatcher struct {
 	*shared
 	loop     *eventLoop
@@ -111,12 +112,42 @@ func (dp *dispatcher) sendPulledCalls(a *actor) {
 	a.awaitingPull = nil
 }
 
+// postpone makes a task wait for the arguments that were lost after they had been ready, and reports whether there are any. A constructor
+// is not postponed, because it has been given its actor's resources. Its worker gets those arguments itself.
+func (dp *dispatcher) postpone(t *task) bool {
+	if t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR {
+		return false
+	}
+	for _, o := range t.refs[:t.Args] {
+		if dp.dir.Wait(o, t) {
+			t.Await()
+			dp.remote.requestFromOwner(o)
+		}
+	}
+	if t.Missing() == 0 {
+		return false
+	}
+	dp.lifecycle.Postpone(&t.Task, callerOf, dp.loop.now())
+	if a := t.actor(); a != nil {
+		for i, run := range a.awaitingPull {
+			if !run.valid() {
+				a.awaitingPull[i].attempt = 0 // The entry must stay invalid when its call is assigned to the same worker again.
+			}
+		}
+	}
+	dp.loop.applyLifecycleEffects()
+	return true
+}
+
 // sendExecute gives a task a handle and sends it to its worker. If an argument was lost and has failed since the task was queued, the task
 // fails instead.
 func (dp *dispatcher) sendExecute(t *task, w *worker, lane uint32, gpus []uint32) {
 	if t.Args > 0 && t.failedArg() != nil {
 		dp.lifecycle.Unsendable(&t.Task, nil, dp.loop.now())
 		dp.loop.applyLifecycleEffects()
+		return
+	}
+	if t.Args > 0 && dp.postpone(t) {
 		return
 	}
 	t.MarkSent()

@@ -65,7 +65,7 @@ func (ro *remoteObjects) pullArgs(t *task, then func()) bool {
 	pulling := false
 	for _, o := range t.refs[:t.Args] {
 		if v := o.Value(); v == nil || !v.Stored || ro.byID[o.ID] == nil {
-			continue // the worker itself gets an argument that is being reconstructed
+			continue // the dispatcher postpones the task if an argument is being reconstructed
 		}
 		if e := ro.pullError(o); e != nil {
 			ro.lifecycle.Unsendable(&t.Task, e, ro.loop.now())

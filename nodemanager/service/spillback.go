@@ -133,6 +133,7 @@ func (sb *spillback) forward(l *link, t *task) {
 	}
 	if a := t.actor(); a != nil && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD {
 		m.ActorId = a.id[:] // The caller may have used an alias, which only this node knows.
+		m.Caller = callerNumber(t.caller(m))
 	}
 	markShared(t.tmpl.job, l.job, t.refs) // The called actor may belong to another job.
 	if m.TimeoutNs > 0 {

@@ -48,7 +48,7 @@ type taskTable struct {
 
 // actorSubmitter takes the tasks that create or call an actor.
 type actorSubmitter interface {
-	call(s *session, t *task, actorID []byte)
+	call(s *session, t *task, m *mobulav1.Submit)
 	create(t *task)
 	failBeforeStart(t *task, e *mobulav1.ErrorValue)
 }
@@ -253,7 +253,7 @@ func (ts *taskTable) start(s *session, t *task, m *mobulav1.Submit) {
 		}
 		ts.actors.create(t)
 	case mobulav1.TemplateKind_TEMPLATE_KIND_METHOD:
-		ts.actors.call(s, t, m.GetActorId())
+		ts.actors.call(s, t, m)
 	default:
 		ts.schedule(t)
 	}

@@ -1516,7 +1516,9 @@ type Submit struct {
 	// Between nodes, for the creation of an actor: its incarnation; 0 is the first.
 	Incarnation uint32 `protobuf:"varint,13,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// Likewise, its uncounted restarts: those that draining a node caused. They do not count against max_restarts.
-	Spared        uint32 `protobuf:"varint,14,opt,name=spared,proto3" json:"spared,omitempty"`
+	Spared uint32 `protobuf:"varint,14,opt,name=spared,proto3" json:"spared,omitempty"`
+	// Between nodes, for a call of a method: a number for the process that has made the call. Only calls with the same number keep their order.
+	Caller        uint32 `protobuf:"fixed32,20,opt,name=caller,proto3" json:"caller,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1645,6 +1647,13 @@ func (x *Submit) GetIncarnation() uint32 {
 func (x *Submit) GetSpared() uint32 {
 	if x != nil {
 		return x.Spared
+	}
+	return 0
+}
+
+func (x *Submit) GetCaller() uint32 {
+	if x != nil {
+		return x.Caller
 	}
 	return 0
 }
@@ -5313,7 +5322,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x05error\x18\x02 \x01(\v2\x15.mobula.v1.ErrorValueR\x05error\"6\n" +
 	"\bCallSite\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x1a\n" +
-	"\blocation\x18\x02 \x01(\tR\blocation\"\xa2\x03\n" +
+	"\blocation\x18\x02 \x01(\tR\blocation\"\xba\x03\n" +
 	"\x06Submit\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x17\n" +
 	"\atask_id\x18\x02 \x01(\fR\x06taskId\x12\x1a\n" +
@@ -5332,7 +5341,8 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x06parent\x18\v \x01(\x04R\x06parent\x12\x1a\n" +
 	"\bkeywords\x18\f \x03(\tR\bkeywords\x12 \n" +
 	"\vincarnation\x18\r \x01(\rR\vincarnation\x12\x16\n" +
-	"\x06spared\x18\x0e \x01(\rR\x06spared\"U\n" +
+	"\x06spared\x18\x0e \x01(\rR\x06spared\x12\x16\n" +
+	"\x06caller\x18\x14 \x01(\aR\x06caller\"U\n" +
 	"\x03Put\x12\x1b\n" +
 	"\tobject_id\x18\x01 \x01(\fR\bobjectId\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x1b\n" +

@@ -5,6 +5,7 @@
 package mobulav1
 
 import (
+	binary "encoding/binary"
 	protohelpers "github.com/planetscale/vtprotobuf/protohelpers"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	io "io"
@@ -664,6 +665,14 @@ func (m *Submit) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.Caller != 0 {
+		i -= 4
+		binary.LittleEndian.PutUint32(dAtA[i:], uint32(m.Caller))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xa5
 	}
 	if m.Spared != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Spared))
@@ -3900,6 +3909,9 @@ func (m *Submit) SizeVT() (n int) {
 	if m.Spared != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.Spared))
 	}
+	if m.Caller != 0 {
+		n += 6
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -6679,6 +6691,16 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 20:
+			if wireType != 5 {
+				return wrongWireType("Caller", wireType)
+			}
+			m.Caller = 0
+			if (iNdEx + 4) > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Caller = uint32(binary.LittleEndian.Uint32(dAtA[iNdEx:]))
+			iNdEx += 4
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {
@@ -12077,6 +12099,16 @@ func (m *Submit) UnmarshalVTUnsafe(dAtA []byte) error {
 					break
 				}
 			}
+		case 20:
+			if wireType != 5 {
+				return wrongWireType("Caller", wireType)
+			}
+			m.Caller = 0
+			if (iNdEx + 4) > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Caller = uint32(binary.LittleEndian.Uint32(dAtA[iNdEx:]))
+			iNdEx += 4
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {

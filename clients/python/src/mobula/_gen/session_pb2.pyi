@@ -290,7 +290,7 @@ class CallSite(_message.Message):
     def __init__(self, id: _Optional[int] = ..., location: _Optional[str] = ...) -> None: ...
 
 class Submit(_message.Message):
-    __slots__ = ("sequence", "task_id", "template", "args", "ref_args", "actor_id", "timeout_ns", "traceparent", "tracestate", "call_site", "parent", "keywords", "incarnation", "spared")
+    __slots__ = ("sequence", "task_id", "template", "args", "ref_args", "actor_id", "timeout_ns", "traceparent", "tracestate", "call_site", "parent", "keywords", "incarnation", "spared", "caller")
     SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     TEMPLATE_FIELD_NUMBER: _ClassVar[int]
@@ -305,6 +305,7 @@ class Submit(_message.Message):
     KEYWORDS_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     SPARED_FIELD_NUMBER: _ClassVar[int]
+    CALLER_FIELD_NUMBER: _ClassVar[int]
     sequence: int
     task_id: bytes
     template: int
@@ -319,7 +320,8 @@ class Submit(_message.Message):
     keywords: _containers.RepeatedScalarFieldContainer[str]
     incarnation: int
     spared: int
-    def __init__(self, sequence: _Optional[int] = ..., task_id: _Optional[bytes] = ..., template: _Optional[int] = ..., args: _Optional[bytes] = ..., ref_args: _Optional[_Iterable[_Union[_task_pb2.RefArg, _Mapping]]] = ..., actor_id: _Optional[bytes] = ..., timeout_ns: _Optional[int] = ..., traceparent: _Optional[str] = ..., tracestate: _Optional[str] = ..., call_site: _Optional[int] = ..., parent: _Optional[int] = ..., keywords: _Optional[_Iterable[str]] = ..., incarnation: _Optional[int] = ..., spared: _Optional[int] = ...) -> None: ...
+    caller: int
+    def __init__(self, sequence: _Optional[int] = ..., task_id: _Optional[bytes] = ..., template: _Optional[int] = ..., args: _Optional[bytes] = ..., ref_args: _Optional[_Iterable[_Union[_task_pb2.RefArg, _Mapping]]] = ..., actor_id: _Optional[bytes] = ..., timeout_ns: _Optional[int] = ..., traceparent: _Optional[str] = ..., tracestate: _Optional[str] = ..., call_site: _Optional[int] = ..., parent: _Optional[int] = ..., keywords: _Optional[_Iterable[str]] = ..., incarnation: _Optional[int] = ..., spared: _Optional[int] = ..., caller: _Optional[int] = ...) -> None: ...
 
 class Put(_message.Message):
     __slots__ = ("object_id", "value", "call_site")
