@@ -1,0 +1,36 @@
+<script lang="ts">
+import type { ActorInfoJson, ListActorsResponseJson } from "../gen/mobula/v1/state_pb";
+import { count, num, resources, shortName, time, words } from "../lib/format";
+import ActorStatus from "./ActorStatus.svelte";
+import Id from "./Id.svelte";
+import Table from "./Table.svelte";
+
+const { list, first = 8 }: { list: ListActorsResponseJson; first?: number } = $props();
+</script>
+
+{#snippet link({ record }: ActorInfoJson)}<Id kind="actor" id={record?.actorId} label={shortName(record?.class)} />{/snippet}
+{#snippet status({ record }: ActorInfoJson)}<ActorStatus of={record} />{/snippet}
+{#snippet exit({ record }: ActorInfoJson)}<span title={record?.cause?.message}>{words(record?.cause?.kind)}</span>{/snippet}
+{#snippet node({ record }: ActorInfoJson)}<Id kind="node" id={record?.node?.nodeId} />{/snippet}
+{#snippet worker({ record }: ActorInfoJson)}<Id kind="worker" id={record?.workerId} label={record?.pid} />{/snippet}
+
+<Table
+  name="actors"
+  rows={list.actors}
+  total={list.total}
+  {first}
+  key={(actor) => actor.record?.actorId}
+  columns={[
+    { name: "Class", value: (actor) => actor.record?.class, cell: link },
+    { name: "Name", value: (actor) => actor.record?.name },
+    { name: "State", value: (actor) => actor.record?.status, cell: status },
+    { name: "Running", value: (actor) => num(actor.runningCalls), format: count },
+    { name: "Waiting", value: (actor) => num(actor.waitingCalls), format: count },
+    { name: "Restarts", value: (actor) => num(actor.record?.restarts), format: count },
+    { name: "Created", value: (actor) => num(actor.record?.createdUnixNs), format: time },
+    { name: "Resources", value: (actor) => resources(actor.resources) },
+    { name: "Worker", cell: worker },
+    { name: "Node", cell: node },
+    { name: "Last exit", value: (actor) => actor.record?.cause?.kind, cell: exit, wide: true },
+  ]}
+/>

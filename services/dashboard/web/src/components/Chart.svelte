@@ -1,0 +1,110 @@
+<!-- A small chart of values over time. The caption has the latest value, or the one under the pointer. -->
+<script lang="ts" module>
+export interface Line {
+  name: string;
+  values: (number | null)[];
+  /** Whether it is drawn as a dashed line, beside the filled main one. */
+  dashed?: boolean;
+}
+</script>
+
+<script lang="ts">
+import { untrack } from "svelte";
+import uPlot from "uplot";
+
+import { timeOfDay } from "../lib/format";
+import { CANVAS_FONT, ink, seriesColor } from "../lib/theme.svelte";
+
+interface Props {
+  title: string;
+  /** Unix times in seconds. */
+  times: number[];
+  lines: Line[];
+  format: (value: number) => string;
+  /** The capacity, which is then the top of the chart. */
+  limit?: number | undefined;
+}
+
+const HEIGHT = 96;
+const { title, times, lines, format, limit }: Props = $props();
+// This keeps its value while samples arrive, so that the plot is not created again for each sample.
+const looks = $derived(lines.map((line) => (line.dashed ? "dashed" : "filled")).join());
+let element = $state<HTMLElement>();
+let width = $state(0);
+let pointed = $state<number | null>(null);
+let plot = $state.raw<uPlot>();
+
+function shown(line: Line): string {
+  const value = pointed === null ? line.values.at(-1) : line.values[pointed];
+  return value === null || value === undefined ? "–" : format(value);
+}
+
+$effect(() => {
+  if (!element) return;
+  const axis = { stroke: ink().muted, font: CANVAS_FONT, ticks: { show: false }, grid: { stroke: ink().grid, width: 1 }, gap: 3 };
+  const dashed = { stroke: ink().muted, width: 1, dash: [4, 3], points: { show: false } };
+  const filled = { stroke: seriesColor(0), width: 1.5, fill: `${seriesColor(0)}22`, points: { show: false } };
+  const series = looks.split(",").map((look) => ({ ...(look === "dashed" ? dashed : filled) }));
+  const options: uPlot.Options = {
+    width: untrack(() => width) || 200,
+    height: HEIGHT,
+    padding: [7, 22, 0, 0],
+    legend: { show: false },
+    cursor: { y: false, drag: { x: false, y: false }, sync: { key: "charts" } },
+    scales: { y: { range: (_plot, _low, high) => [0, Math.max(untrack(() => limit) ?? 0, high ?? 0) || 1] } },
+    axes: [
+      { ...axis, size: 18, space: 80, grid: { show: false }, values: (_plot, ticks) => ticks.map((t) => timeOfDay(t * 1e9).replace(/:00$/, "")) },
+      { ...axis, size: 54, splits: (_plot, _axis, _low, high) => [0, high / 2, high], values: (_plot, ticks) => ticks.map(format) },
+    ],
+    series: [{}, ...series],
+    hooks: {
+      setCursor: [
+        (self) => {
+          pointed = self.cursor.idx ?? null;
+        },
+      ],
+    },
+  };
+  const created = untrack(() => new uPlot(options, [[], ...series.map(() => [])], element));
+  plot = created;
+  return () => created.destroy();
+});
+
+$effect(() => plot?.setData([times, ...lines.map((line) => line.values)]));
+$effect(() => plot?.setSize({ width: width || 200, height: HEIGHT }));
+</script>
+
+<figure aria-label={title}>
+  <figcaption>
+    <h3>{title} {#if limit}<span class="muted">· {format(limit)} in all</span>{/if}</h3>
+    <p class="muted">
+      {#each lines as line}
+        <span>{#if line.dashed}<span aria-hidden="true">╌&nbsp;</span>{/if}<b>{shown(line)}</b> {line.name}</span>
+      {/each}
+    </p>
+  </figcaption>
+  <div bind:this={element} bind:clientWidth={width} style:height="{HEIGHT}px"></div>
+</figure>
+
+<style>
+  figure,
+  div {
+    min-width: 0;
+    overflow: hidden;
+  }
+  h3 {
+    font-size: 12px;
+  }
+  h3 span {
+    font-weight: 400;
+  }
+  p {
+    display: flex;
+    gap: 10px;
+    font-size: 12px;
+    white-space: nowrap;
+  }
+  b {
+    color: var(--text);
+  }
+</style>

@@ -1,0 +1,66 @@
+<!-- The newest tasks that match. A node scans all its objects for this list, so it is loaded again only when the user asks. -->
+<script lang="ts">
+import type { ListTasksRequestJson, TaskInfoJson } from "../gen/mobula/v1/state_pb";
+import { duration, flags, num, shortName, time, words } from "../lib/format";
+import { hex } from "../lib/ids";
+import { poll, useSource } from "../lib/query.svelte";
+import { CLUSTER } from "../source/methods";
+import Answer from "./Answer.svelte";
+import Card from "./Card.svelte";
+import Id from "./Id.svelte";
+import Status from "./Status.svelte";
+import Table from "./Table.svelte";
+
+const { title, filter, first = 10 }: { title: string; filter: ListTasksRequestJson; first?: number } = $props();
+const source = useSource();
+let round = $state(0);
+const list = poll(
+  () => ({ filter, round }),
+  (_, signal) => source.call("ListTasks", { ...CLUSTER, ...filter, newestFirst: true, limit: 500 }, signal),
+  { every: Number.POSITIVE_INFINITY },
+);
+// The command has no flags for the other filters.
+const command = $derived(
+  filter.actorId || filter.workerId || filter.parentTaskId
+    ? undefined
+    : ["list", "tasks", ...flags({ job: hex(filter.jobId), state: words(filter.state), function: filter.function })],
+);
+const note = source.live ? "Each node remembers its last 10,000 finished tasks." : "A record keeps only the newest tasks and failures.";
+
+function runTime(task: TaskInfoJson): number | undefined {
+  return task.begunUnixNs ? (num(task.endedUnixNs) || source.now()) - num(task.begunUnixNs) : undefined;
+}
+</script>
+
+{#snippet link(task: TaskInfoJson)}<Id kind="task" id={task.taskId} />{/snippet}
+{#snippet status(task: TaskInfoJson)}<Status of={task.state} />{/snippet}
+{#snippet worker(task: TaskInfoJson)}<Id kind="worker" id={task.workerId} label={task.pid} />{/snippet}
+{#snippet node(task: TaskInfoJson)}<Id kind="node" id={task.nodeId} />{/snippet}
+
+<Card {title} {note} {command}>
+  {#snippet tools()}
+    {#if source.live}<button class="plain busy" onclick={() => round++}>Refresh</button>{/if}
+  {/snippet}
+  <Answer of={list}>
+    {#snippet children({ tasks, total })}
+      <Table
+        name="tasks"
+        empty="No remembered task matches. The page of a job has exact counts, and keeps its failures."
+        rows={tasks}
+        {total}
+        {first}
+        columns={[
+          { name: "Task", cell: link },
+          { name: "Function", value: (task) => shortName(task.name || task.function) },
+          { name: "State", value: (task) => task.state, cell: status },
+          { name: "Submitted", value: (task) => num(task.submittedUnixNs), format: time },
+          { name: "Run time", value: runTime, format: duration },
+          { name: "Attempt", value: (task) => task.attempt, format: String },
+          { name: "Worker", cell: worker },
+          { name: "Node", cell: node },
+          { name: "Error", value: (task) => task.error?.split("\n")[0]?.slice(0, 200), wide: true },
+        ]}
+      />
+    {/snippet}
+  </Answer>
+</Card>

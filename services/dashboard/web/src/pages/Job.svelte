@@ -1,0 +1,126 @@
+<script lang="ts">
+import Action from "../components/Action.svelte";
+import ActorTable from "../components/ActorTable.svelte";
+import Answer from "../components/Answer.svelte";
+import Card from "../components/Card.svelte";
+import Events from "../components/Events.svelte";
+import Fact from "../components/Fact.svelte";
+import Facts from "../components/Facts.svelte";
+import Failure from "../components/Failure.svelte";
+import Functions from "../components/Functions.svelte";
+import Graph from "../components/Graph.svelte";
+import Heading from "../components/Heading.svelte";
+import Id from "../components/Id.svelte";
+import JobStatus from "../components/JobStatus.svelte";
+import Log from "../components/Log.svelte";
+import Notice from "../components/Notice.svelte";
+import Problems from "../components/Problems.svelte";
+import TaskStream from "../components/TaskStream.svelte";
+import Waiting from "../components/Waiting.svelte";
+import { count, duration, figure, language, num, plural, shortText, time } from "../lib/format";
+import { base64, short } from "../lib/ids";
+import { findProblems, isConsequence, jobName } from "../lib/problems";
+import { query, useSource } from "../lib/query.svelte";
+import { href } from "../lib/router.svelte";
+import { seriesColor } from "../lib/theme.svelte";
+import { CLUSTER } from "../source/methods";
+
+const { id }: { id: string } = $props();
+const source = useSource();
+const jobId = $derived(base64(id));
+const ofJob = () => ({ ...CLUSTER, jobId });
+
+const jobs = query("ListJobs", () => ({}), { every: 2 });
+const progress = query("GetProgress", ofJob);
+const waiting = query("GetWaiting", ofJob);
+const actors = query("ListActors", () => ({ ...ofJob(), newestFirst: true, limit: 200 }), { every: 3 });
+const events = query("ListEvents", () => ({ ...ofJob(), limit: 100 }), { every: 3 });
+
+const info = $derived(jobs.data?.jobs?.find((row) => row.record?.jobId === jobId));
+const record = $derived(info?.record);
+const job = $derived(progress.data?.jobs?.[0]);
+const title = $derived(jobName(info) || short(id));
+const now = $derived(num(progress.data?.unixNs) || source.now());
+const command = $derived(["summary", id]);
+const problems = $derived(
+  findProblems({ now, since: 0, waiting: waiting.data, progress: progress.data, jobs: info && [info], events: events.data?.events }),
+);
+const failures = $derived((job?.failures ?? []).toSorted((a, b) => Number(isConsequence(a)) - Number(isConsequence(b))));
+const order = $derived(new Map(job?.functions?.map((row, index) => [row.function ?? "", index])));
+const colorOf = (name: string) => seriesColor(order.get(name) ?? 9);
+</script>
+
+<Heading kind="Job" {title}>
+  <JobStatus of={record} />
+  <span class="push"></span>
+  <a href={href("tasks", { job: id })}>Tasks</a>
+  <a href={href("logs", { job: id })}>Logs</a>
+  <a href={href("memory", { job: id })}>Memory</a>
+  {#if source.live}
+    <a href={href("profile", { job: id })}>Profile</a>
+    <a class="button" href="api/report/{id}" download title="mobula report {id}">Save report</a>
+  {/if}
+  {#if record?.status === "JOB_STATUS_RUNNING"}
+    <Action label="Stop job" question="Stop the job {title}?" run={() => source.call("Stop", { jobId })}>
+      <p>Its tasks are cancelled, its actors are killed, and its program gets an error. Its detached actors stay.</p>
+    </Action>
+  {/if}
+</Heading>
+
+{#if jobs.data && progress.data && !info && !job}
+  <Notice tone="warn">The cluster does not know the job <code>{id}</code>, or has forgotten it.</Notice>
+{:else}
+  <Facts>
+    <Fact label="Id"><code>{id}</code></Fact>
+    <Fact label="Started" text={time(record?.startedUnixNs)} />
+    <Fact label="Duration" text={record && duration((num(record.endedUnixNs) || now) - num(record.startedUnixNs))} />
+    <Fact label="Finished tasks" text={job && `${count(job.total?.finished)} of ${count(job.total?.submitted)}`} />
+    <Fact label="Per second" text={job?.total?.perSecond ? figure(job.total.perSecond) : ""} />
+    {#if record}<Fact label="Driver">{language(record.language)}{record.pid ? `, pid ${record.pid}` : ""} on <Id kind="node" id={record.node?.nodeId} /></Fact>{/if}
+    {#if job?.entrypoint}<Fact label="Command"><code title={job.entrypoint}>{shortText(job.entrypoint)}</code></Fact>{/if}
+    <Fact label="Stopped because" text={record?.status === "JOB_STATUS_STOPPED" ? record.cause?.message : ""} />
+  </Facts>
+
+  {#if problems.length}<Card title="Problems"><Problems {problems} {now} /></Card>{/if}
+
+  <Card title="Progress" {command}>
+    <Answer of={progress}>
+      {#if job}<Functions {job} {colorOf} />{:else}<p class="muted">No node has counts of this job. It has submitted no task, or they were forgotten.</p>{/if}
+    </Answer>
+  </Card>
+
+  <TaskStream {jobId} {colorOf} />
+
+  {#if failures.length}
+    <Card title="Failures" note="Grouped by error and line" {command}>
+      <div class="divided">
+        {#each failures as group, index (`${group.function} ${group.errorType} ${group.location} ${group.error?.taskId}`)}
+          <Failure {group} first={index === 0 && !isConsequence(group)} />
+        {/each}
+      </div>
+      {#if num(job?.failuresOmitted)}<p class="muted">These groups leave out {plural(job?.failuresOmitted, "failed task")}.</p>{/if}
+    </Card>
+  {/if}
+
+  {#if record?.status === "JOB_STATUS_RUNNING" || waiting.data?.groups?.length}
+    <Card title="Waiting" note="Grouped by reason" {command}>
+      <Answer of={waiting}>{#snippet children(data)}<Waiting waiting={data} />{/snippet}</Answer>
+    </Card>
+  {/if}
+
+  {#if job?.edges?.length}
+    <Card title="Graph" note="Which function's results are arguments of which" {command}><Graph {job} {colorOf} /></Card>
+  {/if}
+
+  {#if actors.data?.actors?.length}
+    <Card title="Actors" command={["list", "actors", "--job", id]}>
+      <Answer of={actors}>{#snippet children(list)}<ActorTable {list} />{/snippet}</Answer>
+    </Card>
+  {/if}
+
+  <Log search={{ jobId }} empty="No worker has printed a line. The driver prints to its own terminal." />
+
+  <Card title="Events" command={["list", "events"]}>
+    <Answer of={events}>{#snippet children(list)}<Events {list} />{/snippet}</Answer>
+  </Card>
+{/if}

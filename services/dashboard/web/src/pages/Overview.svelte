@@ -1,0 +1,125 @@
+<script lang="ts">
+import Answer from "../components/Answer.svelte";
+import Card from "../components/Card.svelte";
+import Events from "../components/Events.svelte";
+import Heading from "../components/Heading.svelte";
+import Id from "../components/Id.svelte";
+import JobStatus from "../components/JobStatus.svelte";
+import Problems from "../components/Problems.svelte";
+import Progress from "../components/Progress.svelte";
+import Select from "../components/Select.svelte";
+import Table from "../components/Table.svelte";
+import UsageCharts from "../components/UsageCharts.svelte";
+import type { JobInfoJson } from "../gen/mobula/v1/state_pb";
+import { count, duration, language, num, plural, time } from "../lib/format";
+import { findProblems, jobName } from "../lib/problems";
+import { query, useSource } from "../lib/query.svelte";
+import { href, route } from "../lib/router.svelte";
+import { seriesColor } from "../lib/theme.svelte";
+import { usageQuery } from "../lib/usage";
+import { CLUSTER } from "../source/methods";
+
+const HOUR_NS = 3600e9;
+
+const source = useSource();
+const progress = query("GetProgress", () => CLUSTER);
+const waiting = query("GetWaiting", () => CLUSTER);
+const recent = query("ListJobs", () => ({ limit: 100 }), { every: 2 });
+// A service that has run for weeks may be older than all the recent jobs.
+const running = query("ListJobs", () => (num(recent.data?.total) > 100 ? { status: "JOB_STATUS_RUNNING" as const } : undefined), { every: 5 });
+const nodes = query("ListNodes", () => ({}), { every: 2 });
+const troubles = query("ListEvents", () => ({ ...CLUSTER, problemsOnly: true, limit: 200 }), { every: 3 });
+const events = query("ListEvents", () => ({ ...CLUSTER, limit: 50 }), { every: 3 });
+const usage = usageQuery(() => ({ byMinute: route.param("span") === "day" }));
+
+const now = $derived(num(waiting.data?.unixNs) || source.now());
+const isRunning = (job: JobInfoJson) => Number(job.record?.status === "JOB_STATUS_RUNNING");
+const jobs = $derived(
+  [...new Map([...(running.data?.jobs ?? []), ...(recent.data?.jobs ?? [])].map((job) => [job.record?.jobId, job])).values()].sort(
+    (a, b) => isRunning(b) - isRunning(a) || num(b.record?.startedUnixNs) - num(a.record?.startedUnixNs),
+  ),
+);
+const totals = $derived(new Map(progress.data?.jobs?.map((job) => [job.jobId, job.total ?? {}])));
+const totalOf = (job: JobInfoJson) => totals.get(job.record?.jobId);
+const problems = $derived(
+  findProblems({
+    now,
+    since: now - HOUR_NS,
+    waiting: waiting.data,
+    progress: progress.data,
+    jobs,
+    nodes: nodes.data?.nodes,
+    events: troubles.data?.events,
+  }),
+);
+const checks = [progress, waiting, recent, nodes, troubles];
+const alive = $derived(nodes.data?.nodes?.filter((node) => node.record?.status !== "NODE_STATUS_DEAD").length);
+</script>
+
+{#snippet name(job: JobInfoJson)}<Id kind="job" id={job.record?.jobId} label={jobName(job)} />{/snippet}
+{#snippet id(job: JobInfoJson)}<Id kind="job" id={job.record?.jobId} />{/snippet}
+{#snippet status(job: JobInfoJson)}<JobStatus of={job.record} />{/snippet}
+{#snippet bar(job: JobInfoJson)}
+  {const total = $derived(totalOf(job))}
+  {#if total}<Progress of={total} color={seriesColor(0)} />{/if}
+{/snippet}
+{#snippet failed(job: JobInfoJson)}
+  {const total = $derived(totalOf(job))}
+  {#if total}<span class={total.failed ? "bad" : "muted"}>{count(total.failed)}</span>{/if}
+{/snippet}
+
+<Heading title="Overview">
+  {#if alive !== undefined}
+    <p class="muted"><a href={href("nodes")}>{plural(alive, "node")}</a> · {plural(jobs.filter(isRunning).length, "running job")}</p>
+  {/if}
+</Heading>
+
+<Card title="Problems" note="Now, and in the last hour" command={["summary"]}>
+  <Answer of={waiting}>
+    {#if problems.length}
+      <Problems {problems} {now} />
+    {:else if checks.some((check) => check.error)}
+      <p class="warn">▲ Some checks got no answer, so there may be problems that are not shown.</p>
+    {:else if checks.some((check) => check.loading)}
+      <p class="muted" aria-busy="true">Loading…</p>
+    {:else}
+      <p><span class="good">✓</span> Nothing is stuck, and nothing has failed.</p>
+    {/if}
+  </Answer>
+</Card>
+
+<Card title="Jobs" command={["list", "jobs"]}>
+  <Answer of={recent}>
+    {#snippet children({ total })}
+      <Table
+        name="jobs"
+        empty="No job has run yet. Start a program with MOBULA_ADDRESS set to this node."
+        rows={jobs}
+        {total}
+        first={8}
+        key={(job) => job.record?.jobId}
+        columns={[
+          { name: "Program", value: jobName, cell: name },
+          { name: "Job", cell: id },
+          { name: "Language", value: (job) => language(job.record?.language) },
+          { name: "State", value: (job) => job.record?.status, cell: status },
+          { name: "Progress", cell: bar, wide: true },
+          { name: "Finished", value: (job) => totalOf(job) && num(totalOf(job)?.finished), format: count },
+          { name: "Failed", value: (job) => num(totalOf(job)?.failed), format: count, cell: failed },
+          { name: "Tasks", value: (job) => totalOf(job) && num(totalOf(job)?.submitted), format: count },
+          { name: "Started", value: (job) => num(job.record?.startedUnixNs), format: time },
+          { name: "Duration", value: (job) => (num(job.record?.endedUnixNs) || now) - num(job.record?.startedUnixNs), format: duration },
+        ]}
+      />
+    {/snippet}
+  </Answer>
+</Card>
+
+<Card title="Use of the cluster" command={["status"]}>
+  {#snippet tools()}<Select label="Time" param="span" options={[["", "Last 10 minutes"], ["day", "Last day"]]} />{/snippet}
+  <Answer of={usage}>{#snippet children(data)}<UsageCharts known={nodes.data?.nodes} nodes={data.nodes ?? []} />{/snippet}</Answer>
+</Card>
+
+<Card title="Events" command={["list", "events"]}>
+  <Answer of={events}>{#snippet children(list)}<Events {list} />{/snippet}</Answer>
+</Card>
