@@ -10,7 +10,7 @@ SHELL := bash
 # The tests start thousands of Python processes. Without bytecode files, each of them would compile the whole client again.
 unexport PYTHONDONTWRITEBYTECODE
 # The tests must not join the user's nodes, and the user's programs must not find the nodes of tests.
-TEST_TARGETS := unit go-test tools-test race-test types-test typescript-test package-test slow
+TEST_TARGETS := unit go-test tools-test race-test types-test typescript-test package-test dashboard-test slow
 $(TEST_TARGETS): export MOBULA_ADDRESS :=
 $(TEST_TARGETS): export RAY_ADDRESS :=
 $(TEST_TARGETS): export XDG_STATE_HOME := $(CURDIR)/.bin/state
@@ -86,6 +86,7 @@ generate: .bin/buf.built .bin/protoc.built tools/python/node_modules/.built clie
 	@.bin/buf generate --template buf.gen.controlplane.yaml
 	@tools/trim-generated.sh
 	@.bin/buf generate --template buf.gen.typescript.yaml
+	@.bin/buf generate --template buf.gen.dashboard.yaml
 	@tools/python-gen.sh .bin/gen-python
 	@echo "==> go generate"
 	@go generate ./...
@@ -163,7 +164,7 @@ python: build .venv/built $(PYTHON_LINTERS) ## Make .venv: the Python client, ed
 	@install -m 755 bin/mobula clients/python/src/mobula/_bin/mobula
 
 # Python that is no part of the package: programs, tools and tests, whose functions need no docstrings.
-PYTHON_OUTSIDE := examples tests/bench tests/languages tools/api tools/docs
+PYTHON_OUTSIDE := examples tests/bench tests/languages tools/api tools/docs services/dashboard/web/test/programs
 
 .PHONY: python-lint
 python-lint: python ## Check the style and types of the Python client.
@@ -249,6 +250,31 @@ typescript-package: build typescript ## Make the npm packages, with the mobula p
 	@mkdir -p clients/typescript/build
 	@node clients/typescript/pack.js clients/typescript/build
 
+WEB := services/dashboard/web
+WEB_TEST = MOBULA_BINARY="$(CURDIR)/bin/mobula" MOBULA_PYTHON="$(CURDIR)/.venv/bin/python" $(NODE_OFFLINE) npm --prefix $(WEB) run --silent
+
+$(WEB)/node_modules/.built: $(WEB)/package.json $(WEB)/package-lock.json
+	@echo "==> install $(WEB) (once)"
+	@npm --prefix $(WEB) ci --ignore-scripts --no-audit --no-fund --loglevel=error
+	@touch $@
+
+.PHONY: dashboard
+dashboard: $(WEB)/node_modules/.built ## Build the dashboard's pages into services/dashboard/web/dist. Commit them with their source.
+	@echo "==> vite build"
+	@$(NODE_OFFLINE) npm --prefix $(WEB) run --silent build
+
+.PHONY: dashboard-lint
+dashboard-lint: $(WEB)/node_modules/.built ## Check the types and style of the dashboard's pages, and that the built pages match their source.
+	@echo "==> svelte-check, biome, vite build"
+	@$(NODE_OFFLINE) npm --prefix $(WEB) run --silent lint
+	@$(NODE_OFFLINE) npm --prefix $(WEB) run --silent build -- --outDir build/dist
+	@diff --recursive --brief $(WEB)/dist $(WEB)/build/dist || { echo "the built pages are stale: run make dashboard, and commit them"; exit 1; }
+
+.PHONY: dashboard-test
+dashboard-test: python $(WEB)/node_modules/.built ## Test the dashboard in a browser against real nodes. It needs chromium on PATH.
+	@echo "==> node --test: the dashboard in Chromium"
+	@$(WEB_TEST) test
+
 .PHONY: bench-typescript
 bench-typescript: python typescript ## Measure calls from Node.js, and from Python, to an actor of Go: by name and through typed stubs.
 	@mkdir -p clients/typescript/build && go build -o clients/typescript/build/actors ./examples/actors
@@ -317,12 +343,12 @@ source-checks:
 check: ## Run the linters, type checkers, generated-code checks, API comparison, race detector, and the tests of the docs and libraries.
 	@$(MAKE) --no-print-directory GO_BUILD='go build' --jobs 2 .venv-libraries/dependencies .venv-docs/dependencies source-checks
 	@$(MAKE) --no-print-directory GO_BUILD='go build' .venv-libraries/built typescript-lint
-	@$(MAKE) --no-print-directory GO_BUILD='go build' --jobs 2 conda-test api-check docs
-	@$(MAKE) --no-print-directory GO_BUILD='go build' package-test tools-test race-test libraries-test
+	@$(MAKE) --no-print-directory GO_BUILD='go build' --jobs 2 conda-test api-check docs dashboard-lint
+	@$(MAKE) --no-print-directory GO_BUILD='go build' package-test dashboard-test tools-test race-test libraries-test
 	@echo "==> all checks passed"
 
 .PHONY: slow
-slow: python typescript .venv-libraries/built .bin/minio.built ## Run the long suites: all tests, every fuzz target for FUZZ_TIME, Python 3.11 to 3.14, programs from PyPI, a build for linux/arm64.
+slow: python typescript .venv-libraries/built .bin/minio.built $(WEB)/node_modules/.built ## Run the long suites: all tests, every fuzz target for FUZZ_TIME, Python 3.11 to 3.14, programs from PyPI, a build for linux/arm64.
 	@echo "==> go test -race"
 	@go test -race -timeout 60m $(PKG)
 	@echo "==> run 5,000 jobs on two nodes"
@@ -348,6 +374,8 @@ slow: python typescript .venv-libraries/built .bin/minio.built ## Run the long s
 	@cd clients/python && ../../.venv/bin/python -m pytest -q -m hypothesis --hypothesis-profile=random --ignore tests/libraries
 	@echo "==> install the TypeScript package from a git URL"
 	@MOBULA_BINARY="$(CURDIR)/bin/mobula" npm --prefix clients/typescript run --silent test-slow
+	@echo "==> the dashboard after a million tasks"
+	@$(WEB_TEST) test-slow
 	@echo "==> build for linux/arm64"
 	@GOOS=linux GOARCH=arm64 CGO_ENABLED=0 go build ./...
 
@@ -418,4 +446,4 @@ bench-libraries: python .venv-libraries/built ## Run the benchmark of the librar
 .PHONY: clean
 clean: ## Remove everything that was built, the tools too.
 	rm -rf bin .bin .site .venv .venv-* clients/python/src/mobula/_bin clients/python/src/mobula/_fast.abi3.so tools/python/node_modules
-	rm -rf clients/typescript/build clients/typescript/dist clients/typescript/node_modules
+	rm -rf clients/typescript/build clients/typescript/dist clients/typescript/node_modules $(WEB)/build $(WEB)/node_modules

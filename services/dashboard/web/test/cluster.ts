@@ -1,0 +1,134 @@
+// Real nodes and real programs for the browser tests.
+
+import assert from "node:assert/strict";
+import { type ChildProcess, execFile, spawn } from "node:child_process";
+import { once } from "node:events";
+import { accessSync, constants, mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
+
+/** How long a test waits for a condition. A shorter time helps while you work on a test that fails. */
+export const PATIENCE_MS = Number(process.env.MOBULA_TEST_PATIENCE_MS) || 90_000;
+
+/** The directory services/dashboard/web. The tests run from build/test. */
+export const WEB = fileURLToPath(new URL("../../", import.meta.url));
+
+const MOBULA = process.env.MOBULA_BINARY || join(WEB, "../../../bin/mobula");
+const PYTHON = process.env.MOBULA_PYTHON || join(WEB, "../../../.venv/bin/python");
+
+/** Waits until `look` returns something truthy, and returns that. */
+export async function eventually<T>(what: string | (() => string), look: () => T | Promise<T>): Promise<NonNullable<T>> {
+  for (const end = performance.now() + PATIENCE_MS; performance.now() < end; await sleep(50)) {
+    const found = await look();
+    if (found) return found;
+  }
+  throw new Error(`timed out waiting for ${typeof what === "string" ? what : what()}`);
+}
+
+/** Process is a node, a program or a server that a test has started. */
+export class Process {
+  /** What it has written to both of its streams. */
+  output = "";
+  readonly exited: Promise<unknown>;
+  readonly #child: ChildProcess;
+
+  constructor(program: string, args: string[], env: NodeJS.ProcessEnv) {
+    this.#child = spawn(program, args, { env, cwd: join(WEB, "test/programs"), stdio: ["ignore", "pipe", "pipe"] });
+    this.exited = once(this.#child, "exit");
+    for (const stream of [this.#child.stdout, this.#child.stderr]) {
+      stream?.on("data", (data) => {
+        this.output += data;
+      });
+    }
+  }
+
+  get pid(): number | undefined {
+    return this.#child.pid;
+  }
+
+  /** Waits until the output matches, and returns the pattern's first group. */
+  async printed(pattern: RegExp): Promise<string> {
+    const match = await eventually(
+      () => `${pattern} in:\n${this.output}`,
+      () => pattern.exec(this.output) ?? (this.#child.stdout?.closed ? assert.fail(`it exited without ${pattern}:\n${this.output}`) : null),
+    );
+    return match[1] ?? match[0];
+  }
+
+  async kill(signal: NodeJS.Signals = "SIGKILL"): Promise<void> {
+    this.#child.kill(signal);
+    await this.exited;
+  }
+}
+
+/** On a disk that other suites write to, one fsync can take longer than a node's lease. So the nodes' files are in memory if possible. */
+function temporaryDirectory(): string {
+  try {
+    accessSync("/dev/shm", constants.W_OK);
+    return mkdtempSync("/dev/shm/mobula-");
+  } catch {
+    return mkdtempSync(join(tmpdir(), "mobula-"));
+  }
+}
+
+/** Cluster is a head with a dashboard, and whatever else a test starts beside it. */
+export class Cluster {
+  readonly dir = temporaryDirectory();
+  readonly history = join(this.dir, "history");
+  readonly #env = { ...process.env, MOBULA_ADDRESS: join(this.dir, "head"), XDG_STATE_HOME: join(this.dir, "state") };
+  readonly #processes: Process[] = [];
+  readonly head: Process;
+
+  constructor(flags: string[] = ["--cpus", "4"]) {
+    const dashboard = ["--dashboard-port", "0", "--history-dir", this.history];
+    this.head = this.start("up", "--dir", this.#env.MOBULA_ADDRESS, "--listen", "127.0.0.1", "--store-bytes", "256MiB", ...dashboard, ...flags);
+  }
+
+  /** Waits until the head serves, and returns the arguments with which a node joins it. */
+  async ready(): Promise<string[]> {
+    return (await this.head.printed(/mobula (join .*)\n/)).split(" ");
+  }
+
+  /** Starts a mobula command that keeps running. */
+  start(...args: string[]): Process {
+    return this.#track(new Process(MOBULA, args, this.#env));
+  }
+
+  /** Runs a mobula command against the head, and returns what it has printed. */
+  async mobula(...args: string[]): Promise<string> {
+    return (await promisify(execFile)(MOBULA, args, { env: this.#env, cwd: this.dir, maxBuffer: 64 << 20 })).stdout.trim();
+  }
+
+  /** Adds a node, and returns it with its id. */
+  async join(name: string, ...flags: string[]): Promise<{ node: Process; id: string }> {
+    const node = this.start(...(await this.ready()), "--dir", join(this.dir, name), "--store-bytes", "256MiB", ...flags);
+    await node.printed(/MOBULA_ADDRESS=/);
+    const { nodes } = JSON.parse(await this.mobula("list", "nodes", "--json")) as { nodes: { node_id: string; pid: number }[] };
+    return { node, id: nodes.find((row) => row.pid === node.pid)?.node_id ?? assert.fail(`${name} is not among the nodes`) };
+  }
+
+  /** Starts a program, and waits until it has printed the id of its job. */
+  async run(file: string, ...args: string[]): Promise<{ program: Process; job: string }> {
+    const program = this.#track(new Process(PYTHON, [file, ...args], this.#env));
+    return { program, job: await program.printed(/^job ([0-9a-f]{32})$/m) };
+  }
+
+  /** Returns a link with a new one-time code. */
+  link(...flags: string[]): Promise<string> {
+    return this.mobula("dashboard", "--no-browser", ...flags);
+  }
+
+  /** Kills all processes. Workers never outlive their node. */
+  async close(): Promise<void> {
+    await Promise.all(this.#processes.map((process) => process.kill()));
+    rmSync(this.dir, { recursive: true, force: true, maxRetries: 10 });
+  }
+
+  #track(started: Process): Process {
+    this.#processes.push(started);
+    return started;
+  }
+}

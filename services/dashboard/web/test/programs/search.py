@@ -1,0 +1,21 @@
+"""A Tune experiment with two trials, stored in the directory that the first argument names."""
+
+import sys
+from typing import Any
+
+import mobula
+from mobula import tune
+
+
+def descend(config: dict[str, Any]) -> None:
+    tune.report({"loss": 1 - config["rate"]})
+
+
+mobula.init()
+tune.Tuner(
+    descend,
+    param_space={"rate": tune.grid_search([0.25, 0.75])},
+    tune_config=tune.TuneConfig(metric="loss", mode="min"),
+    run_config=tune.RunConfig(name="rates", storage_path=sys.argv[1], verbose=0),
+).fit()
+print("job", mobula.get_runtime_context().get_job_id(), flush=True)
