@@ -22,6 +22,7 @@ type File struct {
 	base  int64  // where its first byte is in the whole log
 	mark  []byte // the line that says who writes, repeated at the head of the next file
 	job   string // empty unless writes are timed
+	named bool   // the file has its job's mark
 	timed []byte // the buffer of a timed write
 }
 
@@ -57,15 +58,17 @@ func (f *File) Write(lines []byte) (int, error) {
 			return 0, err
 		}
 	}
-	f.timed = f.timed[:0]
 	if f.file == nil {
 		if err := f.open(); err != nil {
 			return 0, err
 		}
-		f.timed = append(f.timed, control+"job "+f.job+"\n"...)
+		f.named = false
 	}
 	if f.job == "" {
 		return f.append(lines)
+	}
+	if f.timed = f.timed[:0]; !f.named {
+		f.timed = append(f.timed, control+"job "+f.job+"\n"...)
 	}
 	at := f.dir.reserve(len(lines))
 	defer f.dir.release(at)
@@ -73,6 +76,7 @@ func (f *File) Write(lines []byte) (int, error) {
 	marks := len(f.timed)
 	f.timed = append(f.timed, lines...)
 	n, err := f.append(f.timed)
+	f.named = f.named || n >= marks
 	return max(0, n-marks), err
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"maps"
 	"slices"
@@ -60,6 +61,26 @@ type block struct {
 	size        int64
 	first, last int64 // the earliest and the latest time of its lines; 0 if no line has a time
 	since       int64 // in a search: the time of the earliest line that is wanted
+	tasks       taskFilter
+}
+
+// taskFilter is a Bloom filter of the tasks that have lines in a block. A page of the dashboard searches for the last lines of many tasks.
+type taskFilter [256]byte
+
+func (f *taskFilter) bit(task string) (b *byte, mask byte) {
+	h := crc32.ChecksumIEEE([]byte(task))
+	return &f[byte(h>>3)], 1 << (h & 7)
+}
+
+func (f *taskFilter) add(task string) {
+	b, mask := f.bit(task)
+	*b |= mask
+}
+
+// mayHave reports whether a task may have been added. The empty text stands for any task.
+func (f *taskFilter) mayHave(task string) bool {
+	b, mask := f.bit(task)
+	return task == "" || *b&mask != 0
 }
 
 // index divides one log into blocks, so that a search reads only the blocks whose times it needs.
@@ -115,7 +136,7 @@ func (d *Dir) blocks(ctx context.Context, q Search, horizon int64) ([]block, err
 			}
 		}
 		for _, b := range ix.blocks {
-			if !ix.ofOtherJob(q.Job) && b.last > max(q.After, since-1, 0) && b.first <= horizon {
+			if !ix.ofOtherJob(q.Job) && b.last > max(q.After, since-1, 0) && b.first <= horizon && b.tasks.mayHave(q.Task) {
 				b.since = since
 				found = append(found, b)
 			}
@@ -159,7 +180,12 @@ func (d *Dir) extend(ctx context.Context, ix *index, name, job string, buf []byt
 // add appends a block.
 func (ix *index) add(name string, data []byte) {
 	b := block{log: name, start: ix.end, size: int64(len(data))}
+	task := ""
 	ix.end.advance(data, func(_ []byte, time int64) {
+		if task != ix.end.task {
+			task = ix.end.task
+			b.tasks.add(task)
+		}
 		if b.last = max(b.last, time); b.first == 0 || time < b.first {
 			b.first = time
 		}

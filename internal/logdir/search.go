@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 )
 
 // searchBytes is how much of the logs one search reads, which takes about a tenth of a second.
@@ -16,8 +15,10 @@ const searchBytes = 64 << 20
 type Search struct {
 	// Log selects logs by their names. It returns the time of the earliest line that is wanted from the log.
 	Log func(name string) (since int64, selected bool)
-	// Job and Task are as in CreateTimed and TaskMark. Source is a part of the name in TaskMark. Text is a part of the line, in any case.
-	Job, Task, Source, Text string
+	// Job and Task are as in CreateTimed and TaskMark. Text is a part of the line, in any case.
+	Job, Task, Text string
+	// Source selects lines by the name in TaskMark, unless it is nil.
+	Source func(name string) bool
 	// After leaves only the lines with a later time.
 	After int64
 	// Newest asks for the last lines instead of the first.
@@ -99,7 +100,7 @@ func (s *search) scan(b block, data []byte) {
 	at := b.start
 	at.advance(data, func(line []byte, time int64) {
 		if key := s.sign * time; key <= s.after || key > s.last || time < b.since || s.Job != "" && at.job != s.Job || s.Task != "" && at.task != s.Task ||
-			!strings.Contains(at.source, s.Source) || len(s.text) > 0 && !bytes.Contains(bytes.ToLower(line), s.text) {
+			s.Source != nil && !s.Source(at.source) || len(s.text) > 0 && !bytes.Contains(bytes.ToLower(line), s.text) {
 			return
 		}
 		s.found.Lines = append(s.found.Lines, Line{Time: time, Log: b.log, Job: at.job, Task: at.task, Source: at.source, Text: string(line)})

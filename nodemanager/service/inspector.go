@@ -11,6 +11,7 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
 	"github.com/mobula-dev/mobula/nodemanager/stateapi"
 )
@@ -22,6 +23,7 @@ type inspector struct {
 	loop    *eventLoop
 	running *runningTasks
 	workers *workerTable
+	actors  *actorTable
 	remote  *remoteObjects
 	lister  *lister
 }
@@ -193,8 +195,8 @@ func (in *inspector) SampleTargets(r *mobulav1.SampleStacksRequest) []stateapi.S
 		}
 	}
 	var host *worker
-	if len(r.GetActorId()) > 0 {
-		host, _ = in.lister.workerOfActor(id.Actor(r.GetActorId())) // The error says that the actor is not on this node.
+	if aid, err := id.FromBytes[id.Actor](r.GetActorId()); err == nil && in.actors.get(aid) != nil && in.actors.get(aid).State() != lifecycle.Dead {
+		host, _ = in.lister.workerOfActor(aid) // The error says that the actor is not on this node.
 	}
 	var found []*worker
 	for _, w := range in.workers.all() {

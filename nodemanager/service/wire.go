@@ -66,7 +66,7 @@ func (n *Node) wire(stop context.CancelFunc) {
 	n.explainer = &explainer{shared: n.shared, loop: n.loop, fanout: n.fanout, running: n.running, jobs: n.jobs, objects: n.objects, envs: n.envs, actors: n.actors, remote: n.remote}
 	n.lister = &lister{shared: n.shared, events: n.events, loop: n.loop, running: n.running, history: n.history, jobs: n.jobs, workers: n.workers, actors: n.actors, locations: n.locations, remote: n.remote, groups: n.groups, drainer: n.drainer}
 	n.reporter = &activityReporter{shared: n.shared, loop: n.loop, history: n.history, activity: n.activity, jobs: n.jobs, workers: n.workers, usage: n.usage, envs: n.envs, actors: n.actors, spillback: n.spillback, groups: n.groups, explainer: n.explainer, lister: n.lister}
-	n.inspector = &inspector{shared: n.shared, loop: n.loop, running: n.running, workers: n.workers, remote: n.remote, lister: n.lister}
+	n.inspector = &inspector{shared: n.shared, loop: n.loop, running: n.running, workers: n.workers, actors: n.actors, remote: n.remote, lister: n.lister}
 	n.stopper = &stopper{shared: n.shared, loop: n.loop, jobs: n.jobs, tasks: n.tasks, actors: n.actors}
 	n.statusBoard = &statusBoard{shared: n.shared, loop: n.loop}
 	n.sessions = &sessionServer{shared: n.shared, activity: n.activity, loop: n.loop, artifacts: n.artifacts, storage: n.storage, jobs: n.jobs, workers: n.workers, output: n.output, peers: n.peers}

@@ -138,7 +138,7 @@ func (n *Node) searchLogs(ctx context.Context, r *mobulav1.SearchLogsRequest, af
 			since, isHost := hosts[w]
 			return since, stream != 0 && cmp.Or(r.GetStream(), stream) == stream && matches(r.GetWorkerId(), w[:]) && (len(r.GetActorId()) == 0 || isHost)
 		},
-		Job: hex.EncodeToString(r.GetJobId()), Task: hex.EncodeToString(r.GetTaskId()), Text: r.GetText(), Source: shortName(r.GetFunction()),
+		Job: hex.EncodeToString(r.GetJobId()), Task: hex.EncodeToString(r.GetTaskId()), Text: r.GetText(), Source: sourceOf(r.GetFunction()),
 		After: after, Newest: r.GetTail(), Lines: limit, Bytes: logTextBytes,
 	})
 	if err != nil {
@@ -155,6 +155,13 @@ func (n *Node) searchLogs(ctx context.Context, r *mobulav1.SearchLogsRequest, af
 		resp.Lines = append(resp.Lines, line)
 	}
 	return resp, nil
+}
+
+// sourceOf returns the test for the name by which a worker attributes the output of a function. A method prints under the name of its class.
+func sourceOf(function string) func(string) bool {
+	name := shortName(function)
+	class := shortName(strings.TrimSuffix(function, "."+name))
+	return func(source string) bool { return strings.Contains(source, name) || source == class }
 }
 
 // shortName returns the last part of a function's name. Workers attribute their output, and name their frames, without the module.

@@ -112,6 +112,8 @@ def test_a_killed_actor_names_who_killed_it_and_keeps_its_logs(cli: Commands) ->
     with pytest.raises(ActorDiedError, match=r"@.* \(mobula kill\) killed it"):
         mobula.get(actor.pid.remote(), timeout=60)
     eventually(lambda: cli.lines("--job", job(), "--actor", actor_id) == [f"talker is in process {pid}" for pid in (first, second)])
+    assert len(cli.lines("--function", "test_inspect.Talker.__init__")) == 2
+    assert "no such worker, task or actor" in cli.run("stack", actor_id).stderr
     assert f"no actor {actor_id} is alive" in cli.run("kill", actor_id).stderr
 
 

@@ -106,6 +106,29 @@ test("room in the object store is free again when refs are dropped, and what wai
   await mobula.shutdown();
 });
 
+test("the driver of a stopped job learns who stopped it", async () => {
+  const directory = mkdtempSync(join(tmpdir(), "mobula-test-"));
+  const binary = process.env.MOBULA_BINARY ?? "mobula";
+  const node = run(binary, ["up", "--dir", directory, "--cpus", "1"]);
+  node.catch(() => {});
+  try {
+    await eventually("the node answers", () => spawnSync(binary, ["status", "--address", directory]).status === 0);
+    process.chdir(TESTS);
+    await mobula.init({ address: directory });
+    const jobs = () => JSON.parse(spawnSync(binary, ["list", "jobs", "--json", "--address", directory], { encoding: "utf8" }).stdout).jobs;
+    await eventually("the job is listed", () => jobs().length === 1);
+    const waits = mobula.get(mobula.pythonFunction("functions", "sleep").remote(600));
+    const stopped = assert.rejects(waits, { code: "SESSION_CLOSED", message: /was stopped by .* \(mobula stop\)/ });
+    await run(binary, ["stop", jobs()[0].job_id, "--address", directory]);
+    await stopped;
+  } finally {
+    await mobula.shutdown();
+    node.child.kill("SIGTERM");
+    await node.catch(() => {});
+    rmSync(directory, { recursive: true, force: true });
+  }
+});
+
 test("what is missing is said", async () => {
   await assert.rejects(mobula.init({ address: "/nowhere" }), { code: "UNAVAILABLE", message: "no node runs at /nowhere" });
   const { stderr } = await program("await mobula.init();", { MOBULA_BINARY: "/nowhere/mobula" });

@@ -16,6 +16,7 @@ import mobula
 import mobula.data
 from mobula import serve, train, tune
 from mobula._session import status
+from mobula._session.process import session
 from mobula.cluster_utils import Cluster
 
 Latest = Callable[[str, str], dict[str, Any]]
@@ -93,6 +94,12 @@ def test_a_burst_of_changes_is_published_twice_and_a_broken_description_is_harml
     with status.StatusPublisher("train", lambda: {"n": 1 / 0}) as broken:
         broken.poll()
     eventually(lambda: latest("train", "FINISHED").get("n") == 2)
+
+
+def test_a_finalizer_that_runs_under_the_sessions_lock_does_not_deadlock(latest: Latest) -> None:
+    publisher = status.StatusPublisher("data", lambda: {"name": "dropped"})
+    with session().lock:
+        publisher.finish()
 
 
 def test_a_document_is_cut_to_its_limit_and_counts_what_is_missing() -> None:

@@ -287,6 +287,11 @@ var ends = []end{
 	{"the node says goodbye", func(_ *testing.T, n *nodetest.Node, _ *session.Session) {
 		n.Send(mobulav1.FrameKind_FRAME_KIND_GOODBYE, &mobulav1.Goodbye{Reason: "shutting down"})
 	}, mobulav1.ErrorKind_ERROR_KIND_NODE_LOST},
+	{"the job is stopped", func(_ *testing.T, n *nodetest.Node, _ *session.Session) {
+		n.Send(mobulav1.FrameKind_FRAME_KIND_GOODBYE, &mobulav1.Goodbye{Error: &mobulav1.ErrorValue{
+			Kind: mobulav1.ErrorKind_ERROR_KIND_SESSION_CLOSED, Message: "the job was stopped", Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
+		}})
+	}, mobulav1.ErrorKind_ERROR_KIND_SESSION_CLOSED},
 	{"the node sends garbage", func(_ *testing.T, n *nodetest.Node, _ *session.Session) {
 		n.Send(mobulav1.FrameKind_FRAME_KIND_RESULT, &mobulav1.Result{Sequence: 99})
 	}, mobulav1.ErrorKind_ERROR_KIND_NODE_LOST},

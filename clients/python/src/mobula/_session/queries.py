@@ -14,6 +14,8 @@ from mobula._wire.frames import frame
 if TYPE_CHECKING:
     from mobula._session.connection import Connection
 
+_TELL_SECONDS = 0.1
+
 
 class Queries:
     """The pending queries of a session."""
@@ -53,8 +55,13 @@ class Queries:
         return reply
 
     def tell(self, query: session_pb2.Query) -> bool:
-        """Has the flusher send a query whose reply is ignored. Returns False if the session has ended or the node does not keep up."""
+        """Has the flusher send a query whose reply is ignored. Returns False if the session has ended, is busy, or the node does not keep up."""
         connection, data = self._connection, frame(frames.QUERY, query.SerializeToString())
+        deadline = time.monotonic() + _TELL_SECONDS
+        while connection.lock.locked():  # if the caller is a finalizer, its own thread may hold the lock
+            if time.monotonic() > deadline:
+                return False
+            time.sleep(0.001)
         with connection.lock:
             if connection.closed or connection.conn.out_bytes > frames.FRAME_MAX:
                 return False

@@ -28,8 +28,10 @@ _CHARACTERS = {"name": 300, "path": 1000, "checkpoint": 1000, "error": 500, "mes
 class StatusPublisher:
     """Publishes one document again and again. No method raises an exception or waits for the node.
 
-    ``describe`` returns the document's fields. If ``rows`` names one of them, that field is an iterable of rows, the most important first, and is cut
-    where the document is full. As a context manager, the publisher calls `finish` at the end of the block.
+    ``describe`` returns the document's fields, or none if there is nothing to tell. If ``rows`` names one of them, that field is an iterable
+    of rows, the most important first, and is cut where the document is full.
+
+    As a context manager, the publisher calls `finish` at the end of the block.
     """
 
     def __init__(self, library: Literal["serve", "tune", "train", "data"], describe: Callable[[], Document], rows: str = "", key: str = "") -> None:
@@ -80,8 +82,9 @@ class StatusPublisher:
             if self._finished or (session := process.session) is None:
                 return
             self._finished = outcome["state"] != "RUNNING"
-            text = encode({"version": 1, "started": self._started, **self._describe(), **outcome}, self._rows)
-            if text == self._sent:
+            fields = self._describe()
+            text = encode({"version": 1, "started": self._started, **fields, **outcome}, self._rows)
+            if not fields or text == self._sent:
                 return
             from mobula._gen import inspect_pb2, session_pb2
 
@@ -108,7 +111,7 @@ def encode(document: Document, rows: str = "") -> str:
 
 
 def _plain(value: object, name: str = "", depth: int = 0) -> object:
-    """Converts a value to a small one that JSON can express. A value of an unknown type becomes the name of its type, because its repr may be slow."""
+    """Converts a value to a small one that JSON can express. Any other value becomes the name of its type, because its repr may be slow."""
     if value is None or isinstance(value, bool):
         return value
     if isinstance(value, BaseException):

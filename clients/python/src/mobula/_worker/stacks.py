@@ -19,6 +19,7 @@ import struct
 import sys
 import threading
 import time
+from _thread import get_ident  # before gevent replaces it
 from itertools import chain
 from operator import call
 from typing import TYPE_CHECKING, Any
@@ -85,7 +86,7 @@ def current_frames() -> dict[int, FrameType]:
     results: list[Any] = list(map(call, steps))
     frames: dict[int, FrameType] = results[1]
     results.clear()
-    del frames[_thread.get_ident()]  # the frame of this call would form a cycle with the result
+    del frames[get_ident()]  # the frame of this call would form a cycle with the result
     return frames
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import builtins
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
-from contextlib import closing, nullcontext
+from contextlib import closing
 from typing import Any, TypeAlias
 
 import mobula
@@ -49,7 +49,7 @@ class Results(Iteration):
         run = Run(self.context, [(node.name, node.compute) for node in plan.walk()])
         if plan.inputs or isinstance(plan, Read):  # to read stored blocks leaves the figures of the run that made them
             self._stats = run.stats
-        with run.status if self._stats is run.stats else nullcontext(), closing(run):
+        with run.status, closing(run):
             try:
                 for part in plan.parts(run):
                     run.erase_progress()

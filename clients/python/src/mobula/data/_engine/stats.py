@@ -35,11 +35,11 @@ class RunStats:
     wall_s: float | None = None
 
     def describe(self) -> dict[str, object]:
-        """Returns the fields of the run's status document."""
+        """Returns the fields of the run's status document. A run that only reads stored blocks has none."""
         operators = [
             {"name": s.name, "rows": s.rows, "bytes": s.output_bytes, "blocks": s.blocks, "running": s.tasks - s.tasks_ended} for s in self.stages
         ]
-        return {"name": " -> ".join(s.name for s in self.stages), "operators": operators}
+        return {"name": " -> ".join(s.name for s in self.stages), "operators": operators} if operators else {}
 
     def __str__(self) -> str:
         rows = [("operator", "tasks", "blocks", "rows", "output", "CPU", "holds", "held at most")]
