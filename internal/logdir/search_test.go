@@ -44,7 +44,7 @@ func TestASearchFindsWhatAListOfAllLinesHas(t *testing.T) {
 		var files []*File
 		for i := range 3 {
 			files = append(files, d.CreateTimed(fmt.Sprint("log", i), fmt.Sprint("j", i%2)))
-			defer files[i].Close()
+			defer files[i].Close() //nolint:errcheck // The test has read what it wrote.
 		}
 		var want, followed []string
 		var cursor int64
@@ -92,7 +92,7 @@ func TestAFollowerMissesNoLineOfConcurrentWriters(t *testing.T) {
 	for w := range writers {
 		writing.Go(func() {
 			f := d.CreateTimed(fmt.Sprint("log", w), "job")
-			defer f.Close()
+			defer f.Close() //nolint:errcheck // The test has read what it wrote.
 			for i := range each {
 				if _, err := f.Write(fmt.Appendf(nil, "%d %d %s\n", w, i, strings.Repeat("x", 1000))); err != nil {
 					t.Error(err)
@@ -140,7 +140,7 @@ func TestStoredLogsAreSearchedAndOutputCannotForgeAMark(t *testing.T) {
 		t.Fatal(err)
 	}
 	f := d.CreateTimed("new", "k")
-	defer f.Close()
+	defer f.Close() //nolint:errcheck // The test has read what it wrote.
 	if _, err := f.Write(AppendLine(AppendLine(nil, []byte("\x1e:job j")), []byte("of k"))); err != nil {
 		t.Fatal(err)
 	}

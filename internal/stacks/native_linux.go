@@ -1,6 +1,7 @@
 package stacks
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -80,7 +81,7 @@ func threadsOf(pid int) map[int]threadState {
 	for _, e := range entries {
 		tid, _ := strconv.Atoi(e.Name())
 		stat, _ := os.ReadFile(dir + e.Name() + "/stat")
-		begin, end := slices.Index(stat, '('), strings.LastIndexByte(string(stat), ')')
+		begin, end := bytes.IndexByte(stat, '('), bytes.LastIndexByte(stat, ')')
 		fields := strings.Fields(string(stat[end+1:])) // from field 3 of proc_pid_stat(5)
 		if begin < 0 || end < begin || len(fields) < 13 {
 			continue

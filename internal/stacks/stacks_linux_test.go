@@ -22,7 +22,7 @@ func TestReadTellsAMissingWorkerFromASilentOne(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer l.Close()
+	defer l.Close() //nolint:errcheck // It only stops Serve.
 	brief, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()
 	if _, err := Read(brief, worker); !errors.Is(err, context.DeadlineExceeded) {

@@ -220,7 +220,7 @@ func (in *inspector) SampleTargets(r *mobulav1.SampleStacksRequest) []stateapi.S
 func neededFit(r *mobulav1.SampleStacksRequest, j *job) int {
 	profile := r.GetDurationMs() > 0
 	switch {
-	case len(r.GetTaskId()) > 0 || r.GetFunction() != "" && !(profile && callsFunction(j, r.GetFunction())):
+	case len(r.GetTaskId()) > 0 || r.GetFunction() != "" && (!profile || !callsFunction(j, r.GetFunction())):
 		return fitRunning
 	case profile || len(r.GetWorkerId()) > 0:
 		return fitIdle

@@ -79,7 +79,6 @@ def spin(started: Path, flag: Path) -> None:
     spin_until(flag)
 
 
-@mobula.remote(num_cpus=0, max_restarts=1)
 class Talker:
     def __init__(self) -> None:
         print(f"talker is in process {os.getpid()}")
@@ -102,7 +101,7 @@ def test_a_search_finds_the_lines_of_all_nodes_in_order(cli: Commands) -> None:
 
 
 def test_a_killed_actor_names_who_killed_it_and_keeps_its_logs(cli: Commands) -> None:
-    actor = Talker.options(**FAR).remote()
+    actor: Any = mobula.remote(Talker).options(num_cpus=0, max_restarts=1, **FAR).remote()
     first = mobula.get(actor.pid.remote())
     actor_id = actor._actor_id.hex()
     cli.text("kill", actor_id, "--restart")
@@ -149,7 +148,6 @@ def test_a_busy_task_gives_its_stack_and_a_profile_and_can_be_cancelled(cli: Com
 
 
 def test_a_suspended_call_of_an_async_actor_has_a_stack(cli: Commands) -> None:
-    @mobula.remote(num_cpus=0)
     class Waiter:
         async def wait(self) -> None:
             await asyncio.sleep(600)
@@ -157,7 +155,7 @@ def test_a_suspended_call_of_an_async_actor_has_a_stack(cli: Commands) -> None:
         async def ping(self) -> None:
             pass
 
-    actor = Waiter.remote()
+    actor: Any = mobula.remote(Waiter).options(num_cpus=0).remote()
     ref = actor.wait.remote()
     mobula.get(actor.ping.remote())
     ((stack,),) = (worker["stacks"] for worker in cli.json("stack", ref.task_id().hex())["workers"])
