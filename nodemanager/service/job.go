@@ -27,11 +27,10 @@ type job struct {
 	ownsNode  bool  // the node exits when the job ends
 	sched     *scheduler.Job
 
-	driver      *session           // nil after the driver has exited; the session of driverLink if the driver is on another node
-	driverLink  *link              // leads to the driver's node, possibly through other nodes; nil on the driver's node
-	driverNode  driverNode         // the driver's node, if that is another node
-	links       []*link            // the links to all nodes that take part in the job
-	closedLinks map[id.Node][]byte // the ids of the links that have closed since the job last opened one to each node
+	driver     *session   // nil after the driver has exited; the session of driverLink if the driver is on another node
+	driverLink *link      // leads to the driver's node, possibly through other nodes; nil on the driver's node
+	driverNode driverNode // the driver's node, if that is another node
+	links      []*link    // the links to all nodes that take part in the job
 
 	code      jobCode
 	budget    jobBudget
@@ -82,8 +81,9 @@ type jobTemplates struct {
 
 // jobSpillback is what a job knows about other nodes that could run its tasks.
 type jobSpillback struct {
-	selection nodeSelection
-	spread    spreadState
+	selection   nodeSelection
+	spread      spreadState
+	closedLinks map[id.Node][]byte // the ids of the links that have closed since the job last opened one to each node
 }
 
 // jobLineage is what a job keeps in order to reconstruct lost objects.

@@ -91,11 +91,11 @@ func (j *job) noteClosed(l *link) {
 	if len(l.id) != linkIDSize || l.peerDead {
 		return
 	}
-	if j.closedLinks == nil {
-		j.closedLinks = make(map[id.Node][]byte)
+	if j.spillback.closedLinks == nil {
+		j.spillback.closedLinks = make(map[id.Node][]byte)
 	}
-	ids := slices.Concat(j.closedLinks[l.node], l.id)
-	j.closedLinks[l.node] = ids[max(0, len(ids)-closedLinksMax*linkIDSize):]
+	ids := slices.Concat(j.spillback.closedLinks[l.node], l.id)
+	j.spillback.closedLinks[l.node] = ids[max(0, len(ids)-closedLinksMax*linkIDSize):]
 }
 
 // closedByPeer reports whether the Hello of a second link from the peer of l shows that the peer has closed l. Two links are also open if

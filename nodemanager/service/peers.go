@@ -70,7 +70,7 @@ func (pl *peerLinks) connect(j *job, node id.Node, address string, hint uint32) 
 	if pl.cfg.HeartbeatInterval > 0 {
 		l.id = make([]byte, linkIDSize)
 		_, _ = rand.Read(l.id) // Read never returns an error.
-		hello.LinkId, hello.ClosedLinkIds = l.id, j.closedLinks[node]
+		hello.LinkId, hello.ClosedLinkIds = l.id, j.spillback.closedLinks[node]
 	}
 	opened := pl.loop.goBackground(func() {
 		hello.ExecutableHash = j.code.digest()
@@ -181,7 +181,7 @@ func (pl *peerLinks) dial(l *link, hello *mobulav1.Hello) (*session, error) {
 	pl.attach(s, l, l.job)
 	pl.noteReachability(l, nil)
 	l.job.noteRefusal(l.node, nil)
-	delete(l.job.closedLinks, l.node)
+	delete(l.job.spillback.closedLinks, l.node)
 	l.mayBytes, l.mayCount, l.locates = w.GetCreditBytes(), w.GetCreditCount(), w.GetLocates()
 	l.fenceable = w.GetFences()
 	pl.spillback.forwardAllExcess(l.job)
@@ -278,7 +278,7 @@ func (pl *peerLinks) closeLinksTo(r *mobulav1.NodeRecord) {
 	delete(pl.unavailable, node)
 	pl.dropBulkClient(node)
 	for _, j := range pl.jobs.all() {
-		delete(j.closedLinks, node)
+		delete(j.spillback.closedLinks, node)
 		for _, l := range j.links {
 			if l.peerDead = l.peerDead || l.node == node; l.node == node && l.session != nil {
 				l.session.conn.Fail(fmt.Errorf("it was declared dead: %s", r.GetCause().GetMessage()))
