@@ -6,6 +6,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"sort"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
@@ -38,7 +39,7 @@ func Picture(node id.Node, spans []Span, from, to int64, pixels uint32) *mobulav
 	rows := make([][]Span, len(lanes))
 	for i, l := range lanes {
 		rows[i] = byLane[l]
-		slices.SortFunc(rows[i], func(a, b Span) int { return cmp.Compare(a.begun, b.begun) })
+		sort.Slice(rows[i], func(a, b int) bool { return rows[i][a].begun < rows[i][b].begun }) // A generic sort of spans would enlarge every program.
 		resp.Lanes = append(resp.Lanes, &mobulav1.TaskLane{NodeId: node[:], WorkerId: bytes.Clone(l.Worker[:]), Pid: l.PID, Lane: l.Number})
 	}
 	draw(resp, rows, pixels)
@@ -104,7 +105,9 @@ func dropLanes(resp *mobulav1.GetTaskStreamResponse, rows [][]Span) [][]Span {
 			ends[i] = max(ends[i], s.ended)
 		}
 	}
-	oldest := slices.Sorted(slices.Values(ends))[len(ends)-pictureLanesMax]
+	sorted := slices.Clone(ends)
+	sort.Slice(sorted, func(a, b int) bool { return sorted[a] > sorted[b] })
+	oldest := sorted[pictureLanesMax-1]
 	kept := 0
 	for i, row := range rows {
 		if ends[i] >= oldest && kept < pictureLanesMax {

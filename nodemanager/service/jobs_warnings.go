@@ -83,10 +83,15 @@ func (jt *jobTable) describeShortfall(shape *resource.Shape) string {
 	return fmt.Sprintf("it needs %v, and this node has %s", shape, strings.Join(has, ", "))
 }
 
-// warn logs a warning, and sends it to the job's driver if there is one.
+// warn is tellDriver for a warning that also becomes an event.
 func (jt *jobTable) warn(j *job, lines ...string) {
-	jt.log.Info("a driver is warned", "job", j.id, "warning", strings.Join(lines, " "))
 	jt.events.addDriverWarning(j, lines)
+	jt.tellDriver(j, lines...)
+}
+
+// tellDriver logs a warning, and sends it to the job's driver if there is one. It is for what the list of events shows already.
+func (jt *jobTable) tellDriver(j *job, lines ...string) {
+	jt.log.Info("a driver is warned", "job", j.id, "warning", strings.Join(lines, " "))
 	if j.driver != nil {
 		jt.loop.send(j.driver, mobulav1.FrameKind_FRAME_KIND_NOTICE, &mobulav1.Notice{Kind: mobulav1.Notice_KIND_WARNING, Lines: lines})
 	}

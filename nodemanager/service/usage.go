@@ -84,10 +84,16 @@ func (us *usageSampler) sample(r usageReading, unixS int64) {
 		GPUsReserved: reserved(resource.GPU), MemoryBytes: float64(r.memory.Used), StoreBytes: float64(store.ObjectBytes),
 		SpilledBytes: float64(store.DiskBytes), TasksPerSecond: float64(r.returned-before.returned) / elapsed,
 	})
-	if spilled := store.SpilledBytes - us.spillReported; spilled > 0 && r.at >= us.nextSpillReport {
-		us.spillReported, us.nextSpillReport = store.SpilledBytes, r.at+int64(spillEventInterval)
+	us.reportSpilling(store.SpilledBytes)
+}
+
+// reportSpilling adds an event if the total of spilled bytes has grown since the latest event, unless that event is too recent.
+func (us *usageSampler) reportSpilling(total uint64) {
+	if total > us.spillReported && us.loop.now() >= us.nextSpillReport {
+		spilled := total - us.spillReported
+		us.spillReported, us.nextSpillReport = total, us.loop.now()+int64(spillEventInterval)
 		us.events.addNodeWarning(mobulav1.EventKind_EVENT_KIND_SPILLING,
-			fmt.Sprintf("node spilled %.1f MiB to disk, because its object store of %.0f MiB was full", float64(spilled)/(1<<20), float64(store.CapacityBytes)/(1<<20)))
+			fmt.Sprintf("node spilled %.1f MiB to disk, because its object store of %.0f MiB was full", float64(spilled)/(1<<20), float64(us.cfg.StoreBytes)/(1<<20)))
 	}
 }
 

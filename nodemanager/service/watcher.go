@@ -77,7 +77,7 @@ func (nw *nodeWatcher) warnDrivers(r *mobulav1.NodeRecord) {
 	}
 	for _, j := range nw.jobs.all() {
 		if j.driverLink == nil && j.driver != nil {
-			nw.jobs.warn(j, fmt.Sprintf("node %x on %s is lost: %s.", r.GetRef().GetNodeId(), r.GetHostname(), r.GetCause().GetMessage()))
+			nw.jobs.tellDriver(j, fmt.Sprintf("node %x on %s is lost: %s.", r.GetRef().GetNodeId(), r.GetHostname(), r.GetCause().GetMessage()))
 		}
 	}
 }
