@@ -217,6 +217,9 @@ func (a *Agent) open(ctx context.Context) error {
 	if err := a.dropSnapshots(); err != nil {
 		return err
 	}
+	if err := a.openDashboard(); err != nil {
+		return err
+	}
 	if err := a.openNode(ctx, capacity); err != nil {
 		return err
 	}
@@ -225,9 +228,6 @@ func (a *Agent) open(ctx context.Context) error {
 		a.cluster.Serve(a.node, state, hasLeader)
 	}
 	if err := a.openMetrics(state); err != nil {
-		return err
-	}
-	if err := a.openDashboard(); err != nil {
 		return err
 	}
 	if a.listener, err = listen(filepath.Join(a.cfg.Dir, nodeSocketName)); err != nil {

@@ -65,16 +65,18 @@ func (o *dashboardOptions) check() error {
 }
 
 // apply adds the flags to the configuration of a node. A node that joins serves a dashboard only if a flag says where.
-func (o *dashboardOptions) apply(cmd *cobra.Command, cfg *agent.Config) (err error) {
+func (o *dashboardOptions) apply(cmd *cobra.Command, cfg *agent.Config) error {
 	if o.off && given(cmd, listenFlags...) {
 		return errors.New("--no-dashboard cannot be combined with the other --dashboard flags")
 	}
 	cfg.Dashboard, cfg.OpenDashboard = o.Settings, dashboard.Open
 	cfg.Dashboard.Serve = !o.off && (cfg.Join == nil || given(cmd, listenFlags...))
-	if o.HistoryDir != "" {
-		cfg.Dashboard.HistoryDir, err = filepath.Abs(o.HistoryDir)
+	if err := o.check(); err != nil || o.HistoryDir == "" {
+		return err
 	}
-	return errors.Join(err, o.check())
+	var err error
+	cfg.Dashboard.HistoryDir, err = filepath.Abs(o.HistoryDir) // A detached node changes its working directory, and may then restart.
+	return err
 }
 
 // dashboardCommand holds the flags of "mobula dashboard".

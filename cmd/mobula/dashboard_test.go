@@ -116,6 +116,12 @@ func TestAJobLeavesARecordThoughItsNodeIsKilled(t *testing.T) {
 	wantFile(t, recorded, "no luck")
 	wantFile(t, recorded, `"complete":false`)
 
+	up(t, dir, "--dashboard-port", "0", "--history-dir", history)
+	if r := execute(t, "report", "--address", dir, "-o", live); r.code != 0 || !strings.Contains(r.stderr, "was lost or restarted") {
+		t.Errorf("after a restart: %+v", r)
+	}
+	wantFile(t, live, "no luck")
+
 	viewer := command(t.Context(), t, "dashboard", history, "--no-browser", "--dashboard-port", "0")
 	out, err := viewer.StdoutPipe()
 	if err != nil {

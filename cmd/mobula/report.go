@@ -41,7 +41,8 @@ func newReport() *cobra.Command {
 				return writeReport(cmd.Context(), cmd, dashboard.RecordedJobs(historyDir), prefix, output)
 			default:
 				return t.ask(cmd, func(ctx context.Context, c *agent.Client) error {
-					return writeReport(ctx, cmd, dashboard.NodeJobs(c.Conn(), buildVersion()), prefix, output)
+					access, _ := dashboard.ReadAccess(c.Dir()) // Without a dashboard, the report has what the nodes remember.
+					return writeReport(ctx, cmd, dashboard.NodeJobs(c.Conn(), access.HistoryDir, buildVersion()), prefix, output)
 				})
 			}
 		},

@@ -25,6 +25,8 @@ type Access struct {
 	// Token lets a script read and write, and ReadToken lets it only read. They are valid until the dashboard stops.
 	Token     string `json:"token"`
 	ReadToken string `json:"readToken"`
+	// HistoryDir is the absolute path of the node's history directory, if it has one.
+	HistoryDir string `json:"historyDir,omitempty"`
 	// Notes are sentences for the user who started the dashboard, such as that its port was taken.
 	Notes []string `json:"notes,omitempty"`
 	// Announcement is the text that a program prints if it has started the node for itself. It has a link for one login, and the notes.

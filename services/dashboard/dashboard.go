@@ -14,7 +14,6 @@ import (
 	"path/filepath"
 
 	"github.com/mobula-dev/mobula/internal/dashboardconfig"
-	"github.com/mobula-dev/mobula/services/dashboard/internal/gateway"
 	"github.com/mobula-dev/mobula/services/dashboard/internal/record"
 )
 
@@ -26,7 +25,12 @@ type nodeDashboard struct {
 }
 
 // Open starts the dashboard of a node, as the settings ask for it. It implements dashboardconfig.Open.
-func Open(settings dashboardconfig.Settings, node dashboardconfig.Node) (io.Closer, error) {
+func Open(settings dashboardconfig.Settings, node dashboardconfig.Node) (_ io.Closer, err error) {
+	if settings.HistoryDir != "" {
+		if settings.HistoryDir, err = filepath.Abs(settings.HistoryDir); err != nil {
+			return nil, fmt.Errorf("find the history directory: %w", err)
+		}
+	}
 	d := &nodeDashboard{accessPath: filepath.Join(node.Dir, dashboardconfig.AccessFile)}
 	if err := d.open(settings, node); err != nil {
 		return nil, errors.Join(err, d.Close())
@@ -35,16 +39,16 @@ func Open(settings dashboardconfig.Settings, node dashboardconfig.Node) (io.Clos
 }
 
 func (d *nodeDashboard) open(settings dashboardconfig.Settings, node dashboardconfig.Node) (err error) {
-	source := record.Source{Gateway: gateway.New(node.Conn), Version: node.Version}
+	jobs := NodeJobs(node.Conn, settings.HistoryDir, node.Version)
 	if settings.HistoryDir != "" {
-		if d.recorder, err = record.Start(source, record.Dir(settings.HistoryDir), node.Logger); err != nil {
+		if d.recorder, err = record.Start(*jobs.live, jobs.history, node.Logger); err != nil {
 			return err
 		}
 	}
 	if !settings.Serve {
 		return nil
 	}
-	d.server, err = serve(settings, Jobs{live: &source, history: record.Dir(settings.HistoryDir)}, node.Version, node.Logger)
+	d.server, err = serve(settings, jobs, node.Version, node.Logger)
 	if _, unusable := errors.AsType[*listenError](err); unusable && settings.Host == "" && settings.Port == dashboardconfig.DefaultPort {
 		// Nobody asked for this address. A sandbox without a network can still run a node.
 		node.Logger.Warn("the dashboard is off", "error", err)
@@ -54,7 +58,7 @@ func (d *nodeDashboard) open(settings dashboardconfig.Settings, node dashboardco
 		return err
 	}
 	access := d.server.Access()
-	access.Announcement = access.announcement(node.Dir)
+	access.HistoryDir, access.Announcement = settings.HistoryDir, access.announcement(node.Dir)
 	node.Logger.Info("the dashboard is served", "url", access.URL)
 	return access.write(d.accessPath)
 }

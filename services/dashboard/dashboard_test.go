@@ -279,7 +279,7 @@ func TestListeningForOtherMachinesIsPointedOut(t *testing.T) {
 func TestRecordsAreShownWithoutACluster(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	r, err := NodeJobs(gatewaytest.Node(fakeNode), "").record(t.Context(), testJob)
+	r, err := NodeJobs(gatewaytest.Node(fakeNode), "", "").record(t.Context(), testJob)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -309,7 +309,7 @@ func TestRecordsAreShownWithoutACluster(t *testing.T) {
 
 func TestAJobIsFoundByTheStartOfItsID(t *testing.T) {
 	t.Parallel()
-	jobs := NodeJobs(gatewaytest.Node(fakeNode), "")
+	jobs := NodeJobs(gatewaytest.Node(fakeNode), "", "")
 	for prefix, want := range map[string]string{"": testJob.String(), "AB02": otherJob.String(), "ab": "give more digits", "c": "no job in the cluster has"} {
 		job, err := jobs.Find(t.Context(), prefix)
 		if err == nil && job.String() != want || err != nil && !strings.Contains(err.Error(), want) {
@@ -320,7 +320,7 @@ func TestAJobIsFoundByTheStartOfItsID(t *testing.T) {
 
 func TestAReportKeepsMarkupAsText(t *testing.T) {
 	t.Parallel()
-	r, err := NodeJobs(gatewaytest.Node(fakeNode), markup).record(t.Context(), testJob)
+	r, err := NodeJobs(gatewaytest.Node(fakeNode), "", markup).record(t.Context(), testJob)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -31,9 +31,9 @@ type Jobs struct {
 	history record.Dir     // empty without a directory
 }
 
-// NodeJobs returns the jobs of the cluster that conn reaches. version is the version of this program.
-func NodeJobs(conn grpc.ClientConnInterface, version string) Jobs {
-	return Jobs{live: &record.Source{Gateway: gateway.New(conn), Version: version}}
+// NodeJobs returns the jobs of the cluster that conn reaches. historyDir has their records, or is empty. version is the version of this program.
+func NodeJobs(conn grpc.ClientConnInterface, historyDir, version string) Jobs {
+	return Jobs{live: &record.Source{Gateway: gateway.New(conn), Version: version}, history: record.Dir(historyDir)}
 }
 
 // RecordedJobs returns the jobs that have a record in a history directory.
@@ -89,7 +89,7 @@ func (j Jobs) record(ctx context.Context, job id.Job) (*record.Record, error) {
 	jobs, err := j.live.AllJobs(ctx)
 	i := slices.IndexFunc(jobs, func(info *mobulav1.JobInfo) bool { return record.JobID(info) == job })
 	switch {
-	case i >= 0 && (stored == nil || !record.Finished(jobs[i])):
+	case i >= 0:
 		return j.live.Capture(ctx, jobs[i], stored)
 	case stored == nil && err != nil:
 		return nil, err

@@ -1,13 +1,10 @@
 package record
 
 import (
-	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
-	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
@@ -119,30 +116,6 @@ func dropSamplesAfter(usage *mobulav1.GetUsageResponse, end time.Time) {
 			return true
 		})
 	}
-}
-
-// stuckNotes returns sentences about the work that could never have run, according to a record of a running job. A job's waiting tasks
-// disappear with the job, so the final record of a job that was stopped for being stuck would otherwise not say why.
-func stuckNotes(running *Record) []string {
-	const notesMax = 3
-	i := slices.IndexFunc(running.Calls, func(c Call) bool { return c.Method == "GetWaiting" })
-	var waiting mobulav1.GetWaitingResponse
-	if i < 0 || (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(running.Calls[i].Response, &waiting) != nil {
-		return nil
-	}
-	var notes []string
-	when := time.UnixMilli(running.UpdatedUnixMs).UTC().Format("At 15:04:05 UTC, before the job finished,")
-	for _, d := range waiting.GetDeadlocks() {
-		if cycle := d.GetCycle(); len(cycle) > 0 {
-			notes = append(notes, fmt.Sprintf("%s a task of %.200s was in a deadlock.", when, cycle[0].GetFunction()))
-		}
-	}
-	for _, g := range waiting.GetGroups() {
-		if g.GetReason() == mobulav1.WaitReason_WAIT_REASON_INFEASIBLE {
-			notes = append(notes, fmt.Sprintf("%s no node could run %.200s (%.300s).", when, cmp.Or(g.GetFunction(), "a placement group"), g.GetDetail()))
-		}
-	}
-	return first(notes, notesMax)
 }
 
 func first[T any](items []T, n int) []T { return items[:min(len(items), n)] }

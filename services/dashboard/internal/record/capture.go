@@ -78,11 +78,11 @@ func (s Source) Capture(ctx context.Context, job *mobulav1.JobInfo, previous *Re
 		Notes: []string{},
 	}
 	c.run(ctx)
-	if previous != nil && !previous.Complete && c.record.Complete && len(stuckNotes(&c.record)) == 0 {
-		c.record.Notes = append(c.record.Notes, stuckNotes(previous)...)
-	}
 	c.note("These parts were left out, because a record is limited to 16 MiB", c.tooLarge)
 	c.note("The node did not answer these calls, so they are from an earlier moment", c.stale)
+	if previous != nil {
+		c.record.carryOver(previous)
+	}
 	return &c.record, c.err
 }
 

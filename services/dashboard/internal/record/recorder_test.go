@@ -193,6 +193,36 @@ func TestAFailedCallKeepsItsEarlierAnswer(t *testing.T) {
 	}
 }
 
+func TestARecordSurvivesTheLossOfTheDriversNode(t *testing.T) {
+	t.Parallel()
+	var progress *mobulav1.GetProgressResponse
+	c := &fakeCluster{answer: func(request proto.Message) (proto.Message, error) {
+		if _, ok := request.(*mobulav1.GetProgressRequest); ok {
+			return progress, nil
+		}
+		return nil, nil
+	}}
+	job := c.start()
+	var r *Record
+	step := func(submitted uint64, missing int, want string, notes int) {
+		t.Helper()
+		progress = &mobulav1.GetProgressResponse{
+			Jobs:     []*mobulav1.JobProgress{{Total: &mobulav1.FunctionProgress{Submitted: submitted}}},
+			Coverage: &mobulav1.Coverage{Missing: slices.Repeat([]*mobulav1.MissingNode{{}}, missing)},
+		}
+		var text string
+		r, text = c.capture(t, job, r)
+		if !strings.Contains(text, `"submitted":"`+want+`"`) || len(r.Notes) != notes || strings.Count(text, "JOB_STATUS_SUCCEEDED") != map[bool]int{true: 2}[Finished(job)] {
+			t.Errorf("with %d tasks and %d missing nodes: %s", submitted, missing, text)
+		}
+	}
+	step(9, 0, "9", 0)
+	step(7, 0, "7", 0) // The job has lost a node and runs on.
+	step(2, 1, "7", 1)
+	c.finish(job)
+	step(2, 0, "7", 1)
+}
+
 func TestTheFinalRecordSaysWhatWasStuck(t *testing.T) {
 	t.Parallel()
 	c := &fakeCluster{answer: func(request proto.Message) (proto.Message, error) {
