@@ -270,10 +270,8 @@ func banner(cfg agent.Config, node *agent.Agent) string {
 	text := fmt.Sprintf("Mobula is ready%s, in process %d.\n\nUse it from a program:  export %s=%s\nShow its status:        mobula status\nStop it:                %s\n",
 		extra, os.Getpid(), addressVariable, quote(node.Address()), "mobula down"+address)
 	if access, err := dashboard.ReadAccess(cfg.Dir); err == nil {
-		text += fmt.Sprintf("\nDashboard:              %s\nLog in to it:           mobula dashboard%s\n", access.URL, address)
-		for _, note := range access.Notes {
-			text += note + "\n"
-		}
+		lines := []string{"Dashboard:              " + access.URL, "Log in to it:           mobula dashboard" + address}
+		text += "\n" + strings.Join(append(lines, access.Notes...), "\n") + "\n"
 	}
 	if join := node.JoinCommand(); join != "" {
 		text += "\nTo add a machine, run this command on it. Keep the token secret: anyone who has it can join.\n\n" + join + "\n"

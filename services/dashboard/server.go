@@ -38,7 +38,7 @@ type Server struct {
 	access  Access
 	api     *api
 	http    http.Server
-	serving sync.WaitGroup
+	serving sync.WaitGroup // the goroutines of the listener and of the connections
 }
 
 // serve listens as the settings say, and serves until Close.
@@ -54,7 +54,7 @@ func serve(settings dashboardconfig.Settings, jobs Jobs, version string, log *sl
 	s.http = http.Server{
 		Handler:           newGuard(host, settings.AllowedHosts, route(s.api)),
 		ReadHeaderTimeout: requestTimeout, ReadTimeout: requestTimeout, WriteTimeout: responseTimeout, IdleTimeout: idleTimeout,
-		MaxHeaderBytes: headerBytesMax, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelWarn),
+		MaxHeaderBytes: headerBytesMax, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelWarn), ConnState: s.count,
 	}
 	s.serving.Go(func() {
 		if err := s.http.Serve(netutil.LimitListener(listener, connectionsMax)); !errors.Is(err, http.ErrServerClosed) {
@@ -64,14 +64,25 @@ func serve(settings dashboardconfig.Settings, jobs Jobs, version string, log *sl
 	return s, nil
 }
 
+// count lets Close wait for the goroutine of each connection.
+func (s *Server) count(_ net.Conn, state http.ConnState) {
+	switch state {
+	case http.StateNew:
+		s.serving.Add(1)
+	case http.StateClosed, http.StateHijacked:
+		s.serving.Done()
+	default:
+	}
+}
+
 // Access returns the server's address and tokens.
 func (s *Server) Access() Access { return s.access }
 
-// Close stops the server. It does not wait for viewers.
+// Close stops the server. It closes the connections, and cancels their requests.
 func (s *Server) Close() error {
 	err := s.http.Close()
-	s.serving.Wait()
 	s.api.close()
+	s.serving.Wait()
 	return err
 }
 

@@ -44,7 +44,7 @@ func submitted(progress *mobulav1.GetProgressResponse) (tasks uint64) {
 func (r *Record) keepDetailsOf(earlier *Record) {
 	isStatus := func(c Call) bool { return c.Method == "ListJobs" || c.Method == "ListNodes" }
 	status := slices.DeleteFunc(r.Calls, func(c Call) bool { return !isStatus(c) })
-	r.Calls = append(status, slices.DeleteFunc(slices.Clone(earlier.Calls), isStatus)...)
+	r.Calls = slices.Concat(status, slices.DeleteFunc(slices.Clone(earlier.Calls), isStatus))
 	r.UpdatedUnixMs, r.Notes = earlier.UpdatedUnixMs, slices.Clone(earlier.Notes)
 	note := "A node that knew about this job was lost or restarted, so the job's details are from " + earlier.clock() + "."
 	if !slices.Contains(r.Notes, note) {
