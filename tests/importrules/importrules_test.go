@@ -209,7 +209,7 @@ var violations = []violation{
 			"clients/go/mobula/cluster/c.go": "cluster ./agent/cluster",
 			"agent/cluster/c.go":             "cluster",
 			"controlplane/boltlog/b.go":      "boltlog go.etcd.io/bbolt",
-			"controlplane/members/s.go":        "members ./controlplane/boltlog go.etcd.io/bbolt",
+			"controlplane/members/s.go":      "members ./controlplane/boltlog go.etcd.io/bbolt",
 		},
 		want: []string{"every program would link controlplane/boltlog", "controlplane/members/s.go imports bbolt"},
 	},

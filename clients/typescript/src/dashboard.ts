@@ -17,8 +17,16 @@ export interface DashboardOptions {
   readonly historyDir?: string;
 }
 
-/** Returns the field Dashboard of Go's agent.Config. */
-export function dashboardSettings({ dashboard, historyDir }: DashboardOptions): object {
+/** The field Dashboard of Go's agent.Config. */
+export interface DashboardSettings {
+  readonly Serve: boolean;
+  readonly Host: string;
+  readonly Port: number;
+  readonly HistoryDir: string;
+}
+
+/** Checks the options, and converts them for a node. */
+export function dashboardSettings({ dashboard, historyDir }: DashboardOptions): DashboardSettings {
   const at = typeof dashboard === "object" && dashboard !== null ? dashboard : {};
   refuseUnknown(at, ["host", "port"]);
   const { host = "", port = DEFAULT_PORT } = at;

@@ -6,6 +6,7 @@ import { connect, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { basename, delimiter, dirname, join, resolve } from "node:path";
 
+import type { DashboardSettings } from "./dashboard.js";
 import { MobulaError } from "./errors.js";
 import { PACKAGE_DIRECTORY, PACKAGE_FILE } from "./package-files.js";
 import { ROLE_VARIABLES, ROLE_VERSION } from "./role.js";
@@ -49,6 +50,8 @@ export interface NodeSettings {
 const START_MS = 10_000;
 const LOOKUP_MS = 60_000;
 const END_MS = 5_000;
+/** A node with a history directory first writes the final record of its job. */
+const RECORDING_END_MS = 15_000;
 const ROLE_FD = 3;
 
 /**
@@ -110,7 +113,7 @@ export async function joinNode(address: string, prepare?: Prepare): Promise<Conn
  */
 export async function startNode(
   settings: NodeSettings,
-  { membership, prepare, dashboard }: { membership?: object; prepare?: Prepare; dashboard?: object } = {},
+  { membership, prepare, dashboard }: { membership?: object; prepare?: Prepare; dashboard?: DashboardSettings } = {},
 ): Promise<StartedNode> {
   const program = findProgram();
   const directory = mkdtempSync(join(tmpdir(), "mobula-node-"));
@@ -161,7 +164,7 @@ export async function startNode(
   }
   child.unref();
   const ended = async () => {
-    const timer = setTimeout(() => child.kill("SIGKILL"), END_MS);
+    const timer = setTimeout(() => child.kill("SIGKILL"), dashboard?.HistoryDir ? RECORDING_END_MS : END_MS);
     child.ref();
     await exit;
     clearTimeout(timer);

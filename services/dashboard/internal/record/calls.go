@@ -37,40 +37,36 @@ func (c *capture) run(ctx context.Context) {
 	waiting := ask[*mobulav1.GetWaitingResponse](ctx, c, &mobulav1.GetWaitingRequest{Scope: cluster, JobId: job})
 	ask[proto.Message](ctx, c, &mobulav1.SearchLogsRequest{JobId: job, Tail: true, Limit: logLines})
 	ask[proto.Message](ctx, c, &mobulav1.GetTaskStreamRequest{Scope: cluster, JobId: job, Pixels: streamPixels})
-	failed := ask[*mobulav1.ListTasksResponse](ctx, c,
-		&mobulav1.ListTasksRequest{Scope: cluster, JobId: job, Limit: rowsMax, State: mobulav1.TaskState_TASK_STATE_FAILED})
-	ask[proto.Message](ctx, c, &mobulav1.ListTasksRequest{Scope: cluster, JobId: job, Limit: rowsMax, NewestFirst: true})
 	actors := ask[*mobulav1.ListActorsResponse](ctx, c, &mobulav1.ListActorsRequest{Scope: cluster, JobId: job, Limit: rowsMax})
 	ask[proto.Message](ctx, c, &mobulav1.ListNodesRequest{Scope: cluster, WithoutClocks: true})
 	ask[proto.Message](ctx, c, &mobulav1.ListWorkersRequest{Scope: cluster, JobId: job, Limit: rowsMax})
 	ask[proto.Message](ctx, c, &mobulav1.ListPlacementGroupsRequest{Scope: cluster, JobId: job, Limit: rowsMax})
-	ask[proto.Message](ctx, c, &mobulav1.SummarizeMemoryRequest{JobId: job, Limit: rowsMax})
 	ask[proto.Message](ctx, c, &mobulav1.ListLibrariesRequest{JobId: job})
 	ask[proto.Message](ctx, c, &mobulav1.ListEventsRequest{Scope: cluster, JobId: job, Limit: rowsMax})
 	ask[proto.Message](ctx, c, &serversv1.ListServersRequest{})
-	c.askAboutFailures(ctx, progress, failed.GetTasks())
+	c.askAboutFailures(ctx, progress)
 	c.askAboutWaiting(ctx, waiting.GetGroups(), actors.GetActors())
 	c.askForUsage(ctx)
+
+	// These calls scan all tasks or objects. They come last, because the final record has a time limit.
+	failed := ask[*mobulav1.ListTasksResponse](ctx, c,
+		&mobulav1.ListTasksRequest{Scope: cluster, JobId: job, Limit: rowsMax, State: mobulav1.TaskState_TASK_STATE_FAILED})
+	ask[proto.Message](ctx, c, &mobulav1.ListTasksRequest{Scope: cluster, JobId: job, Limit: rowsMax, NewestFirst: true})
+	for _, t := range first(failed.GetTasks(), detailsMax) {
+		ask[proto.Message](ctx, c, &mobulav1.GetTaskRequest{Scope: cluster, TaskId: t.GetTaskId()})
+	}
+	ask[proto.Message](ctx, c, &mobulav1.SummarizeMemoryRequest{JobId: job, Limit: rowsMax})
 }
 
-// askAboutFailures records the details and the output of the first task of each group of failures, and the details of other failed tasks.
-func (c *capture) askAboutFailures(ctx context.Context, progress *mobulav1.GetProgressResponse, failed []*mobulav1.TaskInfo) {
-	var tasks [][]byte
+// askAboutFailures records the details and the output of the first task of each group of failures.
+func (c *capture) askAboutFailures(ctx context.Context, progress *mobulav1.GetProgressResponse) {
 	for _, job := range progress.GetJobs() {
 		for _, g := range first(job.GetFailures(), detailsMax) {
-			task := g.GetError().GetTaskId()
-			if len(task) == 0 {
-				continue
+			if task := g.GetError().GetTaskId(); len(task) > 0 {
+				ask[proto.Message](ctx, c, &mobulav1.GetTaskRequest{Scope: cluster, TaskId: task})
+				ask[proto.Message](ctx, c, &mobulav1.SearchLogsRequest{TaskId: task, Tail: true, Limit: outputLines})
 			}
-			tasks = append(tasks, task)
-			ask[proto.Message](ctx, c, &mobulav1.SearchLogsRequest{TaskId: task, Tail: true, Limit: outputLines})
 		}
-	}
-	for _, t := range first(failed, detailsMax) {
-		tasks = append(tasks, t.GetTaskId())
-	}
-	for _, task := range tasks {
-		ask[proto.Message](ctx, c, &mobulav1.GetTaskRequest{Scope: cluster, TaskId: task})
 	}
 }
 

@@ -106,7 +106,7 @@ func (c *Call) size() int {
 // Read reads a stored record. It fails if the header is unusable. If later lines are missing or damaged, it returns the other calls and adds a
 // note.
 func Read(r io.Reader) (*Record, error) {
-	lines := bufio.NewReaderSize(io.LimitReader(r, headerBytesMax+BytesMax), headerBytesMax)
+	lines := bufio.NewReader(io.LimitReader(r, headerBytesMax+BytesMax))
 	first, err := readFirstLine(lines)
 	if err != nil {
 		return nil, err
@@ -134,7 +134,7 @@ func Read(r io.Reader) (*Record, error) {
 
 // ReadHeader reads only the header of a stored record.
 func ReadHeader(r io.Reader) (Header, error) {
-	first, err := readFirstLine(bufio.NewReaderSize(io.LimitReader(r, headerBytesMax), 4<<10))
+	first, err := readFirstLine(bufio.NewReader(io.LimitReader(r, headerBytesMax)))
 	return first.Header, err
 }
 

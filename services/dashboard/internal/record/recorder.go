@@ -21,8 +21,8 @@ const (
 	recentJobs = 100
 	// warnEvery is how often a lasting failure is logged.
 	warnEvery = 10 * time.Minute
-	// finalTimeout limits the records that Close writes. A Python or TypeScript driver kills its node after five seconds.
-	finalTimeout = 3 * time.Second
+	// finalTimeout limits the records that Close writes. A Go program kills its own node after ten seconds.
+	finalTimeout = 7 * time.Second
 )
 
 // Recorder keeps the record of each job of a cluster up to date, until the job has finished.

@@ -21,6 +21,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
 _START_SECONDS = 10.0
+_STOP_SECONDS = 5.0
+_RECORDING_STOP_SECONDS = 15.0  # the node first writes the final record of its job
 _NODE_SETTING = "head"
 _KEPT_SETTING = "kept"
 
@@ -38,21 +40,22 @@ class NodeProcess:
         directory: its directory, which is removed when it stops.
     """
 
-    def __init__(self, process: subprocess.Popen[bytes], directory: str) -> None:
+    def __init__(self, process: subprocess.Popen[bytes], directory: str, stop_seconds: float = _STOP_SECONDS) -> None:
         self.process = process
         self.pid = process.pid
         self.directory = directory
+        self._stop_seconds = stop_seconds
 
     def poll(self) -> int | None:
         """Returns the node's exit status, or None if it is running."""
         return self.process.poll()
 
-    def stop(self, timeout: float = 5.0) -> None:
-        """Waits for the node to exit, which it does when the session ends. Kills it after timeout seconds."""
+    def stop(self, timeout: float | None = None) -> None:
+        """Waits for the node to exit, which it does when the session ends. Kills it after timeout seconds, by default a few."""
         import subprocess
 
         try:
-            self.process.wait(timeout)
+            self.process.wait(self._stop_seconds if timeout is None else timeout)
         except subprocess.TimeoutExpired:
             self.process.kill()
             self.process.wait()
@@ -141,7 +144,9 @@ def _launch(binary: str, settings: Mapping[str, object], kept: bool, more: Mappi
         ours.close()
         shutil.rmtree(directory, ignore_errors=True)
         raise StartError(f"start a node: {binary}: {e}") from e
-    return ours, NodeProcess(process, directory)
+    dashboard = settings.get("Dashboard")
+    records = isinstance(dashboard, dict) and "HistoryDir" in dashboard
+    return ours, NodeProcess(process, directory, _RECORDING_STOP_SECONDS if records else _STOP_SECONDS)
 
 
 @contextlib.contextmanager
