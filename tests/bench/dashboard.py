@@ -2,7 +2,8 @@
 """The cost of the dashboard to its node: ``make bench-dashboard``.
 
 Three nodes run the same empty tasks in turn. The first serves no dashboard. The second is polled as the page of the running job polls it. The
-third is polled too, and records its jobs. The result is each node's own CPU time per task, and its resident memory.
+third is polled too, and records its jobs. The result is each node's own CPU time per task, and its resident memory. A page costs about the
+same in every second, so its share is larger on a busy machine, which runs fewer tasks per second.
 """
 
 from __future__ import annotations
@@ -83,8 +84,8 @@ def resident_mb(pid: int) -> float:
     return int(line.split()[1]) * 1024 / 1e6
 
 
-def run(directory: Path, seconds: float) -> tuple[float, float]:
-    """Runs tasks on a node, and returns its microseconds of CPU time per task and its resident megabytes."""
+def run(directory: Path, seconds: float) -> tuple[float, float, float]:
+    """Runs tasks on a node, and returns its microseconds of CPU time per task, its resident megabytes, and the tasks per second."""
     pid, done = int((directory / "pid").read_text()), threading.Event()
     with mobula.init(str(directory)), ThreadPoolExecutor(1) as pool:
         empty = mobula.remote(lambda: None)
@@ -95,7 +96,7 @@ def run(directory: Path, seconds: float) -> tuple[float, float]:
         try:
             while time.monotonic() < end:
                 tasks += len(mobula.get([empty.remote() for _ in range(BATCH)]))
-            return (cpu_seconds(pid) - before) / tasks * 1e6, resident_mb(pid)
+            return (cpu_seconds(pid) - before) / tasks * 1e6, resident_mb(pid), tasks / seconds
         finally:
             done.set()
             if page is not None:
@@ -115,15 +116,15 @@ def main() -> None:
             "and jobs are recorded": ["--dashboard-port=0", f"--history-dir={history}"],
         }
         nodes = {name: stack.enter_context(node(args.mobula, *words)) for name, words in flags.items()}
-        results: dict[str, list[tuple[float, float]]] = {name: [] for name in nodes}
+        results: dict[str, list[tuple[float, float, float]]] = {name: [] for name in nodes}
         for round_ in range(args.rounds):
             for name in list(nodes)[:: -1 if round_ % 2 else 1]:
                 results[name].append(run(nodes[name], args.seconds))
-    base = statistics.median(cpu for cpu, _ in results["no dashboard"])
+    base = statistics.median(cpu for cpu, _, _ in results["no dashboard"])
     for name, runs in results.items():
-        cpu, memory = [cpu for cpu, _ in runs], statistics.median(memory for _, memory in runs)
-        median = statistics.median(cpu)
-        print(f"{name:22} {median:5.2f} µs per task ({min(cpu):.2f} to {max(cpu):.2f}), {median / base - 1:+.1%}; {memory:.1f} MB resident")
+        cpu = [cpu for cpu, _, _ in runs]
+        median, memory, rate = map(statistics.median, zip(*runs, strict=True))
+        print(f"{name:22} {median:5.2f} µs per task ({min(cpu):.2f} to {max(cpu):.2f}), {median / base - 1:+.1%}; {memory:.1f} MB; {rate:,.0f} tasks/s")
 
 
 if __name__ == "__main__":
