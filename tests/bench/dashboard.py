@@ -124,7 +124,8 @@ def main() -> None:
     for name, runs in results.items():
         cpu = [cpu for cpu, _, _ in runs]
         median, memory, rate = map(statistics.median, zip(*runs, strict=True))
-        print(f"{name:22} {median:5.2f} µs per task ({min(cpu):.2f} to {max(cpu):.2f}), {median / base - 1:+.1%}; {memory:.1f} MB; {rate:,.0f} tasks/s")
+        cost = f"{median:5.2f} µs per task ({min(cpu):.2f} to {max(cpu):.2f}), {median / base - 1:+.1%}"
+        print(f"{name:22} {cost}; {memory:.1f} MB; {rate:,.0f} tasks/s")
 
 
 if __name__ == "__main__":
