@@ -16,6 +16,9 @@ export const PATIENCE_MS = Number(process.env.MOBULA_TEST_PATIENCE_MS) || 90_000
 /** The directory services/dashboard/web. The tests run from build/test. */
 export const WEB = fileURLToPath(new URL("../../", import.meta.url));
 
+/** The line with which each program names its job. */
+export const JOB_LINE = /^job ([0-9a-f]{32})$/m;
+
 const MOBULA = process.env.MOBULA_BINARY || join(WEB, "../../../bin/mobula");
 const PYTHON = process.env.MOBULA_PYTHON || join(WEB, "../../../.venv/bin/python");
 
@@ -110,10 +113,15 @@ export class Cluster {
     return { node, id: nodes.find((row) => row.pid === node.pid)?.node_id ?? assert.fail(`${name} is not among the nodes`) };
   }
 
+  /** Starts a program of test/programs. */
+  python(file: string, ...args: string[]): Process {
+    return this.#track(new Process(PYTHON, [file, ...args], this.#env));
+  }
+
   /** Starts a program, and waits until it has printed the id of its job. */
   async run(file: string, ...args: string[]): Promise<{ program: Process; job: string }> {
-    const program = this.#track(new Process(PYTHON, [file, ...args], this.#env));
-    return { program, job: await program.printed(/^job ([0-9a-f]{32})$/m) };
+    const program = this.python(file, ...args);
+    return { program, job: await program.printed(JOB_LINE) };
   }
 
   /** Returns a link with a new one-time code. */

@@ -2,14 +2,15 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { launch, Tab } from "./browser.js";
-import { Cluster } from "./cluster.js";
+import { Cluster, JOB_LINE } from "./cluster.js";
 
-test("the page of a job with a million tasks has exact counts, and appears within one second", async (t) => {
+test("the page of a job with a million tasks has exact counts, and appears within one second", { timeout: 900_000 }, async (t) => {
   const cluster = new Cluster(["--cpus", "2"]);
   t.after(() => cluster.close());
   await cluster.ready();
-  const { job, program } = await cluster.run("large.py", "1000000");
+  const program = cluster.python("large.py", "1000000");
   await program.exited;
+  const job = await program.printed(JOB_LINE);
   const browser = await launch();
   t.after(() => browser.close());
   const link = await cluster.link();

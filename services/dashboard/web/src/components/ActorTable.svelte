@@ -1,16 +1,21 @@
 <script lang="ts">
 import type { ActorInfoJson, ListActorsResponseJson } from "../gen/mobula/v1/state_pb";
-import { count, num, resources, shortName, time, words } from "../lib/format";
+import { count, num, resources, shortName, time } from "../lib/format";
 import ActorStatus from "./ActorStatus.svelte";
 import Id from "./Id.svelte";
 import Table from "./Table.svelte";
 
 const { list, first = 8 }: { list: ListActorsResponseJson; first?: number } = $props();
+
+/** Drops the beginning of a cause, which names the actor as its row does. */
+function cause(message = ""): string {
+  return (message.split("\n")[0] ?? "").replace(/^actor .*? \([0-9a-f]{32}\) /, "").slice(0, 120);
+}
 </script>
 
 {#snippet link({ record }: ActorInfoJson)}<Id kind="actor" id={record?.actorId} label={shortName(record?.class)} />{/snippet}
 {#snippet status({ record }: ActorInfoJson)}<ActorStatus of={record} />{/snippet}
-{#snippet exit({ record }: ActorInfoJson)}<span title={record?.cause?.message}>{words(record?.cause?.kind)}</span>{/snippet}
+{#snippet exit({ record }: ActorInfoJson)}<span title={record?.cause?.message}>{cause(record?.cause?.message)}</span>{/snippet}
 {#snippet node({ record }: ActorInfoJson)}<Id kind="node" id={record?.node?.nodeId} />{/snippet}
 {#snippet worker({ record }: ActorInfoJson)}<Id kind="worker" id={record?.workerId} label={record?.pid} />{/snippet}
 
@@ -28,9 +33,9 @@ const { list, first = 8 }: { list: ListActorsResponseJson; first?: number } = $p
     { name: "Waiting", value: (actor) => num(actor.waitingCalls), format: count },
     { name: "Restarts", value: (actor) => num(actor.record?.restarts), format: count },
     { name: "Created", value: (actor) => num(actor.record?.createdUnixNs), format: time },
-    { name: "Resources", value: (actor) => resources(actor.resources) },
+    { name: "Resources", value: (actor) => resources(actor.resources), hidden: !list.actors?.some((actor) => resources(actor.resources)) },
     { name: "Worker", cell: worker },
     { name: "Node", cell: node },
-    { name: "Last exit", value: (actor) => actor.record?.cause?.kind, cell: exit, wide: true },
+    { name: "Last exit", value: (actor) => cause(actor.record?.cause?.message), cell: exit, wide: true },
   ]}
 />

@@ -54,8 +54,9 @@ const command = $derived.by(() => {
     worker: hex(search.workerId),
     node: hex(search.nodeId),
   };
-  // With --grep, even an empty one, the command searches lines instead of listing files.
-  return ["logs", ...(search.text || search.jobId ? [] : ["--grep="]), ...flags({ grep: search.text, function: search.function, stream, ...ids })];
+  // Without any of these, the command would list files. An empty --grep matches all lines.
+  const selects = search.text || search.function || ids.job || ids.actor || ids.task || ids.worker;
+  return ["logs", ...(selects ? [] : ["--grep="]), ...flags({ grep: search.text, function: search.function, stream, ...ids })];
 });
 </script>
 

@@ -127,7 +127,10 @@ function text(column: Column<T>, row: T): string | number {
     font-weight: 400;
   }
   td {
+    max-width: 340px;
+    overflow: hidden;
     border-top: 1px solid var(--faint-line);
+    text-overflow: ellipsis;
   }
   tbody tr:hover {
     background: var(--inset);
@@ -137,7 +140,8 @@ function text(column: Column<T>, row: T): string | number {
   }
   .wide {
     width: 100%;
-    min-width: 140px;
+    min-width: 120px;
+    max-width: none;
     white-space: normal;
     overflow-wrap: anywhere;
   }
