@@ -29,10 +29,10 @@ var (
 	heapProfile = flag.String("heap", "", "a file for the heap profile after the last job")
 )
 
-// The bounds, for both nodes together.
+// The bounds, for both nodes together. docs/operations.md has the measured figures.
 const (
-	heapMax      = 384 << 20
-	diskMax      = 384 << 20
+	heapMax      = 160 << 20
+	diskMax      = 224 << 20
 	snapshotsMax = 2 * 16
 	// jobsKept and actorsKept are how many finished jobs and dead actors the control plane keeps. functionsMax is per job.
 	jobsKept, actorsKept, functionsMax = 1000, 10_000, 200
