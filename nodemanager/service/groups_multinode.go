@@ -335,6 +335,7 @@ func (pg *placementGroups) locateInMultiNode(t *template, spec *scheduler.Spec, 
 	for i, node := range s.nodes {
 		switch {
 		case bundle != -1 && i != bundle || node == (id.Node{}):
+		case slices.Contains(s.reserving, node): // It replaces a lost node. Until it has the bundle, it would report the group as removed.
 		case node == pg.id:
 			here = here || fitsBundle(p.pool, i, spec.Shape)
 		case err == nil && !fitsBundle(all, i, spec.Shape):
