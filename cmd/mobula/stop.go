@@ -6,7 +6,6 @@ import (
 	"encoding/hex"
 	"fmt"
 	"os"
-	"os/user"
 	"strconv"
 	"strings"
 
@@ -93,10 +92,7 @@ func parseID(what, text string) ([]byte, error) {
 
 // requester names the user who runs a command, for the error of the affected program.
 func requester(command string) string {
-	name := "user " + strconv.Itoa(os.Getuid())
-	if u, err := user.Current(); err == nil {
-		name = u.Username
-	}
+	name := cmp.Or(os.Getenv("USER"), os.Getenv("LOGNAME"), "uid-"+strconv.Itoa(os.Getuid()))
 	host, _ := os.Hostname() // The name is only for people.
 	return strings.ToValidUTF8(fmt.Sprintf("%s@%s (%s)", name, cmp.Or(host, "localhost"), command), "?")
 }

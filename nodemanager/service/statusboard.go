@@ -53,7 +53,9 @@ func (sb *statusBoard) publish(s *session, request []byte) *mobulav1.ErrorValue 
 		wrong = "the document is not a JSON object"
 	}
 	if wrong != "" {
-		return &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, Message: publishStatus + ": " + wrong}
+		return &mobulav1.ErrorValue{
+			Kind: mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, Message: publishStatus + ": " + wrong, Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
+		}
 	}
 	m = &mobulav1.LibraryStatus{Library: m.GetLibrary(), Key: m.GetKey(), Json: m.GetJson(), JobId: slices.Clone(s.job.id[:]), UpdatedUnixNs: time.Now().UnixNano()}
 	newer := 1
