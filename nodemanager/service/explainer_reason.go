@@ -75,7 +75,7 @@ func describeShort(shortages []scheduler.Short) string {
 	const holdersMax = 3
 	parts := make([]string, 0, len(shortages))
 	for _, short := range shortages {
-		text := "short of " + short.Shortage.String()
+		text := "short of " + short.String()
 		var names []string
 		for _, h := range short.Holders[:min(len(short.Holders), holdersMax)] {
 			names = append(names, className(h.Class))
