@@ -21,6 +21,8 @@ const (
 	threadPrefix = "mobula-st-"
 	// watchFor is how long the threads are watched before a dump, and dumpQuiet is the silence after which a dump is complete.
 	watchFor, dumpQuiet = 200 * time.Millisecond, 100 * time.Millisecond
+	// requestsMin is how often the serving thread must ask for the interpreter lock in vain. It asks every 5 ms.
+	requestsMin = 3
 )
 
 var errNotBlocked = errors.New("its threads are not all waiting for one native call")
@@ -33,9 +35,10 @@ var dumping sync.Mutex
 // The worker has registered faulthandler for SIGWINCH, with a pipe. ReadBlocked sends that signal to the thread that serves the stacks, so no
 // system call of user code is interrupted. The default action of the signal is to ignore it, so it cannot kill the worker.
 //
-// faulthandler reads the frames of other threads without the lock, which is safe only while they stand still. So ReadBlocked first checks that
-// the serving thread keeps asking for the lock, and that the lock does not pass between other threads. If the native call returns during the
-// dump, its thread stops at the next check for that request.
+// faulthandler reads the frames of other threads without the lock, and can crash the worker unless they stand still. So ReadBlocked first checks
+// that the serving thread keeps asking for the lock, and that the lock does not pass between other threads. It checks again directly before the
+// signal, because the native call may have returned meanwhile. If the call returns during the dump, its thread stops at the next check for the
+// serving thread's request.
 func ReadBlocked(ctx context.Context, pid int) (*Snapshot, error) {
 	before := threadsOf(pid)
 	select {
@@ -43,18 +46,21 @@ func ReadBlocked(ctx context.Context, pid int) (*Snapshot, error) {
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	server, pipe, running := 0, "", 0
+	server, pipe := 0, ""
+	var running []int
 	for tid, t := range threadsOf(pid) {
-		if fd, ok := strings.CutPrefix(t.name, threadPrefix); ok && t.sleeping && t.waits >= before[tid].waits+3 { // It asks every 5 ms.
+		if fd, ok := strings.CutPrefix(t.name, threadPrefix); ok && t.sleeping && t.waits >= before[tid].waits+requestsMin {
 			server, pipe = tid, fd
 		} else if t.ticks != before[tid].ticks {
-			running++
+			running = append(running, tid)
 		}
 	}
-	if _, err := strconv.Atoi(pipe); err != nil || running > 1 {
+	if _, err := strconv.Atoi(pipe); err != nil || len(running) > 1 {
 		return nil, errNotBlocked
 	}
-	text, err := dump(pid, server, fmt.Sprintf("/proc/%d/fd/%s", pid, pipe))
+	text, err := dump(pid, server, fmt.Sprintf("/proc/%d/fd/%s", pid, pipe), func() bool {
+		return stillBlocked(func(tid int) int { return waitsOf(pid, tid) }, server, running)
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -63,6 +69,34 @@ func ReadBlocked(ctx context.Context, pid int) (*Snapshot, error) {
 		return nil, errors.New("user code has replaced its handler of SIGWINCH")
 	}
 	return s, nil
+}
+
+// stillBlocked waits until the serving thread has asked for the lock again, and reports whether the running threads have not blocked meanwhile.
+// A thread that runs Python code would have blocked, in order to hand the lock over. waits returns how often a thread has blocked.
+func stillBlocked(waits func(tid int) int, server int, running []int) bool {
+	runningWaits := func() (sum int) {
+		for _, tid := range running {
+			sum += waits(tid)
+		}
+		return sum
+	}
+	blocked, asked := runningWaits(), waits(server)
+	for range watchFor / time.Millisecond {
+		if waits(server) >= asked+requestsMin {
+			return runningWaits() == blocked
+		}
+		time.Sleep(time.Millisecond)
+	}
+	return false
+}
+
+// waitsOf returns how often a thread has blocked, or 0 if it has exited.
+func waitsOf(pid, tid int) int {
+	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/status", pid, tid))
+	_, rest, _ := strings.Cut(string(status), "\nvoluntary_ctxt_switches:\t")
+	count, _, _ := strings.Cut(rest, "\n")
+	waits, _ := strconv.Atoi(count)
+	return waits
 }
 
 // threadState is what /proc says about a thread.
@@ -88,18 +122,15 @@ func threadsOf(pid int) map[int]threadState {
 		}
 		t := threadState{name: string(stat[begin+1 : end]), sleeping: fields[0] == "S", ticks: fields[11] + " " + fields[12]}
 		if strings.HasPrefix(t.name, threadPrefix) {
-			status, _ := os.ReadFile(dir + e.Name() + "/status")
-			_, rest, _ := strings.Cut(string(status), "\nvoluntary_ctxt_switches:\t")
-			count, _, _ := strings.Cut(rest, "\n")
-			t.waits, _ = strconv.Atoi(count)
+			t.waits = waitsOf(pid, tid)
 		}
 		threads[tid] = t
 	}
 	return threads
 }
 
-// dump signals a thread, and returns what then arrives in the pipe.
-func dump(pid, tid int, path string) (string, error) {
+// dump signals a thread, and returns what then arrives in the pipe. It sends no signal unless safe reports true.
+func dump(pid, tid int, path string, safe func() bool) (string, error) {
 	if target, err := os.Readlink(path); err != nil || !strings.HasPrefix(target, "pipe:") {
 		return "", errors.New("user code has closed its pipe for stacks")
 	}
@@ -111,6 +142,9 @@ func dump(pid, tid int, path string) (string, error) {
 	}
 	defer pipe.Close() //nolint:errcheck // It is only read.
 	drain(pipe, time.Millisecond)
+	if !safe() {
+		return "", errNotBlocked
+	}
 	if err := syscall.Tgkill(pid, tid, syscall.SIGWINCH); err != nil {
 		return "", err
 	}

@@ -4,8 +4,10 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"os"
 	"reflect"
+	"syscall"
 	"testing"
 	"time"
 
@@ -39,6 +41,33 @@ func TestAProcessWithoutTheServingThreadIsNotSignalled(t *testing.T) {
 	t.Parallel()
 	if _, err := ReadBlocked(t.Context(), os.Getpid()); !errors.Is(err, errNotBlocked) {
 		t.Errorf("got %v", err)
+	}
+}
+
+func TestAWorkerWhoseNativeCallHasReturnedIsNotSignalled(t *testing.T) {
+	t.Parallel()
+	r, w, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Close() //nolint:errcheck // It is not used.
+	defer w.Close() //nolint:errcheck // It is not used.
+	const server, user = 0, 1
+	for _, c := range []struct {
+		name  string
+		steps [2]int // how often each thread blocks between two readings
+		want  error
+	}{
+		{"the native call runs", [2]int{server: 1}, syscall.EINVAL}, // The signal is sent, but no thread has the id 0.
+		{"the serving thread has answered", [2]int{}, errNotBlocked},
+		{"the threads take turns", [2]int{server: 1, user: 1}, errNotBlocked},
+	} {
+		var counts [2]int
+		waits := func(tid int) int { counts[tid] += c.steps[tid]; return counts[tid] }
+		_, err := dump(os.Getpid(), server, fmt.Sprintf("/proc/self/fd/%d", r.Fd()), func() bool { return stillBlocked(waits, server, []int{user}) })
+		if !errors.Is(err, c.want) {
+			t.Errorf("%s: got %v, want %v", c.name, err, c.want)
+		}
 	}
 }
 
