@@ -181,6 +181,9 @@ func parseFaulthandler(text string) *Snapshot {
 				t.Function, t.Internal = outermost, false
 				break
 			}
+			if line == "  ..." { // faulthandler leaves out all but the innermost 100 frames. Only user code is that deep.
+				t.Frames, t.Internal = append(t.Frames, "..."), false
+			}
 			if ok {
 				t.Frames, outermost = append(t.Frames, function+" ("+file+":"+number+")"), function
 			}

@@ -71,6 +71,14 @@ func TestAWorkerWhoseNativeCallHasReturnedIsNotSignalled(t *testing.T) {
 	}
 }
 
+func TestAStackThatWasCutBelongsToUserCode(t *testing.T) {
+	t.Parallel()
+	got := parseFaulthandler("Thread 0x1 (most recent call first):\n  File \"a.py\", line 3 in f\n  ...\n").Threads
+	if len(got) != 1 || got[0].Internal || !reflect.DeepEqual(got[0].Frames, []string{"...", "f (a.py:3)"}) {
+		t.Errorf("got %+v", got)
+	}
+}
+
 func FuzzParsers(f *testing.F) {
 	f.Add("goroutine 7 [sleep]:\nmain.f(0x1, {0x2})\n\t/a.go:3 +0x1d\n...5 frames elided...\ncreated by main.g in goroutine 1\n\t/a.go:9\n\ngoroutine 8")
 	f.Add("Thread 0x1 (most recent call first):\n  File \"a.py\", line 3 in f\n  File \"m/_worker/worker.py\", line 9 in _perform\n\nCurrent thread")
