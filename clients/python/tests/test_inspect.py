@@ -181,6 +181,24 @@ def test_a_blocking_native_call_shows_and_is_not_interrupted(cli: Commands, tmp_
         assert mobula.get(ref, timeout=60) == (1, [], [])
 
 
+@pytest.mark.parametrize("handled", [False, True], ids=["default", "own handler"])
+def test_a_forked_child_writes_no_stacks_into_its_files(cli: Commands, tmp_path: Path, handled: bool) -> None:
+    @mobula.remote(num_cpus=0, max_calls=1)
+    def fork(data: Path) -> int:
+        if handled:
+            signal.signal(signal.SIGWINCH, lambda *_: os._exit(7))
+        if (child := os.fork()) == 0:
+            file = os.open(data, os.O_WRONLY | os.O_CREAT)
+            for descriptor in range(3, 64):
+                os.dup2(file, descriptor)
+            signal.raise_signal(signal.SIGWINCH)
+            os._exit(0)
+        return os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
+
+    assert mobula.get(fork.remote(tmp_path / "data"), timeout=60) == (7 if handled else 0)
+    assert (tmp_path / "data").read_text() == ""
+
+
 def test_reading_frames_leaves_the_collector_as_it_was_and_never_runs_it() -> None:
     collecting_inside: list[bool] = []
     listening = [True]

@@ -51,10 +51,17 @@ def serve(worker: Worker) -> None:
         listener.listen(16)
         dumps, write_end = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
         faulthandler.register(signal.SIGWINCH, write_end, all_threads=True)
+        os.register_at_fork(after_in_child=_stop_dumping)
         started = _thread.allocate_lock()
         started.acquire()
         _thread.start_new_thread(_run, (worker, listener, dumps, started.release))  # so `threading` does not list it
         started.acquire()  # the first task may keep the interpreter lock
+
+
+def _stop_dumping() -> None:
+    """Removes the handler from a forked child. If the child reused the pipe's descriptor, a resize of its terminal would write into that file."""
+    if signal.getsignal(signal.SIGWINCH) == signal.SIG_DFL:  # otherwise user code has replaced the handler
+        faulthandler.unregister(signal.SIGWINCH)
 
 
 def _run(worker: Worker, listener: _socket.socket, dumps: int, started: Callable[[], None]) -> None:
