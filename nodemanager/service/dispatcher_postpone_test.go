@@ -76,7 +76,8 @@ func TestATaskWithALostArgumentDoesNotKeepItsResourcesFromTheReconstruction(t *t
 	far := there.worker()
 	far.doneStored(far.executes(producer))
 	d.result(producer, 0)
-	consumer := d.submit(onlyHere, refs(producer.object(0)))
+	// The classes take turns, so the consumer needs a class that has not run yet to be ahead of the reconstruction.
+	consumer := d.submit(pumps(map[string]int64{"near": unit / 2}), refs(producer.object(0)))
 	d.silence()
 
 	there.close()
