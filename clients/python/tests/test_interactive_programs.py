@@ -245,6 +245,8 @@ def test_a_node_that_is_stopped_is_named_and_the_wait_goes_on(here: Place) -> No
             return open(f"/proc/{pid}/task/{thread}/stat").read().rpartition(")")[2].split()[0] == "T"
 
         def freeze():
+            while process.session.queries._watchdog.asked:  # the next warning comes only after the node has answered the last probe
+                mobula.get(f.remote(0))
             os.kill(pid, signal.SIGSTOP)
             while not all(map(stopped, os.listdir(f"/proc/{pid}/task"))):
                 time.sleep(0.001)  # the signal reaches one thread, and a busy machine lets the others go on for a while
