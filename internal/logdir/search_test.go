@@ -44,7 +44,7 @@ func TestASearchFindsWhatAListOfAllLinesHas(t *testing.T) {
 		var files []*File
 		for i := range 3 {
 			files = append(files, d.CreateTimed(fmt.Sprint("log", i), fmt.Sprint("j", i%2)))
-			defer files[i].Close() //nolint:errcheck // The test has read what it wrote.
+			rt.Cleanup(func() { _ = files[i].Close() })
 		}
 		var want, followed []string
 		var cursor int64
