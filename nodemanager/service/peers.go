@@ -178,12 +178,12 @@ func (pl *peerLinks) dial(l *link, hello *mobulav1.Hello) (*session, error) {
 		_ = conn.Close() // No work has been sent, so an error does not matter.
 		return nil, errShutdown
 	}
+	l.fenceable = w.GetFences() // The callers of linkTo read it without the lock, as soon as attach has opened the link.
 	pl.attach(s, l, l.job)
 	pl.noteReachability(l, nil)
 	l.job.noteRefusal(l.node, nil)
 	delete(l.job.spillback.closedLinks, l.node)
 	l.mayBytes, l.mayCount, l.locates = w.GetCreditBytes(), w.GetCreditCount(), w.GetLocates()
-	l.fenceable = w.GetFences()
 	pl.spillback.forwardAllExcess(l.job)
 	pl.loop.flushEvent()
 	return s, nil
