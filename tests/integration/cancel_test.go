@@ -24,6 +24,15 @@ func cancelled[T any](t *testing.T, ref mobula.Ref[T], execution mobula.Executio
 	}
 }
 
+// awaitQueued waits until the node has a queued task. A worker's submission may reach the node after the worker has reached a gate.
+func awaitQueued(ctx context.Context, t *testing.T) {
+	t.Helper()
+	harness.Eventually(t, time.Minute, "a task is queued", func() bool {
+		tasks, err := mobula.ListTasks(ctx, mobula.Filter{State: "QUEUED"})
+		return err == nil && len(tasks) > 0
+	})
+}
+
 func TestCancelledTaskEnds(t *testing.T) {
 	t.Parallel()
 	harness.Alone(t, func() {
@@ -79,6 +88,7 @@ func TestCancelledTaskEnds(t *testing.T) {
 		t.Run("with what it submitted", func(t *testing.T) {
 			parent := work.ParentRemote(ctx, g.Address(), "parent")
 			v := g.Await(t, "parent")
+			awaitQueued(ctx, t)
 			if err := mobula.Cancel(parent); err != nil {
 				t.Fatal(err)
 			}
