@@ -96,7 +96,7 @@ func (e *headEncoder) encode(r *http.Request, id, prefix string) (head []byte, k
 	return head, key
 }
 
-// rawPath returns the path as the client has escaped it. EscapedPath escapes a path anew if it has a character such as "|", and then loses
+// rawPath returns the path as the client has escaped it. EscapedPath escapes a path again if it has a character such as "|", and then loses
 // the difference between "/" and "%2F".
 func rawPath(r *http.Request) string {
 	if raw := r.URL.RawPath; raw != "" && !strings.ContainsFunc(raw, func(c rune) bool { return c > unicode.MaxASCII }) {

@@ -28,7 +28,7 @@ import type { Session } from "./source/session.svelte";
 import type { Source } from "./source/source";
 
 const { source, session, record }: { source: Source; session: Session | undefined; record?: JobRecord } = $props();
-// svelte-ignore state_referenced_locally -- App creates this component anew for each Source.
+// svelte-ignore state_referenced_locally -- App creates a new instance of this component for each Source.
 provideSource(source);
 
 const DETAILS = new Map<string, Component<{ id: string }>>([

@@ -50,7 +50,7 @@ export function pause(seconds: number, signal: AbortSignal): Promise<void> {
 }
 
 /**
- * Calls `load` now, again after each pause, and anew whenever the JSON of `input` changes.
+ * Calls `load` now, again after each pause, and whenever the JSON of `input` changes.
  * If `input` returns undefined, nothing is loaded. `load` gets its previous result for the same input.
  */
 export function poll<I, T>(
