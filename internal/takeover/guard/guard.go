@@ -13,10 +13,13 @@ package guard
 
 import (
 	"encoding/binary"
+	"errors"
 	"io"
 	"os/signal"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 const (
@@ -55,55 +58,65 @@ func Record(op byte, what int) [RecordSize]byte {
 	return r
 }
 
+// Source is the guard's end of the connection to its node.
+type Source interface {
+	io.Reader
+	syscall.Conn
+}
+
 // Serve runs the guard: it follows the records until they end, whatever signal comes, and then sweeps.
-func Serve(records io.Reader, pool string) {
+func Serve(records Source, pool string) {
 	signal.Ignore(syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM)
 	end := func(groups map[int]bool) { sweep(groups, pool, time.Now().Add(BoundSweep)) }
-	end(follow(records, end))
+	end(follow(records, func(until Moment) bool { return awaitRecord(records, until) }, end))
 }
 
 // follow returns the groups that were added and not removed when the records ended. It calls lapsed with those that there are when the lease lapses, and again
 // when one is added before it is renewed.
-func follow(records io.Reader, lapsed func(groups map[int]bool)) map[int]bool {
-	read := make(chan [RecordSize]byte)
-	go func() {
-		defer close(read)
-		for {
-			var r [RecordSize]byte
-			if _, err := io.ReadFull(records, r[:]); err != nil {
-				return
-			}
-			read <- r
-		}
-	}()
+//
+// The lease lapses only if arrives reports that no record has arrived by the given moment. A guard that has fallen behind therefore reads all
+// renewals before it judges the lease.
+func follow(records io.Reader, arrives func(until Moment) bool, lapsed func(groups map[int]bool)) map[int]bool {
 	groups := make(map[int]bool)
-	leased, until := false, Moment(0)
-	var lapse <-chan time.Time
+	leased, watching, until := false, false, Moment(0)
 	for {
-		select {
-		case r, ok := <-read:
-			if !ok {
-				return groups
-			}
-			op, what := r[0], binary.BigEndian.Uint32(r[1:])
-			switch group := int(int32(what)); {
-			case op == Lease:
-				leased, until = true, Moment(what)
-			case group <= 1: // Signals to these numbers would reach more than a group.
-			case op == Add && len(groups) < groupsMax:
-				groups[group] = true
-			case op == Remove:
-				delete(groups, group)
-			}
-			if leased && op != Remove {
-				lapse = time.After(until.Left())
-			}
-		case <-lapse:
-			if left := until.Left(); left > 0 { // the timer's clock is a little ahead
-				lapse = time.After(left)
-				continue
-			}
+		if watching && !arrives(until) {
+			watching = false
 			lapsed(groups)
 		}
+		var r [RecordSize]byte
+		if _, err := io.ReadFull(records, r[:]); err != nil {
+			return groups
+		}
+		op, what := r[0], binary.BigEndian.Uint32(r[1:])
+		switch group := int(int32(what)); {
+		case op == Lease:
+			leased, until = true, Moment(what)
+		case group <= 1: // Signals to these numbers would reach more than a group.
+		case op == Add && len(groups) < groupsMax:
+			groups[group] = true
+		case op == Remove:
+			delete(groups, group)
+		}
+		watching = watching || leased && op != Remove
 	}
+}
+
+// awaitRecord waits until a read would not block, or until the moment has passed. It reports whether a read would not block.
+func awaitRecord(records syscall.Conn, until Moment) bool {
+	raw, err := records.SyscallConn()
+	if err != nil {
+		return true // The read reports the error.
+	}
+	readable := true
+	_ = raw.Control(func(fd uintptr) { // If this fails, so does the read.
+		for {
+			left := max(0, until.Left())
+			n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, int(left.Milliseconds()))
+			if readable = n > 0; readable || left == 0 && !errors.Is(err, unix.EINTR) {
+				return
+			}
+		}
+	})
+	return readable
 }

@@ -2,8 +2,10 @@ package guard
 
 import (
 	"bytes"
-	"io"
+	"errors"
 	"maps"
+	"os"
+	"slices"
 	"testing"
 	"time"
 
@@ -28,18 +30,44 @@ func TestGuardFollowsTheGroupsThatAreLeft(t *testing.T) {
 		}
 		half := Record(Add, 99) // The node died while it wrote.
 		stream = append(stream, half[:rapid.IntRange(0, RecordSize-1).Draw(t, "half")]...)
-		if got := follow(bytes.NewReader(stream), nil); !maps.Equal(got, want) {
+		if got := follow(bytes.NewReader(stream), nil, nil); !maps.Equal(got, want) {
 			t.Errorf("groups = %v, want %v", got, want)
 		}
 	})
 }
 
+// pipe returns the two ends of a pipe, which are closed with the test.
+func pipe(t *testing.T) (r, w *os.File) {
+	t.Helper()
+	r, w, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _, _ = r.Close(), w.Close() }) // The test may have closed one.
+	return r, w
+}
+
+func TestAGuardThatHasFallenBehindReadsTheRenewalsFirst(t *testing.T) {
+	t.Parallel()
+	records, node := pipe(t)
+	add, old, current := Record(Add, 300), Record(Lease, int(In(-time.Minute))), Record(Lease, int(In(time.Hour)))
+	_, err := node.Write(slices.Concat(add[:], bytes.Repeat(old[:], 500), current[:]))
+	if err := errors.Join(err, node.Close()); err != nil {
+		t.Fatal(err)
+	}
+	arrives := func(until Moment) bool { return awaitRecord(records, until) }
+	follow(records, arrives, func(map[int]bool) { t.Fatal("the workers are killed although their lease was renewed") })
+}
+
 func TestWorkersEndWhileTheyHaveNoLease(t *testing.T) {
 	t.Parallel()
-	records, node := io.Pipe()
+	records, node := pipe(t)
 	ended := make(chan map[int]bool)
 	followed := make(chan map[int]bool)
-	go func() { followed <- follow(records, func(groups map[int]bool) { ended <- maps.Clone(groups) }) }()
+	arrives := func(until Moment) bool { return awaitRecord(records, until) }
+	go func() {
+		followed <- follow(records, arrives, func(groups map[int]bool) { ended <- maps.Clone(groups) })
+	}()
 	say := func(op byte, what int) {
 		r := Record(op, what)
 		if _, err := node.Write(r[:]); err != nil {
@@ -83,7 +111,7 @@ func FuzzFollow(f *testing.F) {
 	f.Add([]byte("=\x00\x00\x00\x00+\x00\x00\x01\x00"))
 	f.Add([]byte("+\xff\xff\xff\xff+\x00\x00\x00\x01+\x00\x00\x00\x00"))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		for group := range follow(bytes.NewReader(b), func(map[int]bool) {}) {
+		for group := range follow(bytes.NewReader(b), func(Moment) bool { return false }, func(map[int]bool) {}) {
 			if group <= 1 {
 				t.Errorf("group %d would be killed: that is everyone", group)
 			}
