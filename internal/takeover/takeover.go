@@ -48,8 +48,9 @@ const (
 const (
 	// ExitCode is the exit code of a process that was given a role and could not take it over.
 	ExitCode = 3
-	// DefaultTimeout is how long a started process has until it must have taken over.
-	DefaultTimeout = 10 * time.Second
+	// DefaultTimeout is how long a started process has until it must have taken over. It is long because an overloaded machine starts
+	// processes slowly. It does not delay the report of a process that has exited, because that closes the descriptor.
+	DefaultTimeout = time.Minute
 
 	version = 1
 	// messageMax bounds the role message, so that it always fits the buffer of a socket nobody reads yet.
@@ -57,8 +58,9 @@ const (
 	reasonMax  = 4 << 10
 	readyByte  = 1
 	refuseByte = 2
-	// ioTimeout bounds reads and writes of a message that should be there already.
-	ioTimeout = 5 * time.Second
+	// ioTimeout bounds reads and writes of a message that should be there already. The process itself may be stalled after it has set
+	// the deadline.
+	ioTimeout = DefaultTimeout
 )
 
 // Kind says what a started process is to be.
@@ -136,7 +138,7 @@ type TimeoutError struct {
 }
 
 func (e *TimeoutError) Error() string {
-	return fmt.Sprintf("the process has not taken over its role within %v: does an init function of the program block, "+
+	return fmt.Sprintf("the process has not taken over its role within %v: is the machine overloaded, does an init function of the program block, "+
 		`or is zz_mobula_main_gen.go missing? Run "go generate ./..." and try again`, e.After)
 }
 

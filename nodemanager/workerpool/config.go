@@ -32,7 +32,7 @@ type Config struct {
 	ProcessesMax int
 	// TakeoverTimeout is how long a worker may take to complete its takeover; 0 means takeover.DefaultTimeout.
 	TakeoverTimeout time.Duration
-	// CloseTimeout bounds Close; 0 means 5 s.
+	// CloseTimeout bounds Close; 0 means 20 s.
 	CloseTimeout time.Duration
 	// Backoff returns how long a job must wait to start another worker after the given number of consecutive crashes. Nil means this
 	// package's Backoff with random jitter.
@@ -188,7 +188,7 @@ func (c Config) complete() (Config, error) {
 	}
 	orDefault(&c.ProcessesMax, 512)
 	orDefault(&c.TakeoverTimeout, takeover.DefaultTimeout)
-	orDefault(&c.CloseTimeout, 5*time.Second)
+	orDefault(&c.CloseTimeout, 20*time.Second)
 	orDefault(&c.HealthyAfter, 10*time.Second)
 	c.Output = c.Output.complete()
 	return c, nil

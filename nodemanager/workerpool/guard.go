@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"os"
 	"sync"
 	"time"
@@ -118,14 +119,30 @@ func (g *guardLink) send(op byte, groups ...int) {
 		r := guard.Record(op, group)
 		records = append(records, r[:]...)
 	}
-	conn := g.starter.Conn()
-	err := conn.SetWriteDeadline(time.Now().Add(guardWriteLimit))
-	if err == nil {
-		_, err = conn.Write(records)
-	}
-	if err != nil && g.pid != 0 {
+	if err := writeWithin(g.starter.Conn(), records, guardWriteLimit); err != nil && g.pid != 0 {
 		_ = unix.Kill(g.pid, unix.SIGKILL) // run notices the exit.
 	}
+}
+
+// writeWithin writes b, and waits at most limit for room in the socket. It first writes without a deadline, because a deadline also fails a
+// write for which there is room if this process is stalled in between.
+func writeWithin(conn *net.UnixConn, b []byte, limit time.Duration) error {
+	raw, err := conn.SyscallConn()
+	if err != nil {
+		return err
+	}
+	err = raw.Control(func(fd uintptr) {
+		n, _ := unix.Write(int(fd), b) // The socket does not block. The second write reports any lasting error.
+		b = b[max(0, n):]
+	})
+	if err != nil || len(b) == 0 {
+		return err
+	}
+	if err := conn.SetWriteDeadline(time.Now().Add(limit)); err != nil {
+		return err
+	}
+	_, err = conn.Write(b)
+	return err
 }
 
 // run starts the guard and restarts it when it exits, until close is called or it has failed too often.

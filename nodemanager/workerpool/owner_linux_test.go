@@ -260,7 +260,7 @@ func startOwnerWith(t *testing.T, mode string, env ...string) *owner {
 		_ = cmd.Process.Kill() // It has ended if all went well.
 		_ = cmd.Wait()
 	})
-	stuck := time.AfterFunc(60*time.Second, func() { _ = cmd.Process.Kill() })
+	stuck := time.AfterFunc(5*waitLimit, func() { _ = cmd.Process.Kill() })
 	t.Cleanup(func() { stuck.Stop() })
 	return &owner{t: t, cmd: cmd, in: in, facts: json.NewDecoder(out)}
 }

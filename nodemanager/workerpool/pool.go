@@ -255,9 +255,7 @@ func (p *Pool) FlushOutput(worker id.Worker) {
 	if err != nil {
 		return // the worker has exited, and all of its output was read
 	}
-	for i, c := range pr.readers {
-		c.readPending(pr.outputs[i])
-	}
+	pr.flushOutput()
 }
 
 func (p *Pool) process(worker id.Worker) (*Process, error) {

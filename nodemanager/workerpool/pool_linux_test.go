@@ -42,6 +42,9 @@ func TestWorkerSeesOnlyWhatItIsGiven(t *testing.T) {
 	s.Env["HOME"] = "/nowhere"
 	pr := p.startSpec(s)
 	p.ready(pr)
+	if _, err := pr.Conn().Write([]byte{0}); err != nil {
+		t.Fatal(err)
+	}
 	if r := p.exit(pr); r.Kind != Clean {
 		t.Error(r)
 	}
@@ -144,22 +147,22 @@ func TestTakeoverThatDoesNotHappenIsExplained(t *testing.T) {
 		return errors.As(r.Err, &timeout)
 	}
 	for _, c := range []struct {
-		name    string
-		timeout time.Duration
-		edit    func(*Spec)
-		ok      func(ExitReason) bool
+		name  string
+		hangs bool // The process prints a line and then hangs.
+		edit  func(*Spec)
+		ok    func(ExitReason) bool
 	}{
-		{"hangs", 6 * time.Second, func(s *Spec) { s.Settings["mode"] = "hang" },
+		{"hangs", true, func(s *Spec) { s.Settings["mode"] = "hang" },
 			func(r ExitReason) bool {
 				return timedOut(r) && strings.Contains(r.String(), "go generate") && slices.Contains(r.LastLines, "about to hang")
 			}},
-		{"closes its descriptor", time.Minute, func(s *Spec) { s.Settings["mode"] = "close" },
+		{"closes its descriptor", false, func(s *Spec) { s.Settings["mode"] = "close" },
 			func(r ExitReason) bool { return errors.Is(r.Err, takeover.ErrClosed) && r.Signal == syscall.SIGKILL }},
-		{"exits in init", time.Minute, func(s *Spec) { s.Env["WORKERPOOL_TEST_INIT"] = "exit" },
+		{"exits in init", false, func(s *Spec) { s.Env["WORKERPOOL_TEST_INIT"] = "exit" },
 			func(r ExitReason) bool {
 				return errors.Is(r.Err, takeover.ErrClosed) && r.Code == 7 && slices.Contains(r.LastLines, "init has had enough")
 			}},
-		{"is another program", 3 * time.Second, func(s *Spec) {
+		{"is another program", true, func(s *Spec) {
 			s.Executable, s.Path, s.Args = nil, "/bin/sh", []string{"sh", "-c", "echo I am no worker; sleep 600"}
 		}, func(r ExitReason) bool {
 			return timedOut(r) && slices.Contains(r.LastLines, "I am no worker")
@@ -167,14 +170,70 @@ func TestTakeoverThatDoesNotHappenIsExplained(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			p := open(t, Config{TakeoverTimeout: c.timeout})
+			p := open(t, Config{TakeoverTimeout: time.Hour})
 			s := p.spec("")
 			c.edit(&s)
 			pr := p.startSpec(s)
+			if c.hangs {
+				await(t, "the process prints nothing", func() bool { return len(pr.tail.lines()) > 0 })
+				await(t, "the process is not killed", func() bool {
+					_ = pr.Conn().SetReadDeadline(time.Now()) // The hour is over. This fails once the pool has closed the connection.
+					return len(p.events) > 0
+				})
+			}
 			if r := p.exit(pr); r.Kind != TakeoverFailed || !c.ok(r) {
 				t.Errorf("reason = %+v: %v", r, r)
 			}
 		})
+	}
+}
+
+func TestAWorkerIsKilledAfterItsTakeoverTimeout(t *testing.T) {
+	t.Parallel()
+	p := open(t, Config{TakeoverTimeout: time.Millisecond})
+	r := p.exit(p.start("hang"))
+	if timeout, ok := errors.AsType[*takeover.TimeoutError](r.Err); !ok || timeout.After != time.Millisecond || r.Signal != syscall.SIGKILL {
+		t.Errorf("reason = %+v: %v", r, r)
+	}
+}
+
+func TestTheLastOutputIsKeptIfItsReaderIsSlow(t *testing.T) {
+	t.Parallel()
+	pr := new(Process)
+	writers, err := pr.openOutputs()
+	if err != nil {
+		t.Fatal(err)
+	}
+	var lines []string
+	for i := range pr.readers {
+		pr.readers[i] = newCapture(func(line []byte) { lines = append(lines, string(line)) })
+	}
+	pr.copying.Go(func() { // This reader does not get to read before its pipe is closed.
+		await(t, "the pipe is not closed", func() bool { return pr.outputs[0].SetReadDeadline(time.Time{}) != nil })
+	})
+	_, err = writers[0].WriteString("last words\n")
+	if err := errors.Join(err, closeAll(writers[:])); err != nil {
+		t.Fatal(err)
+	}
+	pr.drain()
+	if !slices.Equal(lines, []string{"last words"}) {
+		t.Errorf("the output is %q", lines)
+	}
+}
+
+func TestAWriteToTheGuardFailsOnlyIfThereIsNoRoom(t *testing.T) {
+	t.Parallel()
+	s, err := takeover.New(takeover.Role{Kind: takeover.KindGuard}, 3)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()           //nolint:errcheck // Nobody reads the other end.
+	const over = -time.Second // This process was stalled for longer than the limit.
+	if err := writeWithin(s.Conn(), make([]byte, guard.RecordSize), over); err != nil {
+		t.Errorf("with room: %v", err)
+	}
+	if err := writeWithin(s.Conn(), make([]byte, 64<<20), over); !errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Errorf("without room: %v", err)
 	}
 }
 
@@ -517,10 +576,9 @@ func TestSubprocessesEndWithTheirWorker(t *testing.T) {
 // reap has ended.
 func awaitGone(t *testing.T, pids []int) {
 	t.Helper()
-	const within = time.Minute
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
-	for deadline := time.Now().Add(within); ; <-tick.C {
+	for deadline := time.Now().Add(waitLimit); ; <-tick.C {
 		pids = slices.DeleteFunc(slices.Clone(pids), func(pid int) bool {
 			p, ok := guard.Lookup(pid)
 			return !ok || p.State == 'Z' || p.State == 'X'
@@ -529,7 +587,7 @@ func awaitGone(t *testing.T, pids []int) {
 			return
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("processes %v are alive after %v", pids, within)
+			t.Fatalf("processes %v are alive after %v", pids, waitLimit)
 		}
 	}
 }

@@ -210,10 +210,8 @@ func LogName(kind string, worker id.Worker, pid int, stream Stream) string {
 func (p *Pool) supervise(pr *Process, ready func()) ExitReason {
 	ended := make(chan func() (unix.WaitStatus, error), 1)
 	go func() { ended <- pr.awaitExit() }() // This goroutine and the next finish before supervise returns.
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
 	took := make(chan error, 1)
-	go func() { took <- pr.starter.Await(ctx, pr.takeoverTimeout) }()
+	go func() { took <- pr.starter.Await(context.Background(), pr.takeoverTimeout) }()
 
 	var reap func() (unix.WaitStatus, error)
 	var e exitFacts
@@ -224,7 +222,7 @@ func (p *Pool) supervise(pr *Process, ready func()) ExitReason {
 		select {
 		case e.takeoverErr = <-took:
 		case <-time.After(exitGrace): // A subprocess outside the group holds the descriptor.
-			cancel()
+			_ = pr.Conn().CloseRead() // An answer that has arrived can still be read.
 			e.takeoverErr = <-took
 		}
 	}
@@ -304,10 +302,18 @@ func (pr *Process) drain() {
 	go func() { pr.copying.Wait(); close(done) }()
 	select {
 	case <-done:
-	case <-time.After(drainTimeout): // A process outside the group holds the pipes open. Closing them stops the readers.
+	case <-time.After(drainTimeout): // A process outside the group holds the pipes open, or the readers are slow.
+		pr.flushOutput()
 	}
-	_ = closeAll(pr.outputs[:]) // Only read from.
+	_ = closeAll(pr.outputs[:]) // They were only read from. Closing them stops the readers.
 	<-done
+}
+
+// flushOutput returns when all output that is in the pipes has been passed on.
+func (pr *Process) flushOutput() {
+	for i, c := range pr.readers {
+		c.readPending(pr.outputs[i])
+	}
 }
 
 // reap frees the PID. No signal is sent to the process afterwards.

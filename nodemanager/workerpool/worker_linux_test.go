@@ -67,9 +67,10 @@ func work(child *takeover.Child) {
 		check(child.Conn().Close())
 		select {}
 	case "view":
-		v := describeSelf()
 		check(child.Ready())
-		check(json.NewEncoder(child.Conn()).Encode(v))
+		_, err := child.Conn().Read(make([]byte, 1)) // The pool sets the OOM score after the fork, so wait until the test has seen Start return.
+		check(err)
+		check(json.NewEncoder(child.Conn()).Encode(describeSelf()))
 		return
 	}
 	check(child.Ready())
@@ -196,6 +197,21 @@ func exhaustMemory() {
 	}
 }
 
+// waitLimit is how long a test waits for something that must happen.
+const waitLimit = time.Minute
+
+// await polls a condition, and fails with the given text if it does not become true.
+func await(t *testing.T, otherwise string, holds func() bool) {
+	t.Helper()
+	tick := time.NewTicker(5 * time.Millisecond)
+	defer tick.Stop()
+	for deadline := time.Now().Add(waitLimit); !holds(); <-tick.C {
+		if time.Now().After(deadline) {
+			t.Fatal(otherwise)
+		}
+	}
+}
+
 // pool is a pool under test and what it reports.
 type pool struct {
 	*Pool
@@ -270,7 +286,7 @@ func (p *pool) next(pr *Process) Event {
 			p.t.Fatalf("event of worker %v, want one of %v", e.Process.Worker(), pr.Worker())
 		}
 		return e
-	case <-time.After(30 * time.Second):
+	case <-time.After(waitLimit):
 		p.t.Fatal("no event came")
 	}
 	panic("unreachable")
@@ -295,7 +311,7 @@ func (p *pool) exit(pr *Process) ExitReason {
 // readView decodes what the worker says.
 func readView(tb testing.TB, pr *Process, into any) {
 	tb.Helper()
-	if err := pr.Conn().SetReadDeadline(time.Now().Add(30 * time.Second)); err != nil {
+	if err := pr.Conn().SetReadDeadline(time.Now().Add(waitLimit)); err != nil {
 		tb.Fatal(err)
 	}
 	if err := json.NewDecoder(pr.Conn()).Decode(into); err != nil {

@@ -17,8 +17,9 @@ import (
 )
 
 const (
-	// forkTimeout is how long a zygote may take to answer. It does nothing but fork, which takes milliseconds.
-	forkTimeout = 10 * time.Second
+	// forkTimeout is how long a zygote may take to answer. A fork takes milliseconds, but the limit allows for an overloaded machine,
+	// because the zygote's running workers are killed with it.
+	forkTimeout = takeover.DefaultTimeout
 	// zygoteIdle is how long a zygote without workers is kept. zygotesIdle is how many idle zygotes a job keeps when it starts another
 	// zygote; those that have been idle longest are killed.
 	zygoteIdle  = time.Minute

@@ -169,7 +169,8 @@ func TestAPreloadedZygoteReplacesTheFirst(t *testing.T) {
 	p := open(t, Config{})
 	spec := func(mode string) Spec {
 		s := p.forkedSpec(python, home, mode)
-		s.Preload = map[string]string{"MOBULA_PRELOAD": "wave"}
+		// Without MOBULA_CHURN the zygote imports with idle CPU time, of which a busy machine has none.
+		s.Preload = map[string]string{"MOBULA_PRELOAD": "wave", "MOBULA_CHURN": "1"}
 		return s
 	}
 	old := p.startSpec(spec("serve"))
@@ -178,18 +179,21 @@ func TestAPreloadedZygoteReplacesTheFirst(t *testing.T) {
 	if !ok {
 		t.Fatal("the first worker has ended")
 	}
-	for deadline := time.Now().Add(time.Minute); ; {
-		pr := p.startSpec(spec("view"))
-		p.ready(pr)
-		var v pythonView
-		readView(t, pr, &v)
-		p.exit(pr)
-		if v.PPID != first.Parent {
-			break
-		}
-		if time.Now().After(deadline) {
-			t.Fatal("workers are still forked from the first zygote")
-		}
+	second := p.startSpec(spec("view")) // It starts the preloaded zygote.
+	p.ready(second)
+	p.exit(second)
+	await(t, "workers are still forked from the first zygote", func() bool {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		return p.zygoteSlots[zygoteKey(spec("view"))].zygote != old.forked.zygote
+	})
+	pr := p.startSpec(spec("view"))
+	p.ready(pr)
+	var v pythonView
+	readView(t, pr, &v)
+	p.exit(pr)
+	if v.PPID == first.Parent || pr.forked == nil {
+		t.Error("the next worker is not forked from the preloaded zygote")
 	}
 	if !old.isRunning() {
 		t.Error("the worker of the first zygote has ended with it")
@@ -317,7 +321,7 @@ func TestTheZygoteOfAFinishedJobExitsWithItsLastWorker(t *testing.T) {
 	p.exit(pr)
 	select {
 	case <-z.gone:
-	case <-time.After(10 * time.Second):
+	case <-time.After(waitLimit):
 		t.Error("the zygote does not end")
 	}
 }
@@ -344,7 +348,7 @@ func TestAnEnvironmentForEachWorkerLeavesFewZygotes(t *testing.T) {
 	}
 	select {
 	case <-oldest.gone:
-	case <-time.After(10 * time.Second):
+	case <-time.After(waitLimit):
 		t.Error("the zygote that was used last longest ago does not end")
 	}
 	if kept := work("3"); kept != work("3") {
@@ -377,7 +381,7 @@ func TestManyWorkersAreForkedAtOnce(t *testing.T) {
 			if e.Exit != nil {
 				t.Errorf("a worker ended: %v %q", e.Exit, e.Exit.LastLines)
 			}
-		case <-time.After(30 * time.Second):
+		case <-time.After(waitLimit):
 			t.Fatal("a worker does not take over")
 		}
 	}

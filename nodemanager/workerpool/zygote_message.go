@@ -16,7 +16,7 @@ import (
 
 const (
 	zygoteMessageMax = 64 << 10
-	zygoteWriteLimit = 5 * time.Second
+	zygoteWriteLimit = forkTimeout
 )
 
 // The operations of the protocol between the pool and a zygote.

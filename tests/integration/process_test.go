@@ -25,12 +25,12 @@ func TestWorkerThatDoesNotStartSaysWhy(t *testing.T) {
 		t.Run(how, func(t *testing.T) {
 			t.Parallel()
 			if how == work.StartBlocks && testing.Short() {
-				t.Skip("a worker has ten seconds to take over")
+				t.Skip("each of three attempts has a minute to take over")
 			}
 			harness.Alone(t, func() {
 				ctx := harness.Open(t, mobula.WithWorkerEnv(work.EnvStart, how))
 				ref := work.AddRemote(ctx, 1, 2)
-				wait, cancel := context.WithTimeout(ctx, 3*harness.WaitLimit)
+				wait, cancel := context.WithTimeout(ctx, 5*harness.WaitLimit)
 				defer cancel()
 				_, err := ref.Get(wait)
 				if wait.Err() != nil {
