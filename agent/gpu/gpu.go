@@ -33,8 +33,8 @@ type Device struct {
 // Environment is the variable that says which GPUs a process may use.
 const Environment = "CUDA_VISIBLE_DEVICES"
 
-// askTimeout limits nvidia-smi, which takes seconds if the driver has to initialize a GPU.
-const askTimeout = 10 * time.Second
+// askTimeout limits nvidia-smi, which takes seconds if the driver has to initialize a GPU. The whole node must start within a minute.
+const askTimeout = 40 * time.Second
 
 // Detect returns the GPUs that this process may use, in the order of CUDA_VISIBLE_DEVICES, or else in bus order. On a machine without
 // NVIDIA's driver it returns no GPUs and no error.

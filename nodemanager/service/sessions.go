@@ -22,8 +22,8 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/workerpool"
 )
 
-// helloTimeout is how long a client may take to send Hello.
-const helloTimeout = 5 * time.Second
+// helloTimeout is how long a client may take to send Hello. A client that exits is noticed at once, so the limit can allow for an overloaded machine.
+const helloTimeout = time.Minute
 
 // sessionServer opens and reads the sessions of drivers, workers and peers. It checks each client's Hello, attaches the session to a job, and
 // then passes the session's frames to Node until the connection closes.
@@ -83,7 +83,7 @@ func (ss *sessionServer) receive(nc net.Conn, s *session) error {
 
 // hello reads and checks the first frame, and opens the session.
 func (ss *sessionServer) hello(s *session) error {
-	timer := time.AfterFunc(helloTimeout, func() { s.conn.Fail(errors.New("no hello within 5 s")) })
+	timer := time.AfterFunc(helloTimeout, func() { s.conn.Fail(errors.New("no hello within a minute")) })
 	kind, payload, err := s.conn.ReadFrame()
 	timer.Stop()
 	if err != nil {

@@ -47,7 +47,7 @@ export interface NodeSettings {
   readonly metricsPort?: number;
 }
 
-const START_MS = 10_000;
+const START_MS = 60_000; // it allows for an overloaded machine; a node that exits is noticed at once
 const LOOKUP_MS = 60_000;
 const END_MS = 5_000;
 /** A node with a history directory first writes the final record of its job. */

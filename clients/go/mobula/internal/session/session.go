@@ -28,8 +28,8 @@ import (
 // resultWindow is how many bytes of results the node may push before this client has consumed them.
 const resultWindow = 64 << 20
 
-// handshakeTimeout bounds the time from dialling to Welcome.
-const handshakeTimeout = 10 * time.Second
+// handshakeTimeout bounds the time from dialling to Welcome. It allows for an overloaded machine.
+const handshakeTimeout = time.Minute
 
 // WorkerHandler gets the frames that only a worker understands. It is called by the reading goroutine and must not block; the
 // payload is valid until it returns.

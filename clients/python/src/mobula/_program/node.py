@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     import subprocess
     from collections.abc import Iterator, Mapping
 
-_START_SECONDS = 10.0
+_START_SECONDS = 60.0  # it allows for an overloaded machine; a node that exits is noticed at once
 _STOP_SECONDS = 5.0
 _RECORDING_STOP_SECONDS = 15.0  # the node first writes the final record of its job
 _NODE_SETTING = "head"
@@ -99,7 +99,7 @@ def start_node(
         env: variables to add to the environment that the node inherits.
 
     Raises:
-        StartError: the node did not start within 10 s, or reported an error.
+        StartError: the node did not start within a minute, or reported an error.
     """
     node = None
     try:

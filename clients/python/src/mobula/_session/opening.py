@@ -13,7 +13,7 @@ from mobula._wire import frames
 from mobula._wire.conn import Conn
 from mobula._wire.frames import Broken, frame
 
-_HANDSHAKE_SECONDS = 10.0
+_HANDSHAKE_SECONDS = 60.0  # it allows for an overloaded machine
 
 
 def connect(path: str) -> socket.socket:
