@@ -67,9 +67,9 @@ func newStack() *cobra.Command {
 	}
 	o.target.flags(cmd)
 	f := cmd.Flags()
-	f.StringVar(&o.job, "job", "", "only the workers of the job with this id")
-	f.StringVar(&o.node, "node", "", "only the workers of the node with this id or id prefix")
-	f.StringVar(&o.function, "function", "", "only the tasks whose function's name contains this `text`")
+	f.StringVar(&o.job, "job", "", "show only the workers of the job with this id")
+	f.StringVar(&o.node, "node", "", "show only the workers of the node with this id or id prefix")
+	f.StringVar(&o.function, "function", "", "show only tasks whose function name contains this `text`")
 	f.DurationVar(&o.duration, "duration", 0, "take a profile of this length, at most 1m (default: show the current stacks)")
 	f.BoolVar(&o.folded, "folded", false, "print the profile as folded stacks")
 	f.BoolVar(&o.json, "json", false, "print JSON")

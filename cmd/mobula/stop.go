@@ -40,7 +40,7 @@ func newStop() *cobra.Command {
 func newCancel() *cobra.Command {
 	r := new(mobulav1.StopRequest)
 	cmd := stopCommand(&cobra.Command{Use: "cancel TASK", Short: "Cancel a task", Long: cancelHelp}, "task", "Cancelled", r, &r.TaskId)
-	cmd.Flags().BoolVar(&r.Force, "force", false, "kill the task's worker; not for a call of an actor")
+	cmd.Flags().BoolVar(&r.Force, "force", false, "kill the task's worker; not allowed for an actor call")
 	return cmd
 }
 

@@ -18,7 +18,7 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-const summaryHelp = `Show how far a job is, what has failed and what waits. Without JOB, it shows the newest job.
+const summaryHelp = `Show a job's progress, failures and waiting tasks. Without JOB, show the newest job.
 
 The counts are exact, however many tasks the job has run. A task counts once, even if it was retried
 or ran on another node. Failures are grouped by function, type of error and line. Waiting tasks are

@@ -30,23 +30,26 @@ const (
 const usage = `mobula-gen writes typed stubs for annotated Go packages.
 
 usage:
-  mobula-gen [flags] [packages]         write what is generated (default packages: ./...)
-  mobula-gen check [flags] [packages]   write nothing; print what would change, as a diff
+  mobula-gen [flags] [packages]         generate the stubs (default packages: ./...)
+  mobula-gen check [flags] [packages]   print a diff of the stale files, and change nothing
   mobula-gen breaking old.json [packages]
-                                        write nothing; print what has changed since that schema, and which callers it breaks
+                                        print the changes since that schema, and the callers that they break
 
 flags:
   -go dir        write a typed Go package for each schema of another language, below dir
   -python dir    also write a typed Python package for each Go package, below dir
-  -ts dir        also write a typed TypeScript module for each, in dir
-  -schema file   also write what can be called to a file, as a schema in JSON; with - print it, and write nothing
+  -ts dir        also write a typed TypeScript module for each Go package, in dir
+  -schema file   also write the schema as JSON; with -, print the schema and write no files
   -json          print problems and changes as one JSON object
   -v             print how long each step takes, and which files change
 
-Among the packages may be files with schemas, which end in .json: they say what programs in other languages serve.
+An argument that ends in .json is a schema file. It describes the functions and actors of a program in another language.
 
 exit codes:
-  0  fresh    1  stale (check), or callers break (breaking)    2  error in the source    3  failure of a tool or the environment
+  0  success
+  1  check found stale files, or breaking found a change that breaks callers
+  2  the source has an error
+  3  a tool or the environment failed
 `
 
 func main() {

@@ -61,8 +61,8 @@ class _Peak:
 def main(arguments: Sequence[str]) -> int:
     """Runs the command with the arguments after "compare"; returns its exit status: 0 when both did the same, 1 when not."""
     parser = argparse.ArgumentParser(prog="mobula compare", description="Run a program on an installed Ray and on Mobula, in turn.")
-    parser.add_argument("--rounds", type=int, default=1, metavar="N", help="run it N times on each, alternately, and show the medians (default 1)")
-    parser.add_argument("--ray-python", metavar="PATH", help="the Python that has Ray (default: that of the command)")
+    parser.add_argument("--rounds", type=int, default=1, metavar="N", help="run it N times on each system, and show the medians (default: 1)")
+    parser.add_argument("--ray-python", metavar="PATH", help="the Python interpreter that has Ray (default: the one in the command)")
     parser.add_argument("--json", action="store_true", help="print JSON")
     parser.add_argument("command", nargs="+", metavar="-- python [option ...] (script.py | -m module) [argument ...]", help="the program")
     options = parser.parse_args(arguments)

@@ -1,13 +1,15 @@
-"""The lines of ``ray microbenchmark``, under Ray's names: ``python -m mobula.bench [--json file]``.
+"""Runs the benchmarks of ``ray microbenchmark``, under Ray's names: ``python -m mobula.bench [--json file]``.
 
-Each line is measured as Ray measures it: a pause, one second of warming up, then four rounds of at least two seconds; printed are the
-mean of the four and their standard deviation, both per second. ``--on ray`` runs the same lines on an installed Ray; where that lives
-in another environment, run this very file with its Python: it imports nothing of Mobula then. Lines named "batch", "10k refs" and "1k
-refs" count batches of 1,000 tasks, lists of 10,000 refs and loops of 1,000 waits. A "gigabyte" is 0.8 for 100 Mi int64, as Ray counts.
+Each benchmark is measured as in Ray: a pause, one second of warm-up, and four rounds of at least two seconds. The output is the mean rate per second
+of the four rounds, and its standard deviation. ``--on ray`` runs the same benchmarks on an installed Ray. If Ray is in another environment, run this
+file with that environment's Python. The file then imports nothing from Mobula.
 
-Ours are "actors started" (100 actors of no CPU, each called once and killed), and the lines with a unit in their names, each measured
-in new processes: the time to the first result, the first put and later ones beside memcpy, the start of 100 actors, the memory of an idle
-node. Lines named "another node" and "four nodes" are measured on four nodes of this machine, with a CPU each.
+The benchmarks named "batch", "10k refs" and "1k refs" count batches of 1,000 tasks, lists of 10,000 refs and loops of 1,000 waits. As in Ray, 100 Mi
+int64 values count as 0.8 gigabytes.
+
+Mobula adds "actors started", which starts 100 actors without a CPU, calls each once and kills it. It also adds the benchmarks with a unit in their
+names, which run in new processes. They measure the time to the first result, the first and later puts compared with memcpy, the start of 100 actors,
+and the memory of an idle node. The benchmarks named "another node" and "four nodes" use four nodes on this machine, each with one CPU.
 """
 
 from __future__ import annotations
@@ -34,7 +36,7 @@ _BATCH = 1000
 
 @dataclass(frozen=True, slots=True)
 class Line:
-    """One result: mean and population standard deviation of the rounds, per second where the name has no unit."""
+    """One result: the mean and the population standard deviation of the rounds. Both are per second, unless the name has a unit."""
 
     name: str
     mean: float
@@ -47,7 +49,7 @@ class Line:
 
 
 def measure(name: str, call: Callable[[], Any], multiplier: float = 1, *, pause_s: float = 10, warmup_s: float = 1, round_s: float = 2) -> Line:
-    """Measures call, which does multiplier units of work, as Ray's timer does."""
+    """Measures ``call`` as Ray's timer does. Each call counts as ``multiplier`` units of work."""
     time.sleep(pause_s)
     calls, start = 0, time.perf_counter()
     while time.perf_counter() - start < warmup_s:
@@ -331,7 +333,7 @@ _PROGRAMS: tuple[tuple[tuple[str, ...], str, int], ...] = (
 
 
 def names() -> list[str]:
-    """Returns the names of all lines, in the order in which they are measured."""
+    """Returns the names of all benchmarks, in the order in which they run."""
     return [name for names, _, _ in _PROGRAMS for name in names] + [name for name, _, _ in _LINES + _CLUSTER_LINES]
 
 
@@ -399,12 +401,12 @@ def _start_cluster(ray: Any) -> Callable[[], None]:
 
 
 def main(arguments: Sequence[str] | None = None) -> None:
-    """Runs the benchmark that the arguments (those of the process, when None) ask for."""
-    parser = argparse.ArgumentParser(prog="python -m mobula.bench", description="The lines of `ray microbenchmark`, under Ray's names.")
-    parser.add_argument("--on", choices=("mobula", "ray"), default="mobula", help="what to measure (default: mobula)")
-    parser.add_argument("--json", metavar="FILE", help="write a list of {name, mean, sd} there")
-    parser.add_argument("--only", metavar="PART", action="append", default=[], help="run lines whose name has this part; may be repeated")
-    parser.add_argument("--pause", metavar="S", type=float, default=1, help="seconds of rest before each line (default 1; Ray takes 10)")
+    """Runs the command with these arguments, or with those of the process if they are None."""
+    parser = argparse.ArgumentParser(prog="python -m mobula.bench", description="Run the benchmarks of `ray microbenchmark`, under Ray's names.")
+    parser.add_argument("--on", choices=("mobula", "ray"), default="mobula", help="the system to measure (default: mobula)")
+    parser.add_argument("--json", metavar="FILE", help="write the results to this file, as a list of {name, mean, sd}")
+    parser.add_argument("--only", metavar="PART", action="append", default=[], help="run benchmarks whose name contains PART; may be repeated")
+    parser.add_argument("--pause", metavar="S", type=float, default=1, help="seconds to pause before each benchmark (default: 1; Ray uses 10)")
     options = parser.parse_args(arguments)
     if options.only and not any(part in name for part in options.only for name in names()):
         parser.error("no line has such a name; these are there: " + ", ".join(names()))

@@ -9,15 +9,15 @@ import { describe } from "./problems.js";
 import type { Schema } from "./schema.js";
 import type { Flags } from "./types.js";
 
-const usage = `mobula-gen writes what modules have that can be called remotely, for the mobula-gen of Go to make typed stubs of it.
+const usage = `mobula-gen writes a schema of the remote functions and actors of modules. The Go command mobula-gen generates typed stubs from it.
 
 usage:
   npx mobula-gen [flags] module.ts …
 
 flags:
-  -o, --output FILE.json   the file to write; without it the schema is printed
-  -m, --module SPECIFIER   what workers import, for one module; by default the file that the compiler writes, seen from here
-  --beside                 write each schema beside that file, where workers compare the stubs of their callers with it
+  -o, --output FILE.json   the file to write (default: standard output)
+  -m, --module SPECIFIER   the specifier that workers import, for a single module (default: the relative path of the compiled file)
+  --beside                 write each schema beside the compiled file, so that workers can check their callers' stubs against it
 `;
 
 /** Loads the compiler, which is an optional peer. */
@@ -50,7 +50,7 @@ async function run(args: string[]): Promise<number> {
     return 0;
   }
   if (positionals.length === 0 || (values.module !== undefined && positionals.length > 1)) {
-    return fail(2, `mobula-gen: name ${positionals.length === 0 ? "a module" : "one module where you say with -m what it is called"}\n\n${usage}`);
+    return fail(2, `mobula-gen: name ${positionals.length === 0 ? "a module" : "exactly one module when you use -m"}\n\n${usage}`);
   }
   const loaded = await compiler();
   if (typeof loaded === "string") return fail(3, `${loaded}\n`);

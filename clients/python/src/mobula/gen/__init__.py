@@ -1,6 +1,7 @@
-"""Describes what a module has that can be called remotely, for programs in other languages.
+"""Describes the remote functions and actors of a module, so that programs in other languages can call them.
 
-``python -m mobula.gen shop.prices -o prices.json`` writes a schema, and ``mobula-gen`` makes typed stubs of it for Go, Python and TypeScript.
+``python -m mobula.gen shop.prices -o prices.json`` writes a schema. From the schema, ``mobula-gen`` generates typed stubs for Go, Python and
+TypeScript.
 """
 
 from __future__ import annotations

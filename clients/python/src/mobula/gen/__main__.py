@@ -1,4 +1,4 @@
-"""``python -m mobula.gen``: writes what modules have that can be called remotely, as a schema in JSON."""
+"""``python -m mobula.gen``: writes a JSON schema of the remote functions and actors of modules."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from mobula.gen import SchemaError, describe
 
 
 def main() -> int:
-    """Runs the command. Returns 0, 2 for mistakes in the modules, or 3 when the file cannot be written."""
+    """Runs the command. Returns 0 for success, 2 for an error in a module, and 3 if the file cannot be written."""
     parser = argparse.ArgumentParser(
         prog="python -m mobula.gen",
-        description="Writes what modules have that can be called remotely, for mobula-gen to make typed stubs of it for Go, Python and TypeScript.",
+        description="Write a schema of the remote functions and actors of modules. mobula-gen generates Go, Python and TypeScript stubs from it.",
     )
-    parser.add_argument("modules", nargs="+", metavar="MODULE", help="a module as Python imports it, such as shop.prices")
-    parser.add_argument("-o", dest="file", metavar="FILE.json", help="the file to write; without it the schema is printed")
+    parser.add_argument("modules", nargs="+", metavar="MODULE", help="the import name of a module, such as shop.prices")
+    parser.add_argument("-o", dest="file", metavar="FILE.json", help="the file to write (default: standard output)")
     given = parser.parse_args()
     schemas, lines = [], []
     for name in given.modules:

@@ -19,10 +19,10 @@ usage: python -m mobula.ray [--libraries=ray] script.py [argument ...]
        python -m mobula.ray [--libraries=ray] -m module [argument ...]
        python -m mobula.ray [--libraries=ray] -c command [argument ...]
 
-Runs a program written for Ray on Mobula. "import ray" and all below it is Mobula's, in this process and in its workers.
+Run a Ray program on Mobula. In this process and in its workers, "ray" and its submodules refer to Mobula.
 
-  --libraries=ray     take ray.tune, train, serve, data and rllib from the installed Ray, and run them on Mobula's core
-  --libraries=mobula  take Mobula's own (the default)"""
+  --libraries=ray     use the installed Ray's Tune, Train, Serve, Data and RLlib, and run them on Mobula's core
+  --libraries=mobula  use Mobula's own libraries (default)"""
 _LIBRARIES = {"mobula": "1", "ray": _hook.BRIDGE}
 
 

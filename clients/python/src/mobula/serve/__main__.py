@@ -41,29 +41,33 @@ def _parser() -> argparse.ArgumentParser:
         commands.add_parser, ("run", "deploy", "build", "start", "status", "config", "shutdown")
     )
     for command in (run, deploy, start, status, config, shutdown):
-        command.add_argument("--address", "-a", help="the node, as mobula up prints it (default: $MOBULA_ADDRESS, else that of a plain mobula up)")
+        command.add_argument("--address", "-a", help="the node's address, as mobula up prints it (default: $MOBULA_ADDRESS, or the default node)")
     for command in (run, deploy, build):
-        command.add_argument("--app-dir", "-d", default=".", help="where modules are looked for (default: .)")
+        command.add_argument("--app-dir", "-d", default=".", help="the directory from which modules are imported (default: .)")
     for command in (run, deploy):
         command.add_argument("target", help="module:name of an application or of a function that builds one, or a YAML file")
-        command.add_argument("arguments", nargs="*", default=[], type=_argument, metavar="key=value", help="given to such a function as a dict")
+        command.add_argument(
+            "arguments", nargs="*", default=[], type=_argument, metavar="key=value", help="arguments for a builder function, as a dict"
+        )
         command.add_argument("--name", help="the application's name (default: default)")
-        command.add_argument("--route-prefix", help="its path (default: /)")
+        command.add_argument("--route-prefix", help="the application's HTTP path (default: /)")
         command.add_argument("--host", help="the address to listen on (default: 127.0.0.1)")
-        command.add_argument("--port", type=int, help="the port; 0 for any that is free (default: 8000)")
+        command.add_argument("--port", type=int, help="the HTTP port; 0 picks a free port (default: 8000)")
         command.add_argument("--working-dir", help="a directory or a URI that is sent to all nodes, and in which the application is imported")
         environment = command.add_mutually_exclusive_group()
         environment.add_argument("--runtime-env", metavar="FILE", help="a YAML file with the application's runtime environment")
-        environment.add_argument("--runtime-env-json", metavar="JSON", type=json.loads, help="the same as JSON")
+        environment.add_argument("--runtime-env-json", metavar="JSON", type=json.loads, help="the application's runtime environment, as JSON")
     waiting = run.add_mutually_exclusive_group()
     waiting.add_argument("--blocking", action="store_true", help="serve until interrupted, and then delete the applications (default)")
-    waiting.add_argument("--non-blocking", action="store_true", help="return when the applications run; this needs a running node")
+    waiting.add_argument("--non-blocking", action="store_true", help="return when the applications are ready; this needs a running node")
     run.add_argument("--reload", "-r", action="store_true", help="deploy again when a file changes in --working-dir, or else in --app-dir")
     build.add_argument("import_paths", nargs="+", metavar="module:name", help="the applications")
     build.add_argument("--output-path", "-o", help="the file to write (default: standard output)")
     start.add_argument("--http-host", help="the address to listen on (default: 127.0.0.1)")
-    start.add_argument("--http-port", type=int, help="the port; 0 for any that is free (default: 8000)")
-    start.add_argument("--proxy-location", choices=[location.value for location in ProxyLocation], help="(default: one proxy, on this node)")
+    start.add_argument("--http-port", type=int, help="the HTTP port; 0 picks a free port (default: 8000)")
+    start.add_argument(
+        "--proxy-location", choices=[location.value for location in ProxyLocation], help="where HTTP proxies run (default: one proxy, on this node)"
+    )
     for command in (status, config):
         command.add_argument("--name", "-n", help="show only this application")
     shutdown.add_argument("--yes", "-y", action="store_true", help="do not ask for confirmation at a terminal")
