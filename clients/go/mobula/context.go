@@ -7,7 +7,7 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/core"
 )
 
-// TaskInfo is what a running task or method knows of itself.
+// TaskInfo describes a running task or method call.
 type TaskInfo struct {
 	// TaskID, JobID, NodeID and ActorID are in hexadecimal; ActorID is empty outside of an actor.
 	TaskID, JobID, NodeID, ActorID string
@@ -17,7 +17,7 @@ type TaskInfo struct {
 	Attempt int
 	// Incarnation is 1 when the actor first starts, and rises with each restart. It is 0 outside an actor.
 	Incarnation int
-	// Resources are the resources that are assigned, in units; nil for one CPU.
+	// Resources are the assigned resources, in units. It is nil for the default of one CPU.
 	Resources map[string]float64
 	// GPUs are the GPUs that are assigned, by index in the node's list.
 	GPUs []int
@@ -25,7 +25,7 @@ type TaskInfo struct {
 	GPUIDs []string
 }
 
-// Task returns what the task that ctx belongs to knows of itself; ok is false outside of a task.
+// Task describes the task that ctx belongs to. Outside a task, ok is false.
 func Task(ctx context.Context) (info TaskInfo, ok bool) {
 	rt, t := core.From(ctx)
 	if t == nil {
@@ -48,8 +48,8 @@ func Task(ctx context.Context) (info TaskInfo, ok bool) {
 	return info, true
 }
 
-// ExitActor ends the actor whose method runs with ctx when that method returns. Calls that wait behind it fail with ActorDied. It does
-// nothing outside of an actor.
+// ExitActor makes the current actor exit when the method that got ctx returns. Queued calls then fail with ActorDied. Outside an actor it does
+// nothing.
 func ExitActor(ctx context.Context) {
 	if _, t := core.From(ctx); t != nil && !t.Actor.IsZero() {
 		t.ExitActor()

@@ -11,7 +11,7 @@
 //	n, err := ref.Get(ctx)      // 49
 //
 // A Ref is a future: it resolves to the function's result or to an *Error that says what happened, where, why, and whether the
-// work may have run. Refs go into other calls as arguments (SquareRefs) without being waited for, and inside structs, slices and maps.
+// work may have run. You can pass a Ref to another call without waiting for it (SquareRefs), and send it inside structs, slices and maps.
 //
-// Init starts a node of its own, a child process that ends with the program, unless an address is given.
+// Unless you give an address, Init starts a node as a child process, which stops when the program exits.
 package mobula

@@ -55,9 +55,9 @@ const (
 	OutOfDisk
 	// WorkerStart: a worker process could not be started.
 	WorkerStart
-	// PendingCallsLimit: the actor has as many calls pending as it may.
+	// PendingCallsLimit: the actor's pending calls have reached MaxPendingCalls.
 	PendingCallsLimit
-	// PermissionDenied: the caller may not do this.
+	// PermissionDenied: the caller is not authorized for this operation.
 	PermissionDenied
 	// Unavailable: the service cannot answer now; try again.
 	Unavailable
@@ -121,7 +121,7 @@ func (k ErrorKind) String() string {
 // Execution says whether the work may have happened.
 type Execution uint8
 
-// What may have happened.
+// The values of Execution.
 const (
 	// NotApplicable: the error is not about a piece of work.
 	NotApplicable Execution = iota
@@ -133,7 +133,7 @@ const (
 	Failed
 )
 
-// String returns a phrase for people.
+// String returns a readable phrase, such as "not executed".
 func (e Execution) String() string {
 	switch e {
 	case NotExecuted:
@@ -147,15 +147,17 @@ func (e Execution) String() string {
 	}
 }
 
-// Error is the type of every error of this package and of every Ref. errors.Is and errors.As look into the error that the function returned,
-// and into the error of the task, argument or actor that caused it, as they would within one process: package-level errors such as io.EOF are
-// found, and errors of any type whose fields can be sent. RegisterError and RegisterSentinel are for errors that cross to other programs.
+// Error is the type of every error from this package and from a Ref.
+//
+// errors.Is and errors.As work as they do within one process. They examine the error that the function returned, and the error of the task, argument
+// or actor that caused it. They find package-level errors such as io.EOF, and errors of any type whose fields can be sent. For errors that cross to
+// other programs, use RegisterError and RegisterSentinel.
 type Error struct {
 	// Kind is what happened.
 	Kind ErrorKind
 	// Reason says why it happened, where the kind leaves that open.
 	Reason ErrorReason
-	// Message describes the error for people. Its words may change.
+	// Message is a readable description. Its wording may change, so do not parse it.
 	Message string
 	// Execution says whether the work may have happened.
 	Execution Execution
@@ -171,7 +173,7 @@ type Error struct {
 	Attempt int
 	// PID is the process that failed; 0 when it does not apply.
 	PID int
-	// CallSite is the place in the source from which the task was submitted, "file:line"; empty when unknown.
+	// CallSite is the source location at which the task was submitted, "file:line"; empty when unknown.
 	CallSite string
 	// Stack is the remote stack of a panic; empty for returned errors.
 	Stack string
@@ -182,7 +184,7 @@ type Error struct {
 	value *mobulav1.ErrorValue // as received; nil for an error of this process
 }
 
-// Error returns the message, with function, place, and hint.
+// Error returns the message, with the function, the call site and the hint.
 func (e *Error) Error() string {
 	var b strings.Builder
 	if e.Function != "" && !strings.Contains(e.Message, e.Function) {
@@ -289,8 +291,8 @@ func publicCause(r *core.Error) error {
 	return cause
 }
 
-// MobulaErrorValue is the error as it crosses processes, so that a task that returns the error of another keeps its kind, place and stack. It is for
-// the library.
+// MobulaErrorValue returns the error in its wire form. If a task returns another task's error, that form preserves its kind, call site and stack. It
+// is for internal use.
 func (e *Error) MobulaErrorValue() *mobulav1.ErrorValue {
 	if e.value != nil {
 		return e.value
@@ -322,12 +324,12 @@ func localKind(err error) ErrorKind {
 	}
 }
 
-// RegisterError gives errors of type T a name by which other programs know them, such as an actor's that an older build of the program made, and
-// by which RetryErrors does. Within one program errors.As finds errors without that. Register in a package variable:
+// RegisterError registers a name for errors of type T. RetryErrors uses the name, and so do other programs, such as an actor that an older build of
+// this program created. Within one program, errors.As works without registration. Register the type in a package variable:
 //
 //	var _ = mobula.RegisterError[*NotEnough]("bank.NotEnough")
 //
-// It panics when the name is taken, as that is a bug of the program.
+// It panics if the name is already registered.
 func RegisterError[T error](name string) struct{} {
 	if err := core.RegisterErrorType[T](name); err != nil {
 		panic("mobula: " + err.Error())
@@ -335,13 +337,13 @@ func RegisterError[T error](name string) struct{} {
 	return struct{}{}
 }
 
-// RegisterSentinel gives an error value a name by which other programs know it, and by which RetryErrors does. Within one program errors.Is finds
-// package-level errors without that.
+// RegisterSentinel registers a name for an error value. RetryErrors and other programs use the name. Within one program, errors.Is finds
+// package-level errors without registration.
 //
 //	var ErrEmpty = errors.New("empty")
 //	var _ = mobula.RegisterSentinel("bank.ErrEmpty", ErrEmpty)
 //
-// It panics when the name is taken, as that is a bug of the program.
+// It panics if the name is already registered.
 func RegisterSentinel(name string, err error) struct{} {
 	if err := core.RegisterSentinel(name, err); err != nil {
 		panic("mobula: " + err.Error())

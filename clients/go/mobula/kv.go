@@ -9,16 +9,16 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/core"
 )
 
-// KeyValue is one entry of the key-value table, which the control plane keeps: it is replicated where the control plane is, and
-// survives restarts. It is for small things, such as settings and addresses: values are at most 1 MiB, and each write is a commit.
+// KeyValue is one entry of the key-value table. The control plane stores the table, so it is replicated to all servers and survives restarts. Use it
+// for small values, such as settings and addresses: a value has at most 1 MiB, and each write is a Raft commit.
 type KeyValue struct {
 	Key     string
 	Value   []byte // empty in a listing
 	Version uint64 // grows with each write of the key
 }
 
-// GetKey returns the entry of a key in the job's namespace; the error is of kind NotFound when there is none. It sees every write that
-// was acknowledged before.
+// GetKey returns the entry of a key in the job's namespace. If there is none, the error is of kind NotFound. GetKey sees every write that was
+// acknowledged before the call.
 func GetKey(ctx context.Context, key string) (KeyValue, error) {
 	entries, err := accessKey(ctx, &mobulav1.KeyValue{Op: mobulav1.KeyValue_OP_GET, Key: key})
 	if err != nil {
@@ -35,23 +35,23 @@ func PutKey(ctx context.Context, key string, value []byte) (version uint64, err 
 	return writeKey(ctx, &mobulav1.KeyValue{Op: mobulav1.KeyValue_OP_PUT, Key: key, Value: value})
 }
 
-// PutKeyIfAbsent writes a key that must not exist; the error is of kind AlreadyExists when it does.
+// PutKeyIfAbsent creates a key. If the key exists, the error is of kind AlreadyExists.
 func PutKeyIfAbsent(ctx context.Context, key string, value []byte) (version uint64, err error) {
 	return writeKey(ctx, &mobulav1.KeyValue{Op: mobulav1.KeyValue_OP_PUT_IF_ABSENT, Key: key, Value: value})
 }
 
-// CompareAndSetKey writes a key that must have the version; the error is of kind AlreadyExists when it has another.
+// CompareAndSetKey writes a key if it has the given version. If it has another version, the error is of kind AlreadyExists.
 func CompareAndSetKey(ctx context.Context, key string, value []byte, version uint64) (uint64, error) {
 	return writeKey(ctx, &mobulav1.KeyValue{Op: mobulav1.KeyValue_OP_COMPARE_AND_SET, Key: key, Value: value, Version: version})
 }
 
-// DeleteKey deletes a key; the error is of kind NotFound when it does not exist.
+// DeleteKey deletes a key. If the key does not exist, the error is of kind NotFound.
 func DeleteKey(ctx context.Context, key string) error {
 	_, err := accessKey(ctx, &mobulav1.KeyValue{Op: mobulav1.KeyValue_OP_DELETE, Key: key})
 	return err
 }
 
-// ListKeys returns the keys that begin with prefix, in order, without their values; at most 10,000.
+// ListKeys returns up to 10,000 keys that begin with prefix, in order and without their values.
 func ListKeys(ctx context.Context, prefix string) ([]KeyValue, error) {
 	return accessKey(ctx, &mobulav1.KeyValue{Op: mobulav1.KeyValue_OP_LIST, Key: prefix})
 }
@@ -92,8 +92,8 @@ func query(ctx context.Context, q *mobulav1.Query) (*mobulav1.Reply, error) {
 	return r, nil
 }
 
-// Resources returns what the node has and what of it is free, by name: CPUs, GPUs and custom resources in units, memory in bytes. Free amounts
-// can be below zero for a moment: a task that waited for another takes its CPU again at once. ClusterResources covers all nodes.
+// Resources returns the total and the free resources of this node, by name. CPUs, GPUs and custom resources are in units, and memory is in bytes. A
+// free amount can briefly be negative, because a blocked task takes its CPU back as soon as it resumes. ClusterResources covers all nodes.
 func Resources(ctx context.Context) (total, available map[string]float64, err error) {
 	r, err := query(ctx, &mobulav1.Query{Kind: &mobulav1.Query_Resources{Resources: &mobulav1.ResourcesQuery{}}})
 	if err != nil {
@@ -114,8 +114,8 @@ func quantities(units map[string]int64) map[string]float64 {
 	return q
 }
 
-// Explain says why the task that makes a ref has not finished, for people: what it waits for, where it was submitted, where it runs. Of a task at another
-// node, a second line has what that node says.
+// Explain returns a readable explanation of why a ref's task has not finished: what it waits for, where it was submitted, and where it runs. If the
+// task is on another node, a second line has that node's explanation.
 func Explain(ctx context.Context, ref AnyRef) (string, error) {
 	o, err := ref.ref()
 	if err != nil {

@@ -82,26 +82,27 @@ func (c *initConfig) ofNode() []string {
 }
 
 // WithAddress connects to a node on this machine instead of starting one. The address is what mobula up prints, the node's directory, the HOST:PORT
-// of a server of its cluster, or "auto" for the only cluster here. "local" starts a node. The default is MOBULA_ADDRESS, or else RAY_ADDRESS.
+// of a server of its cluster, or "auto" for the only cluster on this machine. "local" starts a node. The default is MOBULA_ADDRESS, or else
+// RAY_ADDRESS.
 func WithAddress(address string) InitOption {
 	return func(c *initConfig) { c.address, c.hasAddress = address, true }
 }
 
-// WithNamespace is where names of actors and keys count; default a namespace of the job's own.
+// WithNamespace sets the namespace of actor names and keys. By default the job gets its own namespace.
 func WithNamespace(namespace string) InitOption {
 	return func(c *initConfig) { c.namespace = namespace }
 }
 
-// WithCPUs is the number of CPUs that tasks may use on the node that Init starts; default the machine's.
+// WithCPUs sets the number of CPUs that tasks may use on the node that Init starts. The default is all CPUs of the machine.
 func WithCPUs(n float64) InitOption { return func(c *initConfig) { c.cpus = n } }
 
-// WithGPUs is the number of GPUs of the node that Init starts; default those that are found.
+// WithGPUs sets the number of GPUs of the node that Init starts. By default the node detects them.
 func WithGPUs(n int) InitOption { return func(c *initConfig) { c.gpus = &n } }
 
-// WithMemory is the memory, in bytes, that tasks may ask for on the node that Init starts; default 70 % of the machine's.
+// WithMemory sets the memory, in bytes, that tasks may request on the node that Init starts. The default is 70 % of the machine's memory.
 func WithMemory(bytes int64) InitOption { return func(c *initConfig) { c.memory = bytes } }
 
-// WithResource gives the node that Init starts units of a custom resource.
+// WithResource adds n units of a custom resource to the node that Init starts.
 func WithResource(name string, n float64) InitOption {
 	return func(c *initConfig) {
 		if c.resources == nil {
@@ -111,11 +112,11 @@ func WithResource(name string, n float64) InitOption {
 	}
 }
 
-// WithStoreBytes is the capacity of the object store of the node that Init starts; default 30 % of the machine's memory.
+// WithStoreBytes sets the capacity of the object store on the node that Init starts. The default is 30 % of the machine's memory.
 func WithStoreBytes(n uint64) InitOption { return func(c *initConfig) { c.storeBytes = n } }
 
-// WithSpillDir is the directory to which the node that Init starts moves values for which its object store has no room; default a place for the
-// system's temporary files.
+// WithSpillDir sets the directory to which the node that Init starts spills objects when its store is full. The default is a directory for temporary
+// files.
 func WithSpillDir(dir string) InitOption { return func(c *initConfig) { c.spillDir = dir } }
 
 // WithSpillBytes limits the bytes that are spilled to disk. With 0, all values stay in memory, and puts fail when the store is full. By
@@ -148,7 +149,7 @@ func (c *initConfig) sendWorkingDir(h *mobulav1.Hello, nodeDir string) error {
 	return err
 }
 
-// WithOutput writes what workers print, and the runtime's warnings, to w; default standard error. Nil drops them.
+// WithOutput sends worker output and the runtime's warnings to w. The default is standard error, and nil discards them.
 func WithOutput(w io.Writer) InitOption {
 	return func(c *initConfig) { c.output, c.quiet = w, w == nil }
 }
@@ -156,12 +157,17 @@ func WithOutput(w io.Writer) InitOption {
 // closeTimeout bounds the end of a session when Init's stop is called.
 const closeTimeout = 10 * time.Second
 
-// Init opens a session and returns a context that carries it, and a function that ends it. Without an address, by option or in
-// MOBULA_ADDRESS, it starts a node: a child process that ends with this one. A program may have several sessions, as parallel tests do: each has its
-// own node, options and refs. The one that was opened first is also the process's default, for contexts that carry none. stop waits until the node
-// has ended, at most ten seconds, and is safe to call more than once; refs of the session resolve to an error of kind SessionClosed from then on.
+// Init opens a session. It returns a context that carries the session, and a function that closes it. If neither an option nor the environment gives
+// an address, Init starts a node as a child process, which stops when this process exits.
 //
-// Stubs of Python and TypeScript that the program links are compared with their modules, for ten seconds at most: a misfit is an error of kind StaleStubs.
+// A program may have several sessions, for example in parallel tests. Each has its own node, options and refs. The first session is also the default
+// for contexts that carry none.
+//
+// stop waits up to ten seconds for the node to exit, and is safe to call more than once. Afterwards, the session's refs resolve to an error of kind
+// SessionClosed.
+//
+// If the program links Python or TypeScript stubs, Init compares them with their modules, for at most ten seconds. A mismatch is an error of kind
+// StaleStubs.
 func Init(ctx context.Context, options ...InitOption) (_ context.Context, stop func(), err error) {
 	if os.Getenv(takeover.EnvRole) != "" { // generated code would have taken over before main
 		core.Warn("this program lacks its generated takeover, zz_mobula_main_gen.go, so its main runs up to Init in every node and worker: run go generate; " +
@@ -314,7 +320,7 @@ func noNode(address string, err error) error {
 	return fmt.Errorf("no node runs at %s: start one with \"mobula up\", or name another by WithAddress or in MOBULA_ADDRESS: %w", address, err)
 }
 
-// Version returns the version of this library as the program was built with it.
+// Version returns the version of this library that the program was built with.
 func Version() string {
 	info, ok := debug.ReadBuildInfo()
 	if !ok {

@@ -133,7 +133,8 @@ func MaxConcurrency(n int) Option {
 	}}
 }
 
-// Backpressure limits how many items a streaming function may be ahead of its reader before it waits. By default only the job's room for items limits it.
+// Backpressure limits how many items a streaming function may be ahead of its reader before it waits. By default, the only limit is the job's budget
+// for unread items.
 func Backpressure(items int) Option {
 	return Option{Apply: func(o *mobulav1.Options) error {
 		if items < 1 || items > math.MaxInt32 {
@@ -160,7 +161,7 @@ func Namespace(namespace string) Option {
 	return plain(func(o *mobulav1.Options) { o.Namespace = namespace })
 }
 
-// GetIfExists makes a constructor return the living actor of that Name if there is one.
+// GetIfExists makes a constructor return the live actor of that Name if there is one.
 func GetIfExists() Option { return plain(func(o *mobulav1.Options) { o.GetIfExists = true }) }
 
 // Detached lets an actor outlive its job and all its handles.

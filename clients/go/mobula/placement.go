@@ -129,7 +129,7 @@ func GetPlacementGroup(ctx context.Context, name string) (PlacementGroup, error)
 type PlacementGroupStatus struct {
 	// Group refers to the group.
 	Group PlacementGroup
-	// Name is that of the option Name.
+	// Name is the value of the option Name.
 	Name string
 	// State is "PENDING", "CREATED" or "REMOVED".
 	State string

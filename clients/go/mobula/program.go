@@ -9,15 +9,17 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/core"
 )
 
-// ProgramFunc is a function of another Go program, made by ProgramFunction. It may be copied, kept in a package variable, and used by any number of goroutines.
+// ProgramFunc is a function in another Go program, as returned by ProgramFunction. It may be copied and kept in a package variable, and is safe for
+// concurrent use.
 type ProgramFunc[T any] struct {
 	f       *core.Func
 	options []Option
 	err     error
 }
 
-// ProgramFunction returns the function "import/path.Function" of another Go program, as mobula-gen has registered it there. It has one result, which is read as a T.
-// Arguments and results are what docs/values.md calls portable. A program calls its own functions by their stubs.
+// ProgramFunction returns the function "import/path.Function" that mobula-gen has registered in another Go program. The function must have one
+// result, which is read as a T. Arguments and results must be portable, as docs/values.md defines it. To call this program's own functions, use
+// their stubs.
 func ProgramFunction[T any](program, name string, options ...Option) ProgramFunc[T] {
 	path, err := filepath.Abs(program)
 	if program == "" || name == "" {
@@ -29,7 +31,8 @@ func ProgramFunction[T any](program, name string, options ...Option) ProgramFunc
 	return ProgramFunc[T]{f: core.OfProgram(path, name), options: options}
 }
 
-// Remote submits a call as a task and returns at once. An argument that is a Ref is handed on as its value. What is wrong with the call is the error of the ref.
+// Remote submits a call as a task, and returns immediately. A Ref argument is replaced by its value. If the call is invalid, the returned ref has
+// the error.
 func (p ProgramFunc[T]) Remote(ctx context.Context, args ...any) Ref[T] {
 	if p.f == nil {
 		return RefOf[T](nil, errors.Join(p.err, errors.New("the function has no name: use ProgramFunction")))

@@ -12,8 +12,8 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/session"
 )
 
-// PythonFunc is a function or method of Python whose result is read as a T, made by PythonFunction and PythonMethod. It may be copied, kept in a package
-// variable, and used by any number of goroutines.
+// PythonFunc is a Python function or method whose result is read as a T. PythonFunction and PythonMethod return it. It may be copied and kept in a
+// package variable, and is safe for concurrent use.
 type PythonFunc[T any] struct {
 	f       *core.Func
 	actor   Handle // of a method
@@ -21,21 +21,22 @@ type PythonFunc[T any] struct {
 	err     error // what is wrong with its name
 }
 
-// PythonFunction returns the function of that name in a module of Python:
+// PythonFunction returns the function of that name in a Python module:
 //
 //	var mean = mobula.PythonFunction[float64]("statistics", "mean")
 //
 //	m, err := mean.Remote(ctx, []float64{1, 2, 6}).Get(ctx)
 //
-// The node starts Python workers for it, with the interpreter that the environment variable MOBULA_PYTHON names or else python3; it must be able to import
-// mobula, and the module from the driver's working directory or its own path. A function that @mobula.remote decorates is called all the same.
-// Arguments and results are what docs/values.md calls portable, and a result that is not fails the call with an error of kind BadValue.
+// The node starts Python workers for it, with the interpreter in the environment variable MOBULA_PYTHON, or else python3. That interpreter must be
+// able to import mobula. It imports the module from the driver's working directory or from its own path. The function may be a plain function or one
+// that @mobula.remote decorates. Arguments and results must be portable, as docs/values.md defines it. Any other result fails the call with an error
+// of kind BadValue.
 func PythonFunction[T any](module, name string, options ...Option) PythonFunc[T] {
 	f, err := pythonFunc(mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION, module, name, "")
 	return PythonFunc[T]{f: f, options: options, err: err}
 }
 
-// PythonMethod returns the method of that name of an actor whose class is one of Python.
+// PythonMethod returns the named method of a Python actor.
 func PythonMethod[T any](actor Actor, name string, options ...Option) PythonFunc[T] {
 	h := actor.handle()
 	class := h.Class()
@@ -46,14 +47,14 @@ func PythonMethod[T any](actor Actor, name string, options ...Option) PythonFunc
 	return PythonFunc[T]{f: f, actor: h, options: options, err: err}
 }
 
-// With returns the function with more options.
+// With returns a copy of the function with additional options.
 func (p PythonFunc[T]) With(options ...Option) PythonFunc[T] {
 	p.options = append(slices.Clip(p.options), options...)
 	return p
 }
 
-// Remote submits a call as a task and returns at once. An argument that is a Ref is handed on as its value, and the call starts when that is there.
-// What is wrong with the call, its name and its arguments is the error of the ref. An exception is an *Error of kind TaskFailed: its message begins
+// Remote submits a call as a task, and returns immediately. A Ref argument is replaced by its value, and the call starts when that value is ready.
+// If the name or the arguments are invalid, the returned ref has the error. An exception becomes an *Error of kind TaskFailed. Its message begins
 // with the name of the exception's class, and its Stack is the Python traceback.
 func (p PythonFunc[T]) Remote(ctx context.Context, args ...any) Ref[T] {
 	if p.f == nil || p.err != nil {
@@ -63,7 +64,7 @@ func (p PythonFunc[T]) Remote(ctx context.Context, args ...any) Ref[T] {
 	return RefOf[T](o, err)
 }
 
-// Stream is Remote for a function that yields: it returns the stream of what it gives.
+// Stream is like Remote for a generator function. It returns the stream of the yielded items.
 func (p PythonFunc[T]) Stream(ctx context.Context, args ...any) Stream[T] {
 	if p.f == nil || p.err != nil {
 		return StreamOf[T](nil, errors.Join(p.err, unnamed(p.f)))
@@ -80,26 +81,26 @@ func (p PythonFunc[T]) begin(ctx context.Context, f *core.Func, args int) *core.
 	return core.Begin(ctx, f, args, p.options)
 }
 
-// PythonClass is a class of Python whose instances are actors, made by NewPythonClass.
+// PythonClass is a Python class whose instances are actors, as returned by NewPythonClass.
 type PythonClass struct {
 	f       *core.Func
 	options []Option
 	err     error // what is wrong with its name
 }
 
-// NewPythonClass returns the class of that name in a module of Python. See PythonFunction for where it is found.
+// NewPythonClass returns the named class in a Python module. PythonFunction describes how the module is found.
 func NewPythonClass(module, name string, options ...Option) PythonClass {
 	f, err := pythonFunc(mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR, module, name, module+"."+name)
 	return PythonClass{f: f, options: options, err: err}
 }
 
-// With returns the class with more options for its actors.
+// With returns a copy of the class with additional options for its actors.
 func (p PythonClass) With(options ...Option) PythonClass {
 	p.options = append(slices.Clip(p.options), options...)
 	return p
 }
 
-// Remote submits the creation of an actor and returns its handle at once; PythonMethod calls its methods.
+// Remote creates an actor, and immediately returns its handle. Use PythonMethod to call its methods.
 func (p PythonClass) Remote(ctx context.Context, args ...any) Handle {
 	if p.f == nil || p.err != nil {
 		return HandleOf(nil, errors.Join(p.err, unnamed(p.f)))
@@ -112,7 +113,7 @@ func (p PythonClass) Remote(ctx context.Context, args ...any) Handle {
 	return HandleOf(&session.Actor{Object: o, Class: c.Class()}, nil)
 }
 
-// Get returns the handle of the living actor of this class that has the name.
+// Get returns the handle of the live actor of this class with the given name.
 func (p PythonClass) Get(ctx context.Context, name string) (Handle, error) {
 	if p.f == nil || p.err != nil {
 		return Handle{}, public(errors.Join(p.err, unnamed(p.f)))

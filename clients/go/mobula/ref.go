@@ -14,7 +14,8 @@ import (
 // Ref is a future of a T: the result of a call, an object that was put, or a value of this process (Val). It may be copied, passed to
 // other calls, and sent inside values. The zero Ref is empty: using it is an error.
 //
-// The object lives for as long as a Ref of it is reachable in some process, or something that contains one does. Release gives it up earlier.
+// Objects are reference counted. An object exists while a Ref to it is reachable in any process, or is contained in another live object. Release
+// drops a reference earlier.
 type Ref[T any] struct {
 	object *session.Object
 	local  *local[T]
@@ -26,11 +27,11 @@ type local[T any] struct {
 	err   error
 }
 
-// Val returns a ref of a value of this process, to mix values into calls that take refs.
+// Val wraps a local value in a Ref, so that you can mix values into calls that take refs.
 func Val[T any](v T) Ref[T] { return Ref[T]{local: &local[T]{value: v}} }
 
-// Put makes an object of v and returns its ref. The value is copied. It fails when v cannot be sent, when the object store has no room
-// before ctx ends, or when the session has ended.
+// Put stores a copy of v as an object, and returns its ref. It fails if v cannot be sent, if the object store is still full when ctx is done, or if
+// the session is closed.
 func Put[T any](ctx context.Context, v T) (Ref[T], error) {
 	rt, _ := core.From(ctx)
 	if rt == nil {
@@ -43,8 +44,8 @@ func Put[T any](ctx context.Context, v T) (Ref[T], error) {
 	return Ref[T]{object: o}, nil
 }
 
-// Get waits for the value and returns a copy of it. The error is an *Error when the task failed or the wait ended; a task's failure
-// unwraps to the user's own error when that is registered. Any context will do: its deadline and cancellation bound the wait, not the task.
+// Get waits for the value and returns a copy of it. If the task failed or the wait was aborted, the error is an *Error. A task's failure unwraps to
+// the error that the function returned, as Error describes. ctx can be any context. Its deadline and cancellation limit the wait, not the task.
 func (r Ref[T]) Get(ctx context.Context) (T, error) {
 	switch {
 	case r.local != nil:
@@ -90,15 +91,15 @@ func (r Ref[T]) runtime(ctx context.Context) (*core.Runtime, error) {
 // Ready reports whether Get would return at once, as far as this process knows.
 func (r Ref[T]) Ready() bool { return r.local != nil || (r.object != nil && r.object.Ready()) }
 
-// Release gives up this process's hold on the object before the garbage collector would. The ref and its copies must not be used
-// any more. For one of several results of a call, and for a ref that came inside a value, it has no effect: those are released together.
+// Release drops this process's reference to the object without waiting for the garbage collector. Do not use the ref or its copies afterwards.
+// Release has no effect on one of several results of a call, or on a ref that arrived inside a value, because such refs are released together.
 func (r Ref[T]) Release() {
 	if r.object != nil {
 		r.object.Release()
 	}
 }
 
-// ID returns the object's id in hexadecimal, or nothing for a ref that is no object.
+// ID returns the object's id in hexadecimal, or "" if the ref is empty or comes from Val.
 func (r Ref[T]) ID() string {
 	if r.object == nil {
 		return ""
@@ -121,9 +122,10 @@ func (r Ref[T]) ref() (*session.Object, error) {
 	return r.object, nil
 }
 
-// Wait waits until k of refs are ready, or until the timeout has passed when it is above zero, or ctx ends. It returns the refs that are
-// ready and those that are not, each in the order of refs; no more than k are reported ready. Both may be parts of refs. A ref whose task failed is ready.
-// The error is set only when ctx ends, k is not between 1 and len(refs), or a ref is empty.
+// Wait waits until k of the refs are ready, until ctx is done, or until the timeout has passed. A timeout of zero means no limit.
+//
+// It returns at most k ready refs and all other refs, each in their original order. Both slices may share memory with refs. A ref whose task failed
+// counts as ready. Wait returns an error only if ctx is done, if k is not between 1 and len(refs), or if a ref is empty.
 func Wait[R AnyRef](ctx context.Context, refs []R, k int, timeout time.Duration) (ready, rest []R, err error) {
 	if k < 1 || k > len(refs) {
 		return nil, refs, public(fmt.Errorf("wait for %d of %d refs: want 1 to %d", k, len(refs), len(refs)))
@@ -194,12 +196,12 @@ func waitRefs[R AnyRef](ctx context.Context, refs []R, k int, timeout time.Durat
 	return nil
 }
 
-// Cancel asks the runtime to end the task that makes the ref, and the tasks that it submitted. A task that waits is dropped; one that
-// runs has its context ended. The ref then resolves to an error of kind Cancelled, unless the task was done first. A call of an actor's method is
-// dropped while it waits, and has its context ended while it runs.
+// Cancel cancels the task or method call that produces the ref, and the tasks that it has submitted. A waiting task is dropped, and a running task's
+// context is cancelled. The ref then resolves to an error of kind Cancelled, unless the task finished first.
 func Cancel(ref AnyRef) error { return cancel(ref, false) }
 
-// CancelForce is Cancel, and kills the process of a task that runs; tasks that shared it run again. Calls of actors are only cancelled.
+// CancelForce is like Cancel, but also kills the process of a running task. Other tasks in that process run again. An actor's process is never
+// killed: its call is only cancelled.
 func CancelForce(ref AnyRef) error { return cancel(ref, true) }
 
 func cancel(ref AnyRef, force bool) error {

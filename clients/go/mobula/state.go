@@ -102,8 +102,8 @@ func ListNodes(ctx context.Context) ([]NodeStatus, error) {
 	return nodes, err
 }
 
-// ClusterResources is Resources for all nodes together, except those that are draining. It asks each node, and adds "object_store_memory" in bytes.
-// If a node does not answer, the error is ErrIncomplete. That node then counts with its last heartbeat, and without its store.
+// ClusterResources is like Resources, for all nodes together, except those that are draining. It asks each node, and adds "object_store_memory" in
+// bytes. If a node does not answer, the error is ErrIncomplete. That node then counts with its last heartbeat, and without its store.
 func ClusterResources(ctx context.Context) (total, available map[string]float64, err error) {
 	const store = "object_store_memory"
 	all, free := make(map[string]int64), make(map[string]int64)

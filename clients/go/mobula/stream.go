@@ -9,19 +9,19 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/session"
 )
 
-// Stream is what a remote function gives value by value while it runs: one that returns iter.Seq[T] or iter.Seq2[T, error] in Go, or that yields in Python.
-// It is read once, by All or Refs, and only in the process that made the call; pass on the refs of its items. The zero Stream is empty: reading it
-// is an error.
+// Stream delivers the items of a remote function while the function runs. In Go, such a function returns iter.Seq[T] or iter.Seq2[T, error]. In
+// Python or TypeScript, it is a generator. A Stream is read once, with All or Refs, and only in the process that made the call. To share its items,
+// pass their refs. The zero Stream is empty, and reading it is an error.
 //
-// The function runs ahead of its reader, by no more than the job has room for and the option Backpressure says. When a Stream is dropped before its
-// end, a function of Go leaves its loop, and what others still give is thrown away.
+// The function runs ahead of its reader, up to the limit of the option Backpressure and the job's budget for unread items. If a Stream is dropped
+// before its end, a Go function leaves its loop. The remaining items of a function in another language are discarded.
 type Stream[T any] struct {
 	stream *session.Stream
 	err    error
 }
 
-// All returns the values in order. An error is the last of them: that of the function, after all that it gave before, or that of the wait when ctx ends. The
-// stream ends with the loop: when it is left early, the function's context ends too.
+// All yields the values in order. If the function fails, All yields its error after all earlier items, and stops. If ctx is done, All yields that
+// error and stops. Leaving the loop early closes the stream, and cancels the function's context.
 func (s Stream[T]) All(ctx context.Context) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		for ref, err := range s.Refs(ctx) {
@@ -40,7 +40,7 @@ func (s Stream[T]) All(ctx context.Context) iter.Seq2[T, error] {
 	}
 }
 
-// Refs is All with refs of the values, to be passed to other calls. They outlive the stream.
+// Refs is like All, but yields refs to the values, which can be passed to other calls. The refs outlive the stream.
 func (s Stream[T]) Refs(ctx context.Context) iter.Seq2[Ref[T], error] {
 	return func(yield func(Ref[T], error) bool) {
 		if err := s.check(); err != nil {
@@ -67,7 +67,7 @@ func (s Stream[T]) Refs(ctx context.Context) iter.Seq2[Ref[T], error] {
 	}
 }
 
-// Close ends the stream for who does not read it to its end in a loop: the function's context ends, and what it gives is thrown away. After its end it
+// Close cancels the function's context, and discards the unread items. Call it if you do not read the stream in a loop. Closing a finished stream
 // does nothing.
 func (s Stream[T]) Close() {
 	if s.stream != nil {

@@ -23,7 +23,7 @@ import (
 const selfPath = "/proc/self/exe"
 
 // Takeover turns the process into a worker or a node when it was started as one, and then never returns. Generated code calls it from an
-// init function of package main, after all registrations and before main; a program without generated code calls it first thing in main.
+// init function of package main, after all registrations and before main. A program without generated code must call it at the start of main.
 func Takeover() {
 	if os.Getenv(takeover.EnvRole) != "" && (testsFollow() || gotest.PostponeForCoverage(takeOver)) {
 		return

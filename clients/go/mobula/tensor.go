@@ -8,11 +8,11 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/codec"
 )
 
-// Tensor is an array of numbers or bools with any number of dimensions, as other languages have them. One of a single dimension is also sent and read as a
+// Tensor is an array of numbers or bools with any number of dimensions, like a NumPy array. A one-dimensional Tensor can also be sent and read as a
 // slice.
 type Tensor = codec.Tensor
 
-// Element is what a Tensor is made of. Its DType may be one that Go lacks, such as float16: then Data has the elements.
+// Element lists the element types of TensorOf and Elements. If a Tensor has a DType that Go lacks, such as float16, read its elements from Data.
 type Element interface {
 	bool | int8 | uint8 | int16 | uint16 | int32 | uint32 | int64 | uint64 | float32 | float64 | complex64 | complex128
 }
@@ -50,8 +50,8 @@ func dtypeOf[T Element]() codec.DType {
 	}
 }
 
-// TensorOf returns a Tensor of elements in row-major order, outermost dimension first; without a shape it has one dimension. It panics if the shape does
-// not have as many elements, as reading a slice beyond its end does.
+// TensorOf returns a Tensor with the given elements in row-major order. The shape lists the outermost dimension first. Without a shape, the Tensor
+// has one dimension. TensorOf panics if the shape does not match the number of elements.
 func TensorOf[T Element](elements []T, shape ...int) Tensor {
 	if len(shape) == 0 {
 		shape = []int{len(elements)}
@@ -73,7 +73,7 @@ func TensorOf[T Element](elements []T, shape ...int) Tensor {
 	return Tensor{DType: dtypeOf[T](), Shape: shape, Data: data}
 }
 
-// Elements returns the elements of a Tensor in row-major order. It fails when they are of another type.
+// Elements returns the elements of a Tensor in row-major order. It fails if they are not of type T.
 func Elements[T Element](t Tensor) ([]T, error) {
 	want := dtypeOf[T]()
 	if t.DType != want && len(t.Data) > 0 {

@@ -8,24 +8,24 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/core"
 )
 
-// TypeScriptFunc is a function or method of TypeScript or JavaScript whose result is read as a T, made by TypeScriptFunction and TypeScriptMethod. It is used
-// as one of Python is.
+// TypeScriptFunc is a TypeScript or JavaScript function or method whose result is read as a T. TypeScriptFunction and TypeScriptMethod return it. It
+// has the same methods as a PythonFunc.
 type TypeScriptFunc[T any] = PythonFunc[T]
 
-// TypeScriptFunction returns the function that a module of TypeScript or JavaScript exports, or registers, under a name:
+// TypeScriptFunction returns the function that a TypeScript or JavaScript module exports, or registers, under a name:
 //
 //	var parse = mobula.TypeScriptFunction[[]string]("./tools.js", "parse")
 //
 //	words, err := parse.Remote(ctx, "so it goes").Get(ctx)
 //
-// The module is what one imports in the driver's working directory, where the npm package mobula must be installed. The node runs it with the Node.js that
-// the environment variable MOBULA_NODE names, or else node. Arguments and results are portable, as those of PythonFunction are.
+// The module is imported from the driver's working directory, where the npm package mobula must be installed. The node runs it with the Node.js in
+// the environment variable MOBULA_NODE, or else with node. Arguments and results must be portable, as for PythonFunction.
 func TypeScriptFunction[T any](module, name string, options ...Option) TypeScriptFunc[T] {
 	f, err := typescriptFunc(mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION, module, name)
 	return TypeScriptFunc[T]{f: f, options: options, err: err}
 }
 
-// TypeScriptMethod returns the method of that name of an actor whose class is one of TypeScript.
+// TypeScriptMethod returns the named method of a TypeScript actor.
 func TypeScriptMethod[T any](actor Actor, name string, options ...Option) TypeScriptFunc[T] {
 	h := actor.handle()
 	err := h.check()
@@ -36,10 +36,10 @@ func TypeScriptMethod[T any](actor Actor, name string, options ...Option) TypeSc
 	return TypeScriptFunc[T]{f: f, actor: h, options: options, err: err}
 }
 
-// TypeScriptClass is a class of TypeScript whose instances are actors, made by NewTypeScriptClass. TypeScriptMethod calls their methods.
+// TypeScriptClass is a TypeScript class whose instances are actors, as returned by NewTypeScriptClass. Use TypeScriptMethod to call their methods.
 type TypeScriptClass = PythonClass
 
-// NewTypeScriptClass returns the class of that name in a module of TypeScript. See TypeScriptFunction for where it is found.
+// NewTypeScriptClass returns the named class in a TypeScript module. TypeScriptFunction describes how the module is found.
 func NewTypeScriptClass(module, name string, options ...Option) TypeScriptClass {
 	f, err := typescriptFunc(mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR, module, name)
 	return TypeScriptClass{f: f, options: options, err: err}

@@ -36,7 +36,7 @@ export interface Remote<F extends AnyFunction, O> {
   stream(...args: Arguments<Parameters<F>>): Stream<Yielded<ReturnType<F>>>;
   /** Returns a copy for a function that returns a list of `numReturns` results. Each result gets its own ref. */
   options(options: O & { readonly numReturns: number }): RemoteSeveral<F, O>;
-  /** Returns the same with more options. */
+  /** Returns a copy with additional options. */
   options(options: O): Remote<F, O>;
 }
 
@@ -47,7 +47,7 @@ export type Yielded<R> = R extends AsyncIterable<infer T> | Iterable<infer T> ? 
 export interface RemoteSeveral<F extends AnyFunction, O> {
   /** Submits a call and returns a ref to each of its results. */
   remote(...args: Arguments<Parameters<F>>): Refs<Awaited<ReturnType<F>>>;
-  /** Returns the same with more options. */
+  /** Returns a copy with additional options. */
   options(options: O): RemoteSeveral<F, O>;
 }
 
@@ -57,7 +57,7 @@ type Refs<R> = R extends readonly unknown[] ? { -readonly [I in keyof R]: Ref<R[
 export interface ActorClass<C, A extends readonly unknown[]> {
   /** Creates an actor and immediately returns its handle. The actor lives for as long as a handle exists. */
   remote(...args: Arguments<A>): Actor<C>;
-  /** Returns the same with more options. */
+  /** Returns a copy with additional options. */
   options(options: ActorOptions): ActorClass<C, A>;
 }
 
@@ -96,7 +96,7 @@ export function typescriptFunction<F extends AnyFunction = (...args: unknown[]) 
   return remoteFunction({ name: (directory) => fullName(module, name, directory), language: Language.TYPESCRIPT, contract }, {});
 }
 
-/** Returns the class that a module of TypeScript or JavaScript exports, or registers with `actor`, under that name. See `typescriptFunction`. */
+/** Returns the class that a TypeScript or JavaScript module exports, or registers with `actor`, under that name. See `typescriptFunction`. */
 export function typescriptClass<C, A extends readonly unknown[] = unknown[]>(module: string, name: string, contract = ""): ActorClass<C, A> {
   return actorClass((directory) => fullName(module, name, directory), Language.TYPESCRIPT, {}, { contract });
 }
@@ -110,12 +110,12 @@ export function pythonFunction<F extends AnyFunction = (...args: unknown[]) => u
   return remoteFunction({ name: () => `${module}.${name}`, language: Language.PYTHON, contract }, {});
 }
 
-/** Returns the class of that name in a module of Python. `C` has its methods, and `A` lists the parameters of its constructor. */
+/** Returns the class of that name in a Python module. `C` has its methods, and `A` lists the parameters of its constructor. */
 export function pythonClass<C, A extends readonly unknown[] = unknown[]>(module: string, name: string, contract = ""): ActorClass<C, A> {
   return actorClass(() => `${module}.${name}`, Language.PYTHON, {}, { contract });
 }
 
-/** Returns the function "import/path.Function" of Go, as mobula-gen has registered it in the program `executable`. */
+/** Returns the Go function "import/path.Function", which mobula-gen has registered in the program `executable`. */
 export function goFunction<F extends AnyFunction = (...args: unknown[]) => unknown>(
   name: string,
   executable: string,

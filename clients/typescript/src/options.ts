@@ -50,7 +50,7 @@ interface CallOptions {
 
 /** Options of the calls of a function. */
 export interface TaskOptions extends ResourceOptions, CallOptions {
-  /** A label for people. */
+  /** A label that is shown in listings. */
   readonly name?: string;
   /** How often the task is retried after its process dies; 3 by default, and −1 means no limit. */
   readonly maxRetries?: number;
@@ -80,7 +80,7 @@ export interface ActorOptions extends ResourceOptions {
   readonly lifetime?: "detached";
   /** How often the actor is restarted after its process dies; 0 by default, and −1 means no limit. */
   readonly maxRestarts?: number;
-  /** `maxTaskRetries` of its methods. */
+  /** The default `maxTaskRetries` of its methods. */
   readonly maxTaskRetries?: number;
   /** Calls that run at the same time; 1 by default. */
   readonly maxConcurrency?: number;

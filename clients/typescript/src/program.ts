@@ -21,8 +21,8 @@ const SOURCE = "\x1e\x1emobula-source ";
 /** How `init` finds a node, and the settings of the program's job. */
 export interface InitOptions extends NodeSettings, DashboardOptions {
   /**
-   * A node that runs on this machine: its directory or socket, the host:port of its cluster's head, or "auto" for the only cluster here. "local" starts a node.
-   * The default is MOBULA_ADDRESS, or else RAY_ADDRESS, or else "local".
+   * A node that runs on this machine: its directory or socket, the host:port of its cluster's head, or "auto" for the only cluster on this machine.
+   * "local" starts a node. The default is MOBULA_ADDRESS, or else RAY_ADDRESS, or else "local".
    */
   readonly address?: string;
   /** The namespace of named actors. By default the job gets a namespace of its own. */
@@ -150,7 +150,7 @@ export async function put<T>(value: T, options: WaitOptions = {}): Promise<Ref<T
   return new Ref({ session: s, entry: await s.put(packed, uses, options) });
 }
 
-/** Waits for the value of a ref, or for those of several, in their order, and returns it. It rejects with the error of the first that failed. */
+/** Waits for the value of a ref, or for the values of several refs in their order. It rejects with the error of the first ref that failed. */
 export function get<T>(ref: Ref<T>, options?: WaitOptions): Promise<T>;
 export function get<T extends readonly Ref<unknown>[]>(
   refs: readonly [...T],

@@ -1,6 +1,6 @@
 /**
- * What the typed modules that mobula-gen writes stand on: functions and actors of programs in other languages, whose values have the names and types that TypeScript
- * programs expect.
+ * Support for the typed modules that mobula-gen generates. They call functions and actors in other languages, and convert values to the names and
+ * types that TypeScript programs expect.
  */
 import { delimiter, resolve } from "node:path";
 
@@ -41,17 +41,17 @@ import { heldBy, hold, Ref } from "./refs.js";
 import { unpack } from "./values/read.js";
 import { TYPED_ARRAYS } from "./values/types.js";
 
-/** How values of a type look here, and how they are sent. */
+/** Converts the values of a type between their TypeScript form and their wire form. */
 export interface Shape {
-  /** Makes of what has come what is declared. */
+  /** Converts a received value to the declared type. */
   readonly read: (value: unknown) => unknown;
-  /** Makes of what a program passes what is sent; without it that is the same. */
+  /** Converts a program's value to its wire form. By default the value is sent unchanged. */
   readonly write?: (value: never) => unknown;
-  /** Whether it is that of all further arguments too. */
+  /** Whether the shape also applies to all further arguments. */
   readonly rest?: true;
 }
 
-/** What is known of a function or a method. */
+/** The declaration of a function or a method. */
 export interface Declared {
   /** Its name in its own language. */
   readonly name: string;
@@ -65,13 +65,13 @@ export interface Declared {
 
 /** A function as a generated module declares it. */
 export interface DeclaredFunction extends Declared {
-  /** What holds for calls that give no other options. */
+  /** The default options of its calls. */
   readonly options?: TaskOptions;
 }
 
 /** A method as a generated module declares it. */
 export interface DeclaredMethod extends Declared {
-  /** What holds for calls that give no other options. */
+  /** The default options of its calls. */
   readonly options?: MethodOptions;
 }
 
@@ -79,13 +79,13 @@ export interface DeclaredMethod extends Declared {
 export interface DeclaredActor {
   /** The name of the type in its own language. */
   readonly name: string;
-  /** The function that makes one. */
+  /** The name of its constructor function. */
   readonly maker: string;
   /** The shapes of that function's arguments. */
   readonly takes?: readonly (Shape | null)[];
-  /** What holds for actors that are made without other options. */
+  /** The default options of its actors. */
   readonly options?: ActorOptions;
-  /** The methods by their names here: the name there, or more than that. */
+  /** The methods by their TypeScript names. Each value is the method's name in its own language, or its whole declaration. */
   readonly methods: Readonly<Record<string, string | DeclaredMethod>>;
 }
 
@@ -95,29 +95,32 @@ export type Method<F extends AnyFunction> = Remote<F, MethodOptions>;
 /** A method of an actor with several results, each of which gets a ref. */
 export type MethodOfSeveral<F extends AnyFunction> = RemoteSeveral<F, MethodOptions>;
 
-/** Makes actors whose handles have the type `H`, and finds them. */
+/** Creates and finds actors whose handles have the type `H`. */
 export interface ActorMaker<H, A extends readonly unknown[]> {
-  /** Has an actor made and returns its handle at once. It lives for as long as there is a handle. */
+  /** Creates an actor and immediately returns its handle. The actor lives for as long as a handle exists. */
   remote(...args: Arguments<A>): H;
-  /** Returns the same with more options. */
+  /** Returns a copy with additional options. */
   options(options: ActorOptions): ActorMaker<H, A>;
-  /** Finds a living actor by its name. */
+  /** Finds a live actor by its name. */
   named(name: string, options?: { readonly namespace?: string }): Promise<H>;
 }
 
-/** A package or a module of which a generated module declares functions and actors. */
+/** A package or a module whose functions and actors a generated module declares. */
 export interface Source {
-  /** Returns a function of the source, by its name or with all that is known of it. */
+  /** Returns a function of the source, given its name or its whole declaration. */
   function<F extends AnyFunction>(declared: string | DeclaredFunction): Remote<F, TaskOptions>;
   /** Returns a function of the source that has several results, each of which gets a ref. */
   several<F extends AnyFunction>(declared: DeclaredFunction): RemoteSeveral<F, TaskOptions>;
-  /** Returns what makes actors of a type of the source. */
+  /** Returns an actor class of the source. */
   actor<H, A extends readonly unknown[] = []>(declared: DeclaredActor): ActorMaker<H, A>;
 }
 
 const PROGRAMS = "MOBULA_GO_PROGRAM"; // one for all packages, and package=program for some, separated as paths are
 
-/** Says which program serves functions and actors of Go: those of one package, or all others. It may also stand in the environment variable MOBULA_GO_PROGRAM. */
+/**
+ * Sets the program that serves Go functions and actors: those of one package, or of all packages without a program of their own. The environment
+ * variable MOBULA_GO_PROGRAM can name the program too.
+ */
 export function goProgram(program: string, goPackage = ""): void {
   const programs = goPrograms().set(goPackage, resolve(program));
   process.env[PROGRAMS] = [...programs].map(([name, path]) => (name ? `${name}=${path}` : path)).join(delimiter);
@@ -139,8 +142,8 @@ function programOf(goPackage: string): string {
 }
 
 /**
- * Returns the source for a package of Go, by its import path. The contract is what the declarations believe of it, a line for each function and each type: if the program
- * has changed so that a call could not work, `init` fails, or else the call.
+ * Returns the source for a Go package, by its import path. The contract lists what the declarations expect, with one line for each function and each
+ * type. If the program has changed so that a call could not work, `init` fails, or else the call fails.
  */
 export function goPackage(path: string, believed = ""): Source {
   return source(
@@ -150,7 +153,7 @@ export function goPackage(path: string, believed = ""): Source {
   );
 }
 
-/** Returns the source for a module of Python. */
+/** Returns the source for a Python module. */
 export function pythonModule(module: string, believed = ""): Source {
   return source(
     (name, contract) => pythonFunction(module, name, contract),
@@ -160,7 +163,7 @@ export function pythonModule(module: string, believed = ""): Source {
   );
 }
 
-/** Returns the source for a module of TypeScript or JavaScript, as one imports it in the working directory. */
+/** Returns the source for a TypeScript or JavaScript module, given as an import specifier relative to the working directory. */
 export function typescriptModule(module: string, believed = ""): Source {
   return source(
     (name, contract) => typescriptFunction(module, name, contract),
@@ -171,7 +174,7 @@ export function typescriptModule(module: string, believed = ""): Source {
 
 const NO_CONTRACT = new Contract("");
 
-/** Of the actors whose methods were declared so: for handles that come within values. */
+/** The contracts of actor classes by their declared methods, for handles that arrive inside values. */
 const contracts = new WeakMap<DeclaredActor["methods"], readonly [Contract, type: string]>();
 
 type Plain = Remote<AnyFunction, TaskOptions>;
@@ -197,7 +200,7 @@ function source(
   };
 }
 
-/** Returns a function or a method whose arguments and results have shapes. It is looked for when it is first called. */
+/** Returns a function or a method whose arguments and results have shapes. It is looked up on its first call. */
 function shaped<O extends TaskOptions | MethodOptions>(
   find: () => Remote<AnyFunction, O>,
   declared: Declared,
@@ -230,7 +233,7 @@ function shaped<O extends TaskOptions | MethodOptions>(
   return calls as unknown as Remote<AnyFunction, O>;
 }
 
-/** Returns an argument as it is sent. A ref is handed on as its value, which has its form already; what is no object has no other. */
+/** Converts an argument to its wire form. Refs and primitive values need no conversion. */
 function sent(arg: unknown, shape: Shape | null | undefined): unknown {
   return shape?.write && typeof arg === "object" && arg !== null && !(arg instanceof Ref) ? shape.write(arg as never) : arg;
 }
@@ -262,7 +265,7 @@ function maker<H, A extends readonly unknown[]>(
   };
 }
 
-/** Returns a handle whose methods have their names here. */
+/** Returns a handle whose methods have their TypeScript names. */
 function handle(raw: Actor<unknown>, methods: DeclaredActor["methods"]): object {
   const [contract, type] = contracts.get(methods) ?? [NO_CONTRACT, ""];
   Object.assign(heldBy(raw).actor ?? {}, { contract: (method: string) => contract.concerning(`${type}.${method}`) });
@@ -318,10 +321,10 @@ export const anything: Shape = { read: (value) => value };
 /** Integers of any size. */
 export const bigint: Shape = typed(() => ({ kind: "KIND_INT" }), { read: (value) => (typeof value === "number" ? BigInt(value) : value) });
 
-/** Bytes. Nil ones are none. */
+/** Bytes. A nil slice is read as empty. */
 export const bytes: Shape = typed(() => ({ kind: "KIND_BYTES" }), { read: (value) => value ?? new Uint8Array() });
 
-/** A list. A nil one is empty. */
+/** A list. A nil slice is read as empty. */
 export function list(element: Shape = plain): Shape {
   const { write } = element;
   return typed((definitions) => ({ kind: "KIND_LIST", element: typeOf(element, definitions) }), {
@@ -330,7 +333,7 @@ export function list(element: Shape = plain): Shape {
   });
 }
 
-/** Any number of last arguments. */
+/** The rest arguments of a variadic function. */
 export function rest(element: Shape): Shape {
   return { ...element, rest: true };
 }
@@ -343,7 +346,7 @@ export function tuple(...elements: readonly Shape[]): Shape {
   });
 }
 
-/** An object whose keys are text. A nil one is empty. */
+/** An object with string keys. A nil map is read as empty. */
 export function record(element: Shape = plain): Shape {
   const each = (value: object, of: (value: never) => unknown) =>
     Object.fromEntries(Object.entries(value).map(([key, one]) => [key, of(one as never)]));
@@ -354,7 +357,7 @@ export function record(element: Shape = plain): Shape {
   });
 }
 
-/** A map whose keys are not all text. A nil one is empty. */
+/** A map whose keys are not all strings. A nil map is read as empty. */
 export function map(key: Shape = plain, element: Shape = plain): Shape {
   return typed((definitions) => ({ kind: "KIND_MAP", id: "Map", key: typeOf(key, definitions), element: typeOf(element, definitions) }), {
     read: (value) => new Map([...(value instanceof Map ? value : Object.entries(value ?? {}))].map(([k, v]) => [key.read(k), element.read(v)])),
@@ -362,7 +365,7 @@ export function map(key: Shape = plain, element: Shape = plain): Shape {
   });
 }
 
-/** What may be null. */
+/** A value that may be null. */
 export function optional(element: Shape = plain): Shape {
   const { write } = element;
   return typed((definitions) => ({ kind: "KIND_OPTIONAL", element: typeOf(element, definitions) }), {
@@ -371,7 +374,7 @@ export function optional(element: Shape = plain): Shape {
   });
 }
 
-/** One of several types. The shapes are those of the alternatives that need a conversion. A value that is of the kind of none of them, or of several, stays as it is. */
+/** One of several types. The shapes are those of the alternatives that need a conversion. A value that matches none or several is not converted. */
 export function union(...alternatives: readonly Shape[]): Shape {
   let kinds: readonly string[] | undefined; // found on first use, because a structure may be declared later
   const shapeOf = (value: unknown): Shape | undefined => {
@@ -391,7 +394,7 @@ export function union(...alternatives: readonly Shape[]): Shape {
   });
 }
 
-/** An array of numbers. A nil one is empty, and what has come as a list becomes one. */
+/** An array of numbers. A nil slice is read as empty, and a received list is converted to an array. */
 export function numbers(of: TypedArrayClass): Shape {
   const [, kind = "", bits] = /^([a-z]+)(\d+)$/.exec(Object.entries(TYPED_ARRAYS).find(([, known]) => known === of)?.[0] ?? "") ?? [];
   return typed(() => ({ kind: "KIND_TENSOR", rank: 1, element: { kind: `KIND_${kind.toUpperCase()}`, bits: Number(bits) } }), {
@@ -399,7 +402,7 @@ export function numbers(of: TypedArrayClass): Shape {
   });
 }
 
-/** A list of booleans, which comes as an array of bytes. */
+/** A list of booleans, which arrives as an array of bytes. */
 export const booleans: Shape = list();
 
 /** A ref, whose value has a shape. */
@@ -418,8 +421,8 @@ export function actor(declared: () => DeclaredActor["methods"]): Shape {
 }
 
 /**
- * Objects whose fields have other names where they come from: that name alone, or with the shape of the field. A field that is missing there is missing here.
- * A nil pointer to a structure is null.
+ * A structure whose fields have other names in its source. Each entry is the source's name, optionally with the field's shape. A field that the
+ * source omits is omitted here too. A nil pointer to a structure is read as null.
  */
 export function structure<T>(fields: { readonly [K in keyof T]-?: string | readonly [name: string, shape: () => Shape] }): Shape {
   const all = Object.entries<string | readonly [string, () => Shape]>(fields).map(([name, field]) => {
@@ -462,7 +465,7 @@ export function structure<T>(fields: { readonly [K in keyof T]-?: string | reado
 
 type ErrorClass<E extends RemoteError> = new (name: string, message: string, cause?: unknown) => E;
 
-/** Has errors that are registered under a name be of a class here, with their fields. */
+/** Binds an error class and its fields to the errors that are registered under a name. */
 export function registerError<E extends RemoteError>(
   name: string,
   of: ErrorClass<E>,
@@ -477,7 +480,7 @@ export function registerError<E extends RemoteError>(
   });
 }
 
-/** Returns the error of a class that an error is, or that has caused it; undefined if there is none. */
+/** Searches an error and its causes for an instance of a class. Returns undefined if there is none. */
 export function findError<E extends Error>(error: unknown, of: abstract new (...args: never[]) => E): E | undefined {
   for (let one = error, depth = 0; one instanceof Error && depth < 100; one = one.cause, depth++) {
     if (one instanceof of) return one;

@@ -16,17 +16,17 @@ export interface Running {
   readonly exitActor: () => boolean;
 }
 
-/** What a function may know of its call. */
+/** Describes the running task. */
 export interface TaskContext {
   /** The task's id in hexadecimal. */
   readonly id: string;
-  /** How often the task has run, this time included. */
+  /** The number of this attempt, from 1. */
   readonly attempt: number;
   /** The function or method, as other languages name it. */
   readonly function: string;
   /** CUDA's names for the GPUs of the task or actor, numbers or UUIDs. CUDA_VISIBLE_DEVICES lists them. */
   readonly gpuIds: readonly string[];
-  /** Aborts when the task was cancelled, or its time is over: whoever waits for something passes it on. The reason is a MobulaError. */
+  /** Aborts when the task is cancelled or its deadline passes. Pass it to the operations that the task waits for. The reason is a MobulaError. */
   readonly signal: AbortSignal;
 }
 
@@ -91,7 +91,7 @@ export function runWithin<T>(task: Running | Loading, run: () => T): T {
   return storage.run(task, run);
 }
 
-/** Returns the running task, in a function or method that was called remotely; undefined elsewhere. */
+/** Returns the running task, or undefined outside a function or method that was called remotely. */
 export function currentTask(): TaskContext | undefined {
   return running()?.context;
 }

@@ -1,13 +1,14 @@
 //go:build !mobula_thin
 
-// Package cluster starts several nodes on this machine, for tests and trials of programs that are to use more than one.
+// Package cluster starts several nodes on this machine, to test programs that need a cluster.
 //
 //	nodes, err := cluster.Start(ctx, cluster.Node{CPUs: 1}, cluster.Node{CPUs: 1, Resources: map[string]float64{"disk": 1}})
 //	if err != nil { … }
 //	defer nodes.Close()
 //	ctx, stop, err := mobula.Init(ctx, mobula.WithAddress(nodes.Address()))
 //
-// Each node is a process: this program's executable, as the node that mobula.Init starts. It ends with this program, whatever ends that.
+// Each node is a child process that runs this program's executable, like the node that mobula.Init starts. It stops when this program exits, even if
+// the program is killed.
 package cluster
 
 import (
@@ -30,28 +31,28 @@ import (
 //nolint:gochecknoinits // A node is this program, taken over before main. Only programs that import this package shall carry the code.
 func init() { agent.EmbedClusters(cluster.Open) }
 
-// Node is what a node has.
+// Node describes the resources and labels of a node.
 type Node struct {
-	// CPUs that tasks may use; 0 is one. GPUs are as many as are said, whatever the machine has.
+	// CPUs is the number of CPUs that tasks may use; 0 means 1. GPUs is taken as given, whatever the machine has.
 	CPUs float64
 	GPUs int
-	// Memory is what tasks may ask for, in bytes; 0 is a part of the machine's.
+	// Memory is the memory that tasks may request, in bytes; 0 means a share of the machine's memory.
 	Memory int64
-	// StoreBytes is the size of the object store; 0 is 150 MiB.
+	// StoreBytes is the capacity of the object store; 0 means 150 MiB.
 	StoreBytes uint64
-	// Resources are custom ones.
+	// Resources are the node's custom resources.
 	Resources map[string]float64
-	// Labels are name and value.
+	// Labels are the node's labels, by name.
 	Labels map[string]string
 }
 
-// Member is a node that runs.
+// Member is a running node.
 type Member struct {
 	cluster *Cluster
 	process *agent.Spawned
 }
 
-// Cluster is nodes of which the first is the head. Its methods are for one goroutine.
+// Cluster is a set of nodes, the first of which is the head. It is not safe for concurrent use.
 type Cluster struct {
 	members []*Member
 	join    *agent.Join
@@ -120,7 +121,7 @@ func joinInfo(ctx context.Context, dir string) (*agent.Join, error) {
 	return &agent.Join{Address: nodes.GetNodes()[0].GetRecord().GetAddress(), Token: strings.TrimSpace(string(token))}, nil
 }
 
-// Address returns that of the head, for mobula.WithAddress; empty when no node runs.
+// Address returns the head's address, for mobula.WithAddress. It is empty if no node is running.
 func (c *Cluster) Address() string {
 	if len(c.members) == 0 {
 		return ""
@@ -128,10 +129,10 @@ func (c *Cluster) Address() string {
 	return c.members[0].Address()
 }
 
-// Members returns the nodes that run, the head first.
+// Members returns the running nodes, the head first.
 func (c *Cluster) Members() []*Member { return slices.Clone(c.members) }
 
-// Close ends all nodes in order, the head last.
+// Close stops all nodes gracefully, the head last.
 func (c *Cluster) Close() error {
 	var err error
 	for len(c.members) > 0 {
@@ -143,7 +144,7 @@ func (c *Cluster) Close() error {
 // Address returns the node's address, for mobula.WithAddress.
 func (m *Member) Address() string { return m.process.Dir() }
 
-// Stop ends the node in order. The others end with the head.
+// Stop stops the node gracefully. If it is the head, the other nodes stop too.
 func (m *Member) Stop() error {
 	m.leave()
 	ctx, cancel := context.WithTimeout(context.Background(), grace)
@@ -151,7 +152,7 @@ func (m *Member) Stop() error {
 	return m.process.Close(ctx)
 }
 
-// Kill ends the node at once, as when its machine is lost. The others notice when they next need it, or after some seconds.
+// Kill kills the node, as if its machine were lost. The other nodes notice when they next need it, or after a few seconds.
 func (m *Member) Kill() error {
 	m.leave()
 	return m.process.Kill()

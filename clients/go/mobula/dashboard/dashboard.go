@@ -54,7 +54,7 @@ func announce(nodeDir string) string {
 	return access.Announcement
 }
 
-// Link returns a new link that logs one browser in to the dashboard of the session's node. Whoever has the link can stop the node's work.
+// Link returns a new link that logs one browser in to the dashboard of the session's node. Anyone with the link can stop the node's work.
 func Link(ctx context.Context) (string, error) {
 	rt, _ := core.From(ctx)
 	if rt == nil {

@@ -11,14 +11,14 @@ import (
 // Stub is the generated stub of a method with one parameter and one result, such as ModelHandle.PredictRemote.
 type Stub[H Handle, In, Out any] = func(H, context.Context, In, ...mobula.Option) mobula.Ref[Out]
 
-// Func is a method of a deployment, made by Method or Batched.
+// Func is a method of a deployment, as returned by Method or Batched.
 type Func[In, Out any] struct {
 	name   string
 	counts func() Counts
 	call   func(context.Context, In) (Out, error)
 }
 
-// Call runs the method at a replica and returns its result. The end of ctx cancels it.
+// Call runs the method on a replica and returns its result. If ctx is done, the call is cancelled.
 func (f Func[In, Out]) Call(ctx context.Context, in In) (Out, error) { return f.call(ctx, in) }
 
 // Method returns a method of a deployment's actors.
@@ -32,8 +32,9 @@ func Method[H Handle, In, Out any](d *Deployment[H], method Stub[H, In, Out]) Fu
 	}}
 }
 
-// Batched is Method for one that takes many inputs and returns a result for each. Calls that come while all replicas are busy go to the next
-// free one together, at most size of them; none waits for company. An error is that of all calls of its batch.
+// Batched is like Method, for a method that takes a slice of inputs and returns one result for each. Calls that arrive while all replicas are busy
+// go to the next free replica as one batch of at most size calls. A call never waits for a batch to fill. If the method fails, all calls in its
+// batch get the error.
 func Batched[H Handle, In, Out any](d *Deployment[H], method Stub[H, []In, []Out], size int) Func[In, Out] {
 	b := &batcher[H, In, Out]{deployment: d, method: method, size: size}
 	return Func[In, Out]{name: d.config.Name, counts: d.Counts, call: b.call}

@@ -15,7 +15,7 @@ import (
 // HTTPConfig holds the limits of the HTTP server. Its zero value is usable.
 type HTTPConfig = proxy.Config
 
-// StatusError is an error of a method that the client is to see. Any other is logged and answered with 500.
+// StatusError is a method's error that is sent to the HTTP client. Any other error is logged, and answered with status 500.
 type StatusError = proxy.StatusError
 
 // Endpoint is any Func.
@@ -23,10 +23,10 @@ type Endpoint interface {
 	route() (proxy.Route, func() Counts)
 }
 
-// Routes are endpoints by their paths.
+// Routes maps paths to endpoints.
 type Routes map[string]Endpoint
 
-// HTTP serves routes until ctx ends, and closes l. An endpoint takes its input as JSON in a POST, and answers with JSON.
+// HTTP serves routes until ctx is done, and closes l. An endpoint takes its input as JSON in a POST, and answers with JSON.
 // /-/healthz, /-/routes and /-/metrics are served too.
 func HTTP(ctx context.Context, l net.Listener, c HTTPConfig, routes Routes) error {
 	p, err := proxy.New(c)

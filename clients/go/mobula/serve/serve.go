@@ -8,8 +8,8 @@
 //	label, err := predict.Call(ctx, input)
 //	err = serve.HTTP(ctx, listener, serve.HTTPConfig{}, serve.Routes{"/predict": predict})
 //
-// Calls wait in one queue and go to the least busy replica. A replica that dies is replaced, and only the calls that were inside it fail.
-// Queue and server live in the program that calls Deploy; the replicas run wherever the cluster has room.
+// Calls wait in one queue and go to the least busy replica. A replica that dies is replaced, and only the calls that it had received fail. The queue
+// and the HTTP server are in the program that calls Deploy. The replicas run on any nodes with free resources.
 package serve
 
 import (
@@ -32,7 +32,7 @@ var (
 	ErrUnavailable = pool.ErrUnavailable
 )
 
-// Autoscale says how the number of replicas follows the calls that run or wait.
+// Autoscale says how the number of replicas follows the number of running and waiting calls.
 type Autoscale = pool.Autoscale
 
 // Counts are the replicas and calls of a deployment at one moment.
@@ -40,21 +40,22 @@ type Counts = pool.Counts
 
 // Config describes a deployment.
 type Config struct {
-	// Name stands in errors and metrics. It is needed.
+	// Name identifies the deployment in errors and metrics. It is required.
 	Name string
-	// Replicas is how many actors there are; 0 for 1. With Autoscale it is how many at first.
+	// Replicas is the number of actors; 0 means 1. With Autoscale, it is the initial number.
 	Replicas int
-	// Autoscale lets the load decide; nil for a fixed number.
+	// Autoscale adjusts the number of replicas to the load; nil means a fixed number.
 	Autoscale *Autoscale
-	// MaxOngoing is how many calls a replica is given at a time; 0 for 2, of which one runs and one is on its way. Raise it with MaxConcurrency.
+	// MaxOngoing is how many calls a replica gets at a time. 0 means 2, so that the next call is in transit while one runs. Raise it together with
+	// MaxConcurrency.
 	MaxOngoing int
-	// MaxQueued is how many calls may wait; 0 for 10,000. A batch counts as one.
+	// MaxQueued is how many calls may wait; 0 means 10,000. A batch counts as one.
 	MaxQueued int
-	// Drain is how long a replica that is to stop may finish its calls; 0 for 20 s.
+	// Drain is how long a stopping replica may take to finish its calls; 0 means 20 s.
 	Drain time.Duration
-	// StartTimeout is how long a replica may wait for resources and run its constructor; 0 for 5 minutes.
+	// StartTimeout is how long a replica may wait for resources and run its constructor; 0 means 5 minutes.
 	StartTimeout time.Duration
-	// StopFirst lets Update stop an old replica before each new one starts, for when there are no resources for both.
+	// StopFirst makes Update stop an old replica before it starts each new one. Use it if the cluster lacks the resources for both.
 	StopFirst bool
 }
 
@@ -77,7 +78,7 @@ type Handle interface {
 	WaitReady(ctx context.Context) error
 }
 
-// Deployment is the replicas of an actor. It is safe for concurrent use.
+// Deployment is a set of replicas of an actor. It is safe for concurrent use.
 type Deployment[H Handle] struct {
 	config Config
 	pool   *pool.Pool[replica[H]]
@@ -86,7 +87,7 @@ type Deployment[H Handle] struct {
 	spec     pool.Spec[replica[H]]
 }
 
-// Deploy makes replicas by create and returns when all are ready, or with the error of a constructor. They live until Close.
+// Deploy starts replicas by calling create. It returns when all are ready, or with the error of a constructor. The replicas run until Close.
 func Deploy[H Handle](ctx context.Context, c Config, create func(context.Context) H) (*Deployment[H], error) {
 	if err := c.validate(); err != nil {
 		return nil, err
@@ -100,7 +101,8 @@ func Deploy[H Handle](ctx context.Context, c Config, create func(context.Context
 	return d, nil
 }
 
-// Update replaces the replicas by those of create, a few at a time, while calls go on. When it fails, the former ones stay or come back.
+// Update replaces the replicas with new ones from create, a few at a time, while it keeps serving calls. If it fails, the deployment returns to the
+// previous version.
 func (d *Deployment[H]) Update(ctx context.Context, create func(context.Context) H) error {
 	d.updating.Lock()
 	defer d.updating.Unlock()
@@ -114,8 +116,8 @@ func (d *Deployment[H]) Update(ctx context.Context, create func(context.Context)
 	return nil
 }
 
-// Do lends a replica to use, which makes one call of it and returns that call's error. It is for methods that Method does not fit, such as those
-// that stream. When the replica was dead before the call, use runs again with another.
+// Do picks a replica and passes it to use, which must make one call and return that call's error. It is for methods that Method does not support,
+// such as streaming methods. If the replica was dead before the call, Do runs use again with another replica.
 func (d *Deployment[H]) Do(ctx context.Context, use func(H) error) error {
 	return d.pool.Do(ctx, "", func(r replica[H]) (pool.Outcome, error) {
 		err := use(r.handle)
@@ -126,7 +128,7 @@ func (d *Deployment[H]) Do(ctx context.Context, use func(H) error) error {
 // Counts returns how many replicas and calls there are.
 func (d *Deployment[H]) Counts() Counts { return d.pool.Status().Counts }
 
-// Close refuses new calls, lets the others finish as Drain says, and ends the replicas.
+// Close rejects new calls, waits up to Config.Drain for the other calls to finish, and stops the replicas.
 func (d *Deployment[H]) Close() { d.pool.Close() }
 
 func specOf[H Handle](c Config, create func(context.Context) H) pool.Spec[replica[H]] {

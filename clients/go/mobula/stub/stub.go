@@ -202,7 +202,7 @@ func SubmitActor(c *Call) mobula.Handle {
 	return mobula.HandleOf(&session.Actor{Object: &objects[0], Class: c.Class()}, nil)
 }
 
-// GetActor looks up the living actor of that name and class.
+// GetActor looks up the live actor of that name and class.
 func GetActor(ctx context.Context, cls *Class, name string, opts []mobula.Option) (mobula.Handle, error) {
 	a, err := core.GetActor(ctx, cls, name, opts)
 	if err != nil {

@@ -9,9 +9,9 @@ import (
 )
 
 // ASHA is asynchronous successive halving. It has rungs at Grace steps times the powers of Factor, and stops a trial at a rung unless it
-// is among the best 1/Factor of those that came there before.
+// is among the best 1/Factor of the trials that have reached that rung.
 type ASHA struct {
-	// MaxSteps ends every trial. Zero means 100.
+	// MaxSteps is the number of steps after which every trial stops. Zero means 100.
 	MaxSteps int
 	// Grace is the first rung. Zero means 1.
 	Grace int

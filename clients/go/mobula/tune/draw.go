@@ -8,8 +8,7 @@ import (
 	"math/rand/v2"
 )
 
-// Draw gives the values of one configuration. It is valid during the call of Space. Bounds that make no sense end the experiment with an
-// error.
+// Draw samples the values of one configuration. It is valid only during the call of Space. Invalid bounds stop the experiment with an error.
 type Draw struct {
 	// Rand is for distributions that Draw lacks.
 	Rand *rand.Rand
@@ -39,7 +38,7 @@ func (d *Draw) LogUniform(low, high float64) float64 {
 	return min(high, max(low, math.Exp(d.Uniform(math.Log(low), math.Log(high)))))
 }
 
-// Int draws an integer from low up to, but without, high.
+// Int draws an integer from low (inclusive) to high (exclusive).
 func (d *Draw) Int(low, high int) int {
 	if low >= high || high-low < 0 {
 		d.err = fmt.Errorf("there is no range of integers from %d up to %d", low, high)
@@ -59,8 +58,8 @@ func Choice[T any](d *Draw, values ...T) (value T) {
 	return values[d.Rand.IntN(len(values))]
 }
 
-// Grid gives each of the values in turn, with each value of every other grid; the last grid varies fastest. A grid may depend on the
-// values of earlier grids, but not on random ones.
+// Grid returns each of the values in turn, in combination with each value of every other grid. The last grid varies fastest. A grid may depend on
+// the values of earlier grids, but not on random ones.
 func Grid[T any](d *Draw, values ...T) (value T) {
 	if d.next == len(d.grids) {
 		d.grids = append(d.grids, position{size: len(values)})

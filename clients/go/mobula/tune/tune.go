@@ -26,11 +26,11 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 )
 
-// Objective runs one trial with a configuration C, and gives its results R. An error is the last of them. The trial must end when the
-// loop is left or ctx ends. Several goroutines call it at once.
+// Objective runs one trial with a configuration C, and yields its results R. An error must be the last item. The trial must stop when the caller
+// leaves the loop or ctx is done. Several goroutines call the Objective concurrently.
 type Objective[C, R any] func(ctx context.Context, config C) iter.Seq2[R, error]
 
-// Once makes an Objective of the generated stub of a function with one result.
+// Once returns an Objective for the generated stub of a function with one result.
 func Once[C, R any](remote func(context.Context, C, ...mobula.Option) mobula.Ref[R], options ...mobula.Option) Objective[C, R] {
 	return func(ctx context.Context, config C) iter.Seq2[R, error] {
 		return func(yield func(R, error) bool) {
@@ -44,8 +44,8 @@ func Once[C, R any](remote func(context.Context, C, ...mobula.Option) mobula.Ref
 	}
 }
 
-// Steps makes an Objective of the generated stub of a function that returns an iter.Seq: each value is the result of a step. The
-// function is held back, so that it does little work beyond the step at which it is stopped.
+// Steps returns an Objective for the generated stub of a function that returns an iter.Seq. Each item is the result of one step. Backpressure keeps
+// the function from running far beyond the step at which it is stopped.
 func Steps[C, R any](remote func(context.Context, C, ...mobula.Option) mobula.Stream[R], options ...mobula.Option) Objective[C, R] {
 	options = slices.Concat([]mobula.Option{mobula.Backpressure(1)}, options)
 	return func(ctx context.Context, config C) iter.Seq2[R, error] {
@@ -56,7 +56,7 @@ func Steps[C, R any](remote func(context.Context, C, ...mobula.Option) mobula.St
 // Experiment says what is searched, and how.
 type Experiment[C, R any] struct {
 	Objective Objective[C, R]
-	// Space makes one configuration. It is called once for each trial, by the goroutine that called Run.
+	// Space returns one configuration. It is called once for each trial, by the goroutine that called Run.
 	Space func(*Draw) C
 	// Samples is how often the whole grid is tried, each time with new random values. Zero means once.
 	Samples int
@@ -66,29 +66,29 @@ type Experiment[C, R any] struct {
 	Minimize, Maximize func(R) float64
 	// ASHA stops poor trials early. With nil, all run to their end.
 	ASHA *ASHA
-	// Concurrency is how many trials are under way at a time. Zero means as many as this node has CPUs.
+	// Concurrency is how many trials run at a time. Zero means the number of CPUs of this node.
 	Concurrency int
 	// Dir is a new directory for the results, which "mobula tune report" reads. Empty means that nothing is written.
 	Dir string
 }
 
-// Trial is a configuration and what became of it.
+// Trial is a configuration and its outcome.
 type Trial[C, R any] struct {
-	// Number counts the trials in the order in which they were made, from 0.
+	// Number counts the trials in the order in which they were created, from 0.
 	Number int
 	Config C
-	// Last is the last of its Steps results, and Score the score of that; NaN without a result.
+	// Last is the last of the trial's Steps results, and Score is its score. Score is NaN if there is no result.
 	Last  R
 	Steps int
 	Score float64
-	// Err is why it failed or was cut short. It is nil for a trial that ASHA stopped.
+	// Err says why the trial failed or was interrupted. It is nil for a trial that ASHA stopped.
 	Err error
 }
 
-// Run runs an experiment and returns its trials, the best first; those that failed or have no finite score come last.
+// Run runs an experiment and returns its trials, the best first. Trials that failed or have no finite score come last.
 //
-// With a nil error the first trial is a good one. The error is set when none is, when the experiment is invalid or cannot be written,
-// and when ctx ends; the trials so far are returned with it, so a deadline is a budget of time.
+// If the error is nil, the first trial succeeded and has a finite score. Run returns an error if no trial did, if the experiment is invalid or its
+// results cannot be written, or if ctx is done. The trials so far are returned with the error, so a deadline works as a time budget.
 func Run[C, R any](ctx context.Context, e Experiment[C, R]) ([]Trial[C, R], error) {
 	s, err := newSearch(ctx, e)
 	if err != nil {

@@ -1,6 +1,6 @@
 // Values that JavaScript has no type of its own for.
 
-/** A number that is sent as a float even if it is whole, of 64 bits or of 32. Floats are read as plain numbers. */
+/** A number that is sent as a 64-bit or 32-bit float even if it is whole. Received floats are plain numbers. */
 export class Float {
   readonly value: number;
   readonly bits: 32 | 64;
@@ -11,7 +11,7 @@ export class Float {
   }
 }
 
-/** A complex number, whose parts have 64 bits each, or 32. */
+/** A complex number with 64-bit or 32-bit parts. */
 export class Complex {
   readonly real: number;
   readonly imaginary: number;
@@ -32,13 +32,13 @@ export class Duration {
     this.nanoseconds = nanoseconds;
   }
 
-  /** The span in milliseconds, rounded to what a number can say. */
+  /** The span in milliseconds, rounded to the precision of a number. */
   get milliseconds(): number {
     return Number(this.nanoseconds) / 1e6;
   }
 }
 
-/** A point in time with nanoseconds, as times are read. Whoever sends it on loses nothing, unless it was changed. */
+/** A Date with nanosecond precision. Received times have this class, so sending one on unchanged loses no precision. */
 export class Time extends Date {
   /** Nanoseconds since the beginning of the second, from 0 to 999,999,999. */
   readonly nanoseconds: number;
@@ -49,7 +49,7 @@ export class Time extends Date {
   }
 }
 
-/** A message of protobuf in its binary form, which the library of your choice opens. */
+/** A protobuf message in its binary form. Decode it with any protobuf library. */
 export class ProtobufMessage {
   /** The full name of its type, "google.protobuf.Duration". */
   readonly typeName: string;
@@ -82,7 +82,7 @@ export const ELEMENTS = [
 
 export type ElementType = (typeof ELEMENTS)[number][0];
 
-/** An array of numbers of any shape, for those that are no typed array: of several dimensions, or of elements that JavaScript has no typed array for. */
+/** An array of numbers of any shape. It represents arrays with several dimensions, and element types that have no typed array in JavaScript. */
 export class Tensor {
   readonly dtype: ElementType;
   readonly shape: readonly number[];
