@@ -28,17 +28,17 @@ EXECUTIONS = ("", "not executed", "may have executed", "executed and failed")
 
 
 class RayError(Exception):
-    """Base of all errors of Mobula."""
+    """The base class of all Mobula errors."""
 
     __module__ = "mobula.exceptions"
 
     _text: str | None = None
-    """The whole text, where the runtime gave it; else it follows from the class and the arguments."""
+    """The whole text, if the runtime provided it. Otherwise the text is built from the class and the arguments."""
     _encoded: bytes = b""
-    """The ErrorValue behind the error, encoded; empty when it arose here."""
+    """The encoded ErrorValue of the error. It is empty if the error was raised in this process."""
 
     hint: str = ""
-    """What to do about it; empty if nothing helps."""
+    """Advice on how to fix the problem. It may be empty."""
     execution: str = ""
     """Whether the work may have happened: "not executed", "may have executed", "executed and failed", or empty."""
     call_site: str = ""

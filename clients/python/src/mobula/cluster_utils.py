@@ -1,16 +1,16 @@
-"""Clusters of several nodes on this machine, for tests and trials.
+"""Clusters of several nodes on this machine, for tests and experiments.
 
 ```python
 cluster = Cluster(initialize_head=True, head_node_args={"num_cpus": 1})
 other = cluster.add_node(num_cpus=1, resources={"disk": 1})
 mobula.init(cluster.address)
 ...
-cluster.remove_node(other, allow_graceful=False)  # as when its machine is lost
+cluster.remove_node(other, allow_graceful=False)  # as if its machine were lost
 mobula.shutdown()
 cluster.shutdown()
 ```
 
-Each node is a process with a directory of its own. It ends with this program, whatever ends that.
+Each node is a process with its own directory. It stops when this program exits, even if the program is killed.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 __all__ = ["Cluster", "ClusterNode", "cluster_not_supported"]
 
 cluster_not_supported = False
-"""Ray's name for whether there can be no clusters on this system."""
+"""Ray's flag for systems that cannot run a cluster."""
 
 _HOST = "127.0.0.1"
 _ADDRESS = "MOBULA_ADDRESS"
@@ -45,7 +45,7 @@ _GRACE_S = 10.0  # for a node to end in order
 
 
 class ProcessInfo(NamedTuple):
-    """A process of a node, as Ray's tables have it."""
+    """A process of a node, in the form that Ray uses."""
 
     process: subprocess.Popen[bytes]
 
@@ -54,9 +54,9 @@ class ClusterNode:
     """A node of a `Cluster`.
 
     Attributes:
-        directory: its directory. ``init(node.directory)`` connects to this node, ``init(node.address)`` to the head.
-        node_id: its id, in hexadecimal, as ``nodes()`` has it.
-        address: what connects to the cluster.
+        directory: the node's directory. ``init(node.directory)`` connects to this node, and ``init(node.address)`` connects to the head.
+        node_id: the node's id in hexadecimal, as in ``nodes()``.
+        address: the address of the cluster, for ``init``.
         head: whether it is the head.
         node_name: the name that it was given.
         node_labels: the labels that it was given.
@@ -81,7 +81,7 @@ class ClusterNode:
 
     @property
     def unique_id(self) -> str:
-        """A name of this node that no other has: its id."""
+        """The node's id."""
         return self.node_id
 
     @property
@@ -124,23 +124,23 @@ class ClusterNode:
         return os.path.join(self.directory, "logs")
 
     def live_processes(self) -> list[tuple[str, subprocess.Popen[bytes]]]:
-        """Returns its process by name, if that runs."""
+        """Returns the node's process with its name, if it is running."""
         return [("raylet", self._node.process)] if self._node.poll() is None else []
 
     def dead_processes(self) -> list[tuple[str, subprocess.Popen[bytes]]]:
-        """Returns its process by name, if that has ended."""
+        """Returns the node's process with its name, if it has exited."""
         return [] if self._node.poll() is None else [("raylet", self._node.process)]
 
     def any_processes_alive(self) -> bool:
-        """Returns whether it runs."""
+        """Reports whether the node is running."""
         return self._node.poll() is None
 
     remaining_processes_alive = any_processes_alive
 
     def kill_raylet(self, check_alive: bool = True) -> None:
-        """Kills the node at once; its workers end with it.
+        """Kills the node and its workers immediately.
 
-        Raises RuntimeError when it has ended already, unless check_alive is False.
+        Raises RuntimeError if the node has already exited, unless ``check_alive`` is False.
         """
         if check_alive and self._node.poll() is not None:
             raise RuntimeError(f"the node {self.node_id} has ended already, with exit status {self._node.poll()}")
@@ -158,11 +158,11 @@ class ClusterNode:
 class Cluster:
     """A cluster on this machine.
 
-    ``init()`` of this program and of those that it starts connects to it, unless MOBULA_ADDRESS or RAY_ADDRESS say otherwise.
+    ``init()`` connects to it, both in this program and in its child processes, unless MOBULA_ADDRESS or RAY_ADDRESS is set.
 
     Attributes:
-        head_node: the node that was added first; None when there is none.
-        worker_nodes: the others.
+        head_node: the node that was added first, or None.
+        worker_nodes: the other nodes.
         connected: whether `connect` was called.
     """
 
@@ -173,9 +173,13 @@ class Cluster:
         head_node_args: Mapping[str, Any] | None = None,
         shutdown_at_exit: bool = True,
     ) -> None:
-        """Starts the head with the arguments of `add_node` in head_node_args when initialize_head, and connects this process when connect.
+        """Creates a cluster.
 
-        shutdown_at_exit has the end of this program wait until the nodes have ended in order; they end in any case.
+        Args:
+            initialize_head: whether to start the head now.
+            connect: whether to connect this process to the head.
+            head_node_args: the arguments of `add_node` for the head.
+            shutdown_at_exit: whether this program stops the nodes gracefully and waits for them when it exits. The nodes stop in either case.
         """
         if connect and not initialize_head:
             raise RuntimeError("Cannot connect to uninitialized cluster.")
@@ -193,7 +197,7 @@ class Cluster:
 
     @property
     def address(self) -> str | None:
-        """What ``init(address=…)`` takes; None before there is a node."""
+        """The address for ``init(address=…)``, or None if there is no node yet."""
         return None if self.head_node is None else self.head_node.address
 
     gcs_address = address
@@ -206,16 +210,16 @@ class Cluster:
         self.connected = True
 
     def add_node(self, wait: bool = True, **node_args: Any) -> ClusterNode:
-        """Starts a node and returns it when others can use it. The first is the head.
+        """Starts a node, and returns it when it is ready. The first node is the head.
 
         Args:
-            wait: of Ray's; a node is known to all when this returns.
+            wait: has no effect. All nodes know of the new node when this method returns.
             node_args: ``num_cpus`` (default 1), ``num_gpus`` (0), ``memory`` and ``object_store_memory`` (150 MiB) in bytes, ``resources``,
-                ``labels``, ``node_name``, ``env_vars``, ``object_spilling_directory``, ``metrics_export_port``, and ``_system_config`` as `init` has
-                it. Other arguments of Ray's nodes change nothing.
+                ``labels``, ``node_name``, ``env_vars``, ``object_spilling_directory``, ``metrics_export_port``, and ``_system_config`` as in `init`.
+                Ray's other node arguments have no effect.
 
         Raises:
-            RuntimeError: it did not start.
+            RuntimeError: the node did not start.
         """
         settings = {"Listen": _HOST, **_settings(node_args)}
         if self.head_node is not None:
@@ -262,9 +266,9 @@ class Cluster:
         node.kill_all_processes(check_alive=False, allow_graceful=allow_graceful, wait=True)
 
     def wait_for_nodes(self, timeout: float = 30) -> None:
-        """Returns when the cluster has as many living nodes as were added and not removed.
+        """Waits until the cluster has as many live nodes as were added and not removed.
 
-        Raises TimeoutError when that does not come true in timeout seconds: a node has ended by itself.
+        Raises TimeoutError after ``timeout`` seconds, which means that a node has exited unexpectedly.
         """
         deadline = time.monotonic() + timeout
         while self.head_node is not None:
@@ -280,11 +284,11 @@ class Cluster:
         return list(self._order)
 
     def remaining_processes_alive(self) -> bool:
-        """Returns whether all nodes run."""
+        """Reports whether all nodes are running."""
         return all(node.any_processes_alive() for node in self._order)
 
     def shutdown(self) -> None:
-        """Disconnects this process and ends all nodes. Idempotent."""
+        """Disconnects this process and stops all nodes. Calling it again does nothing."""
         if os.getpid() != self._pid:
             return  # a fork has a copy of this object, and the nodes are not its own
         if any(_connected_to(node) for node in self._order):
@@ -312,7 +316,7 @@ def _connected_to(node: ClusterNode) -> bool:
 
 
 def list_nodes(directory: str) -> list[dict[str, Any]]:
-    """Returns what the node of a directory knows of all nodes, also without a session. Raises RuntimeError when it does not answer."""
+    """Lists all nodes, as the node in a directory sees them. It needs no session. Raises RuntimeError if that node does not answer."""
     done = subprocess.run([find_binary(), "list", "nodes", "--json", "--limit", "10000", "--address", directory], capture_output=True, text=True)
     if done.returncode:
         raise RuntimeError(f"ask the node in {directory}: {done.stderr.strip()}")

@@ -2,11 +2,11 @@
 
 ```text
 RayError (MobulaError)
-├── RayTaskError                      a task or method raised; also an instance of the class that it raised
+├── RayTaskError                      a task or method raised; also an instance of the exception's class
 ├── TaskCancelledError
 ├── GetTimeoutError                   also a TimeoutError
 ├── RayActorError
-│   ├── ActorDiedError                dead for good
+│   ├── ActorDiedError                permanently dead
 │   └── ActorUnavailableError         restarting, or not reachable now
 ├── WorkerCrashedError, LocalRayletDiedError, NodeDiedError, OutOfMemoryError, WorkerStartError
 ├── TaskUnschedulableError, ActorUnschedulableError, TaskPlacementGroupRemoved, ActorPlacementGroupRemoved
@@ -77,17 +77,17 @@ class RayActorError(RayError):
 
     @property
     def actor_init_failed(self) -> bool:
-        """Whether it was the actor's constructor that failed."""
+        """Whether the actor's constructor failed."""
         return self._actor_init_failed
 
     @property
     def preempted(self) -> bool:
-        """Whether the actor's node was taken away."""
+        """Whether the actor's node was preempted."""
         return self._preempted
 
 
 class ActorDiedError(RayActorError):
-    """The actor is permanently dead; `cause` is its constructor's RayTaskError if that failed."""
+    """The actor is permanently dead. If its constructor failed, `cause` is the constructor's RayTaskError."""
 
     _base = "The actor died unexpectedly before finishing this task."
     _why = ""  # a short cause of death, for libraries that summarize errors; empty if it is not known
@@ -101,7 +101,7 @@ class ActorDiedError(RayActorError):
 
 
 class ActorUnavailableError(RayActorError):
-    """The actor cannot be reached now, or is restarting; the call may or may not have run, as `execution` says."""
+    """The actor is unreachable or is restarting. `execution` says whether the call may have run."""
 
     def __init__(self, error_message: str, actor_id: bytes | str | None = None) -> None:
         hexadecimal = actor_id.hex() if isinstance(actor_id, bytes) else actor_id
@@ -139,7 +139,7 @@ class WorkerStartError(_Worded):
 
 
 class NodeDiedError(RayError):
-    """The node that had the work died."""
+    """The node that was running the work died."""
 
     def __init__(self, message: str = "The node died.") -> None:
         super().__init__(message)
@@ -189,11 +189,11 @@ class ActorPlacementGroupRemoved(_Worded):
 
 
 class PendingCallsLimitExceeded(RayError):
-    """The caller has as many calls pending at the actor as its max_pending_calls."""
+    """The caller's pending calls of the actor have reached max_pending_calls."""
 
 
 class QueueFullError(RayError):
-    """A bound on queued work was reached."""
+    """A limit on queued work was reached."""
 
 
 class ObjectLostError(RayError):
@@ -231,7 +231,7 @@ class ObjectFetchTimedOutError(ObjectLostError):
 
 
 class ReferenceCountingAssertionError(ObjectLostError, AssertionError):
-    """An object was deleted while it was in use: a bug of the runtime."""
+    """An object was deleted while it was in use. This is a bug in the runtime."""
 
     _words = "It was deleted although a ref to it is left. This is a bug: please report it."
 
@@ -278,7 +278,7 @@ class OutOfDiskError(_Worded):
 
 
 class PlasmaObjectNotAvailable(RayError):
-    """The object is not in the store of this node within the given time."""
+    """The object did not arrive in this node's store in time."""
 
 
 class ObjectRefStreamEndOfStreamError(RayError):
@@ -329,7 +329,7 @@ class UnserializableException(RayError):
 
 
 class AuthenticationError(RayError):
-    """The peer may not do this."""
+    """The caller is not authorized for this operation."""
 
     def __init__(self, message: str) -> None:
         super().__init__(message)
@@ -403,7 +403,7 @@ class RayChannelTimeoutError(RayChannelError, TimeoutError):
 
 
 class RayCgraphCapacityExceeded(RaySystemError):
-    """A compiled graph has as many executions in flight as it buffers."""
+    """A compiled graph has reached its limit of unfinished executions."""
 
 
 class RayDirectTransportError(RaySystemError):

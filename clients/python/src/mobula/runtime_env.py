@@ -1,4 +1,4 @@
-"""Runtime environments: what the workers of a job, a task or an actor need beside the code that is sent to them."""
+"""Runtime environments: the files, packages and variables that the workers of a job, a task or an actor need."""
 
 from mobula._runtime_env import RuntimeEnv, RuntimeEnvConfig
 

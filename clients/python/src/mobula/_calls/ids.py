@@ -18,7 +18,7 @@ def check_id(id: object, size: int) -> None:
 
 
 class BaseID:
-    """An id: so many bytes, shown in hexadecimal."""
+    """An id with a fixed number of bytes, shown in hexadecimal."""
 
     __slots__ = ("_bytes",)
 
@@ -33,24 +33,24 @@ class BaseID:
 
     @classmethod
     def from_hex(cls, hex_id: str) -> Self:
-        """Makes an id of its hexadecimal form."""
+        """Creates an id from its hexadecimal form."""
         return cls(bytes.fromhex(hex_id))
 
     @classmethod
     def from_binary(cls, id: bytes) -> Self:
-        """Makes an id of its bytes."""
+        """Creates an id from its bytes."""
         return cls(id)
 
     @classmethod
     def from_random(cls) -> Self:
-        """Makes a random id."""
+        """Returns a random id."""
         import os
 
         return cls(os.urandom(16))
 
     @classmethod
     def nil(cls) -> Self:
-        """Returns the id that stands for nothing."""
+        """Returns the nil id, which refers to nothing."""
         return cls(_NO_ID)
 
     def binary(self) -> bytes:
@@ -62,7 +62,7 @@ class BaseID:
         return self._bytes.hex()
 
     def is_nil(self) -> bool:
-        """Reports whether this is the id that stands for nothing."""
+        """Reports whether this is the nil id."""
         return self._bytes == _NO_ID
 
     def __hash__(self) -> int:
@@ -79,13 +79,13 @@ class BaseID:
 
 
 class UniqueID(BaseID):
-    """An id of anything."""
+    """An id of any kind."""
 
     __slots__ = ()
 
 
 class ActorID(BaseID):
-    """The id of an actor: that of the task that made it."""
+    """The id of an actor, which is the id of the task that created it."""
 
     __slots__ = ()
 
@@ -112,7 +112,7 @@ class JobID(BaseID):
 
     @classmethod
     def from_int(cls, value: int) -> JobID:
-        """Makes the id of a number."""
+        """Creates an id from a number."""
         return cls(value.to_bytes(16, "big"))
 
     def int(self) -> int:

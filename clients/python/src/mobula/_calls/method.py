@@ -56,7 +56,7 @@ def method(*args: Any, **kwargs: Any) -> Any:
     """Sets options of an actor's method: ``@method(num_returns=2)``, or ``@method`` alone.
 
     Options: num_returns, concurrency_group, max_task_retries, retry_exceptions, _generator_backpressure_num_objects,
-    enable_task_events. Raises AssertionError for unknown ones, ValueError or TypeError for impossible values.
+    enable_task_events. Raises AssertionError for an unknown option, and ValueError or TypeError for an invalid value.
     """
 
     def annotate(function: Callable[..., Any]) -> Callable[..., Any]:

@@ -167,11 +167,11 @@ class ObjectRefGenerator(Generic[T_co]):
         raise NotImplementedError("`gen.close` is not supported.")
 
     def is_finished(self) -> bool:
-        """Reports whether the stream has ended and everything was taken."""
+        """Reports whether the task has finished and all items have been read."""
         return self._ended or (self._stream.ended and self._stream.arrived == self._stream.taken and not self._made)
 
     def task_id(self) -> TaskID:
-        """Returns the id of the task that yields."""
+        """Returns the id of the generator task."""
         return self._ref.task_id()
 
     @property

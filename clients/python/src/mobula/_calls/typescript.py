@@ -17,24 +17,24 @@ TYPESCRIPT = 3
 
 
 def typescript_function(name: str, /, **options: Unpack[typed.AnyTaskOptions]) -> ForeignFunction:
-    """Returns a remote function of TypeScript or JavaScript by its name, "module#function": ``typescript_function("./tools.js#square")``.
+    """Returns a remote TypeScript or JavaScript function by its name, "module#function": ``typescript_function("./tools.js#square")``.
 
-    The module is what one imports in the driver's working directory, where the npm package ``mobula`` must be installed. It exports the function or
-    registers it with ``remote``. The node runs it with the Node.js that the environment variable MOBULA_NODE names, or else ``node``.
-    Arguments and results are portable, as with `go_function`.
+    The module is imported from the driver's working directory, where the npm package ``mobula`` must be installed. The module must export the
+    function or register it with ``remote``. The node runs it with the Node.js in the environment variable MOBULA_NODE, or else with ``node``.
+    Arguments and results must be portable, as for `go_function`.
 
     Raises:
-        TypeError, ValueError: as ``remote`` does, and ValueError for a name without a module.
+        TypeError, ValueError: as in ``remote``. A name without a module raises ValueError.
     """
     check_task(options, in_options=False, is_generator=True)
     return ForeignFunction(_checked(name), TYPESCRIPT, options)
 
 
 def typescript_actor(name: str, /, **options: Unpack[typed.ActorOptions]) -> ForeignActorClass:
-    """Returns an actor class of TypeScript or JavaScript by its name, "module#Class". See `typescript_function`.
+    """Returns a TypeScript or JavaScript actor class by its name, "module#Class". See `typescript_function`.
 
     Raises:
-        TypeError, ValueError: as ``typescript_function`` does.
+        TypeError, ValueError: as in ``typescript_function``.
     """
     check_actor(options, in_options=False)
     return ForeignActorClass(_checked(name), name, TYPESCRIPT, options)

@@ -48,7 +48,7 @@ class RuntimeContext:
 
     @property
     def worker(self) -> Any:
-        """Returns what Ray calls the worker of this process; programs ask for its ``mode``."""
+        """Returns an object that stands in for Ray's worker object. Its ``mode`` tells a driver from a worker."""
         from mobula._program.global_worker import global_worker
 
         return global_worker
@@ -63,18 +63,18 @@ class RuntimeContext:
         return None if task is None else task.task_id.hex()
 
     def get_task_id(self) -> str | None:
-        """Returns the id of the running task; None in a driver."""
+        """Returns the id of the running task, or None in a driver."""
         return self._task_id()
 
     def get_task_name(self) -> str | None:
-        """Returns the name that the task was given, else that of its function; None in a driver."""
+        """Returns the task's name, which by default is the name of its function. Returns None in a driver."""
         task = running()
         if task is None:
             return None
         return task.template.options.name or _task_name(task.template)
 
     def get_task_function_name(self) -> str | None:
-        """Returns the name of the task's function with its module; None in a driver."""
+        """Returns the name of the task's function, including its module. Returns None in a driver."""
         task = running()
         return None if task is None else task.template.name
 
@@ -116,7 +116,7 @@ class RuntimeContext:
 
     @property
     def task_id(self) -> Any:
-        """The task's id as an object, None if there is none."""
+        """The task's id as an object, or None outside a task."""
         from mobula._calls.ids import TaskID
 
         task = running()
@@ -124,7 +124,7 @@ class RuntimeContext:
 
     @property
     def actor_id(self) -> Any:
-        """The actor's id as an object, None if there is none."""
+        """The actor's id as an object, or None outside an actor."""
         from mobula._calls.ids import ActorID
 
         actor_id = self._actor_id()
@@ -146,13 +146,13 @@ class RuntimeContext:
         return process.worker.own_handle()
 
     def get_placement_group_id(self) -> str | None:
-        """Returns the id of the placement group in which the task runs; None outside of one."""
+        """Returns the id of the placement group in which the task runs, or None outside a group."""
         group = self._group()
         return None if group is None else group.placement_group_id.hex()
 
     @property
     def current_placement_group_id(self) -> str | None:
-        """As ``get_placement_group_id``."""
+        """The same as ``get_placement_group_id``."""
         return self.get_placement_group_id()
 
     @property
@@ -171,7 +171,7 @@ class RuntimeContext:
         return template.options.scheduling_strategy.placement_group
 
     def get_assigned_resources(self) -> dict[str, float]:
-        """Returns the resources that the task or the actor has; memory in bytes."""
+        """Returns the resources that are assigned to the task or the actor. Memory is in bytes."""
         if process.worker is None:
             raise AssertionError("This method is only available when the process is a worker.")
         return process.worker.assigned_resources()
@@ -182,7 +182,7 @@ class RuntimeContext:
         return {"GPU": [str(i) for i in assigned_gpus()], **others}
 
     def get_resource_ids(self) -> dict[str, list[str]]:
-        """As ``get_accelerator_ids``."""
+        """Returns the same as ``get_accelerator_ids``."""
         return self.get_accelerator_ids()
 
     def get_runtime_env_string(self) -> str:
@@ -251,6 +251,6 @@ def assigned_gpus() -> list[int | str]:
 
 
 def get_gpu_ids() -> list[int | str]:
-    """Returns the ids of the GPUs that the running task or actor may use; none in a driver."""
+    """Returns the ids of the GPUs that the running task or actor may use. The list is empty in a driver."""
     session()
     return assigned_gpus()

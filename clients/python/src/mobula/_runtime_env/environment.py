@@ -12,23 +12,23 @@ from mobula._session.process import process
 
 
 class RuntimeEnv(dict[str, Any]):
-    """What workers of a job, a task or an actor need beside its code. A plain dict with the same keys does as well everywhere.
+    """The files, packages and variables that the workers of a job, a task or an actor need. A plain dict with the same keys works everywhere too.
 
     Args:
-        py_modules: local directories, .py files, wheels or imported modules that workers can import; of a job only, as with Ray.
-        py_executable: the interpreter of the workers, or a command that ends in one.
-        working_dir: a local directory or archive in which workers start, and from which they import; of a job only. Or a ``file://`` or
-            ``https://`` URI of an archive.
-        pip: packages: a list, the path of a requirements file, or a dict with ``packages``, ``pip_check``, ``pip_version`` and
-            ``pip_install_options``.
-        uv: likewise, for uv.
-        env_vars: variables of the workers' environment; ``${NAME}`` in a value is replaced.
+        py_modules: local directories, .py files, wheels or imported modules that workers can import. As in Ray, only a job can set them.
+        py_executable: the interpreter of the workers, or a command whose last word is an interpreter.
+        working_dir: the directory in which workers start, and from which they import. It is a ``file://`` or ``https://`` URI of an archive. A job
+            can also name a local directory or archive.
+        pip: the packages to install, as a list, as the path of a requirements file, or as a dict with ``packages``, ``pip_check``, ``pip_version``
+            and ``pip_install_options``.
+        uv: like ``pip``, but the packages are installed with uv.
+        env_vars: the environment variables of the workers. ``${NAME}`` in a value is replaced by that variable's value.
         worker_process_setup_hook: a function, or "module.function", that runs in each worker before its first task.
-        config: a `RuntimeEnvConfig` or a dict like it.
-        fields: ``excludes``, patterns as in .gitignore of what of the directories is left out; and what other fields there may be.
+        config: a `RuntimeEnvConfig`, or a dict with the same keys.
+        fields: any other fields. ``excludes`` lists the files that are not copied from the directories, as .gitignore patterns.
 
     Raises:
-        TypeError, ValueError: a field has the wrong type, or two exclude each other.
+        TypeError, ValueError: a field has the wrong type, or two fields cannot be combined.
     """
 
     known_fields = FIELDS
@@ -65,7 +65,7 @@ class RuntimeEnv(dict[str, Any]):
             super().__setitem__(name, value)
 
     def set(self, name: str, value: Any) -> None:
-        """Sets a field, which is checked."""
+        """Validates and sets a field."""
         self[name] = value
 
     def serialize(self) -> str:
@@ -74,15 +74,15 @@ class RuntimeEnv(dict[str, Any]):
 
     @classmethod
     def deserialize(cls, text: str) -> RuntimeEnv:
-        """Makes one of JSON that serialize has written."""
+        """Creates a runtime environment from the JSON that `serialize` returned."""
         return cls(_validate=False, **json.loads(text))
 
     def to_dict(self) -> dict[str, Any]:
-        """Returns a plain copy."""
+        """Returns a copy as a plain dict."""
         return {k: dict(v) if isinstance(v, dict) else v for k, v in self.items()}
 
     def env_vars(self) -> dict[str, str]:
-        """Returns the variables."""
+        """Returns the environment variables."""
         return dict(self.get("env_vars") or {})
 
     def has_working_dir(self) -> bool:
@@ -90,7 +90,7 @@ class RuntimeEnv(dict[str, Any]):
         return self.get("working_dir") is not None
 
     def working_dir(self) -> str:
-        """Returns the working directory, empty without one."""
+        """Returns the working directory, or an empty string if there is none."""
         return str(self.get("working_dir") or "")
 
     def py_modules(self) -> list[str]:

@@ -29,14 +29,15 @@ class RuntimeEnvConfig(dict[str, Any]):
     """How a runtime environment is set up.
 
     Args:
-        setup_timeout_seconds: how long that may take; -1 is without limit.
-        eager_install: whether the environment of a job is set up by ``init`` ahead of its first task.
-        log_files: not used here.
-        start: how workers are started: "fork", from a process that has imported what they need, or "spawn", each anew; default fork.
+        setup_timeout_seconds: how long the setup may take. -1 means no limit.
+        eager_install: whether ``init`` sets up a job's environment before the first task needs it.
+        log_files: has no effect.
+        start: how workers start. With "fork", the default, they are forked from a process that has already imported what they need. With "spawn",
+            each worker starts a new interpreter.
 
     Raises:
         TypeError: a value has the wrong type.
-        ValueError: the timeout is 0 or negative, and not -1; start is something else.
+        ValueError: the timeout is neither positive nor -1, or ``start`` has another value.
     """
 
     known_fields = frozenset({"setup_timeout_seconds", "eager_install", "log_files", "start"})
@@ -59,12 +60,12 @@ class RuntimeEnvConfig(dict[str, Any]):
             self["start"] = start
 
     def to_dict(self) -> dict[str, Any]:
-        """Returns a plain copy."""
+        """Returns a copy as a plain dict."""
         return dict(self)
 
     @classmethod
     def parse_and_validate_runtime_env_config(cls, config: Mapping[str, Any]) -> RuntimeEnvConfig:
-        """Makes one of a plain dict. Unknown keys are left out with a warning."""
+        """Creates a configuration from a plain dict. Unknown keys are ignored, with a warning."""
         if isinstance(config, cls):
             return config
         if not isinstance(config, Mapping):

@@ -32,13 +32,13 @@ _ANY: Json = {"kind": "KIND_ANY"}
 
 
 def describe(name: str) -> Json:
-    """Returns the schema of a module, which it imports, as JSON has it.
+    """Imports a module and returns its schema as JSON data.
 
-    It has the functions and classes that ``mobula.remote`` decorates in that module, but for those whose names begin with an underscore.
+    The schema has the module's functions and classes that ``mobula.remote`` decorates, except those whose names begin with an underscore.
 
     Raises:
-        SchemaError: something cannot be called from other languages. It tells everything that cannot.
-        ImportError: there is no such module, and whatever else importing it raises.
+        SchemaError: a function or a class cannot be called from other languages. The error lists all such problems.
+        ImportError: there is no such module. Any other exception from the import propagates too.
     """
     module = _Module(name)
     schema = module.describe()

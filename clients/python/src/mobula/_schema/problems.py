@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 
 class Problem(NamedTuple):
-    """One thing that is wrong: what it is, why that is so, and how to put it right."""
+    """One problem in a module: what is wrong, why, and how to fix it."""
 
     path: str
     line: int

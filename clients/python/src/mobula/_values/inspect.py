@@ -14,7 +14,7 @@ _TRIED_MAX = 2000
 
 
 class FailureTuple:
-    """A part that cannot be pickled: the part, the name by which its owner has it, the owner, and the way to it."""
+    """An object that cannot be pickled, with its name in its parent, the parent, and the path to it."""
 
     __slots__ = ("name", "obj", "parent", "path")
 
@@ -186,9 +186,9 @@ class _Report:
 def inspect_serializability(
     base_obj: object, name: str | None = None, depth: int = 3, print_file: TextIO | None = None
 ) -> tuple[bool, set[FailureTuple]]:
-    """Find out why an object cannot be pickled, and print the search as a tree.
+    """Finds out why an object cannot be pickled, and prints the search as a tree.
 
-    Returns whether it can be pickled, and the parts that cannot, `depth` levels deep at most. The report goes to
+    Returns whether the object can be pickled, and the parts that cannot. The search goes at most `depth` levels deep. The report is written to
     `print_file`, or to standard output.
     """
     out = sys.stdout if print_file is None else print_file

@@ -53,14 +53,15 @@ def is_plain_array(v: Any) -> bool:
 
 
 def register_serializer(cls: type, *, serializer: Callable[[Any], object], deserializer: Callable[[Any], object]) -> None:
-    """Pickle instances of exactly `cls` in this process as what `serializer` returns, read by `deserializer`.
+    """Registers a custom serializer for instances of exactly `cls`, in this process.
 
-    The deserializer travels with each value; the reader need not register anything.
+    An instance is sent as the result of `serializer`, and is restored by `deserializer`. The deserializer is sent with each value, so the reader does
+    not need to register anything.
     """
     serializers[cls] = (serializer, deserializer)
     KINDS.pop(cls, None)
 
 
 def deregister_serializer(cls: type) -> None:
-    """Undo `register_serializer`; a class that has none is no error."""
+    """Undoes `register_serializer`. Does nothing if the class has no serializer."""
     serializers.pop(cls, None)

@@ -1,4 +1,4 @@
-"""What tuning and training share: checkpoints, the settings of a run, its result, and the session of the function that runs."""
+"""The classes that Tune and Train share: checkpoints, run settings, results, and the session of the running function."""
 
 from mobula.air._checkpoint import Checkpoint
 from mobula.air._config import CheckpointConfig, FailureConfig, RunConfig, ScalingConfig, SyncConfig

@@ -23,9 +23,9 @@ DICT_FILE = "dict_checkpoint.pkl"
 
 
 class Checkpoint:
-    """Refers to a directory with the state of a training. ``report`` copies it to where the results of the run are.
+    """Refers to a directory with training state. ``report`` copies the directory to the run's storage.
 
-    The directory is a local path, a URI such as ``s3://bucket/folder``, or a path within a file system of pyarrow.
+    The directory is a local path, a URI such as ``s3://bucket/folder``, or a path in a pyarrow file system.
     """
 
     _filesystem: Any = None  # None on this machine
@@ -43,7 +43,7 @@ class Checkpoint:
 
     @property
     def filesystem(self) -> Any:
-        """The ``pyarrow.fs.FileSystem`` in which ``path`` lies; None if pyarrow is not installed."""
+        """The ``pyarrow.fs.FileSystem`` that contains ``path``, or None if pyarrow is not installed."""
         return self.location.arrow_filesystem()
 
     @filesystem.setter
@@ -52,7 +52,7 @@ class Checkpoint:
 
     @classmethod
     def from_directory(cls, path: StrPath) -> Self:
-        """Returns the checkpoint that is this directory. Nothing is copied."""
+        """Returns a checkpoint that refers to this directory. Nothing is copied."""
         return cls(path)
 
     @classmethod
@@ -64,7 +64,7 @@ class Checkpoint:
         return checkpoint
 
     def to_dict(self) -> Metrics:
-        """Returns the dict that the checkpoint was made from. Raises ValueError if its file was cut off."""
+        """Returns the dict from which the checkpoint was created. Raises ValueError if its file is truncated."""
         with (self._directory() / DICT_FILE).open() as file:
             try:
                 data: Metrics = pickle.load(file)
@@ -74,12 +74,15 @@ class Checkpoint:
 
     @contextlib.contextmanager
     def as_directory(self) -> Iterator[str]:
-        """Gives a local directory, to be read only. A remote checkpoint is downloaded, and the copy is deleted afterwards."""
+        """Returns a context manager for a local directory, which you must not modify.
+
+        A remote checkpoint is downloaded, and the copy is deleted on exit.
+        """
         with self._directory().reading() as directory:
             yield directory
 
     def to_directory(self, path: StrPath | None = None) -> str:
-        """Copies the files into path, or into a new temporary directory, and returns that."""
+        """Copies the files into ``path``, or into a new temporary directory, and returns the directory."""
         source = self._directory()
         target = tempfile.mkdtemp(prefix="checkpoint_") if path is None else local_path(path)
         if locate(target) != source:
@@ -98,7 +101,7 @@ class Checkpoint:
         (self._directory() / METADATA_FILE).write(json.dumps(dict(metadata)).encode())
 
     def update_metadata(self, metadata: Mapping[str, object]) -> None:
-        """Adds to the stored dict."""
+        """Merges a dict into the stored metadata."""
         self.set_metadata({**self.get_metadata(), **metadata})
 
     def _directory(self) -> Location:

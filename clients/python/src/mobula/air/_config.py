@@ -17,14 +17,15 @@ _DEFAULT_STORAGE = "~/ray_results"
 
 @dataclass
 class CheckpointConfig:
-    """Which checkpoints are made and kept.
+    """When checkpoints are saved, and which ones are kept.
 
     Attributes:
-        num_to_keep: how many of the best stay on disk, beside the latest; None keeps all.
-        checkpoint_score_attribute: the metric that ranks them; without one, newer is better. None is deleted until one has this metric.
+        num_to_keep: how many of the best checkpoints are kept, in addition to the latest. None keeps all.
+        checkpoint_score_attribute: the metric that ranks checkpoints. By default, newer is better. No checkpoint is deleted until one has this
+            metric.
         checkpoint_score_order: "max" or "min".
-        checkpoint_frequency: a Trainable class is saved after every so many steps.
-        checkpoint_at_end: a Trainable class is saved when it ends.
+        checkpoint_frequency: the number of steps between the checkpoints of a Trainable class.
+        checkpoint_at_end: whether a Trainable class is saved when it finishes.
     """
 
     num_to_keep: int | None = None
@@ -44,11 +45,11 @@ class CheckpointConfig:
 
 @dataclass
 class FailureConfig:
-    """What follows a failure.
+    """How a run handles failures.
 
     Attributes:
-        max_failures: how often a trial or a training starts again from its latest checkpoint; -1 is without limit.
-        fail_fast: the first failed trial ends the experiment; with "raise", by its own exception.
+        max_failures: how often a trial or a training run restarts from its latest checkpoint. -1 means no limit.
+        fail_fast: whether the first failed trial stops the experiment. With "raise", the trial's exception is raised.
     """
 
     max_failures: int = 0
@@ -65,10 +66,10 @@ class FailureConfig:
 
 @dataclass
 class SyncConfig:
-    """How soon files reach remote storage. Local storage is written to directly, which meets every setting.
+    """How soon files reach remote storage. Local storage is written directly, so it needs no synchronization.
 
     Attributes:
-        sync_period: results are uploaded at least every so many seconds, and also soon after each checkpoint and each trial.
+        sync_period: the longest time between uploads of results, in seconds. Results are also uploaded soon after each checkpoint and each trial.
         sync_timeout: has no effect. The timeouts of the file system apply.
         sync_artifacts: the files in a trial's working directory are uploaded when the trial stops.
         sync_artifacts_on_checkpoint: with sync_artifacts, they are also uploaded with each checkpoint.
@@ -82,31 +83,34 @@ class SyncConfig:
 
 @dataclass
 class ScalingConfig:
-    """How many workers train, and with what. A field may be a search space of Tune, so whoever uses the values checks them."""
+    """The number of training workers, and their resources.
+
+    A field may be a Tune search space, so the values are validated only when they are used.
+    """
 
     num_workers: int | tuple[int, int] = 1
-    """A count, or the least and the most of a group whose size follows the free room."""
+    """The number of workers, or the minimum and maximum for an elastic group, whose size follows the free resources."""
     use_gpu: bool = False
     resources_per_worker: dict[str, float] | None = None
     placement_strategy: str = "PACK"
     accelerator_type: str | None = None
     trainer_resources: dict[str, float] | None = None
     elastic_resize_monitor_interval_s: float = 60.0
-    """How long a group that could be larger runs before it looks for room."""
+    """How long an elastic group below its maximum size runs before it checks for free resources, in seconds."""
 
     @property
     def min_workers(self) -> int:
-        """The least number of workers."""
+        """The minimum number of workers."""
         return self.num_workers[0] if isinstance(self.num_workers, tuple | list) else self.num_workers
 
     @property
     def max_workers(self) -> int:
-        """The largest number of workers."""
+        """The maximum number of workers."""
         return self.num_workers[1] if isinstance(self.num_workers, tuple | list) else self.num_workers
 
     @property
     def worker_resources(self) -> dict[str, float]:
-        """What each worker holds: unless told otherwise one GPU with use_gpu, else one CPU."""
+        """The resources of each worker. The default is one GPU with ``use_gpu``, and otherwise one CPU."""
         resources = {"GPU" if self.use_gpu else "CPU": 1.0, **(self.resources_per_worker or {})}
         if self.accelerator_type:
             resources.setdefault(f"accelerator_type:{self.accelerator_type}", 0.001)
@@ -124,26 +128,26 @@ class ScalingConfig:
 
     @property
     def total_resources(self) -> dict[str, float]:
-        """What the whole training holds."""
+        """The resources of the whole training run."""
         return self.as_placement_group_factory().required_resources
 
     def as_placement_group_factory(self) -> PlacementGroupFactory:
-        """Returns a bundle for the process that leads the training, and one for each worker."""
+        """Returns a bundle for the coordinating process, and one for each worker."""
         return PlacementGroupFactory([self.trainer_resources or {}, *[self.worker_resources] * self.max_workers], self.placement_strategy)
 
 
 @dataclass
 class RunConfig:
-    """Where a run writes, when it stops and who is told of it.
+    """The storage, the stopping conditions and the callbacks of a run.
 
     Attributes:
         name: the run's directory below storage_path; by default the function's name and the time.
         storage_path: a directory or a URI such as s3://bucket/folder; by default ~/ray_results. local_dir is its older name.
-        storage_filesystem: a file system of pyarrow, within which storage_path lies.
+        storage_filesystem: the pyarrow file system that contains storage_path.
         verbose: 0 prints no progress.
-        stop: for Tune: metrics and the values at which a trial ends, a function of trial id and result, or a Stopper.
-        progress_reporter: for Tune: a CLIReporter that chooses the columns.
-        log_to_file: for Tune: True, a name or two names of files in a trial's directory for its output.
+        stop: for Tune, when to stop a trial: a dict of metrics and their limits, a function of the trial id and the result, or a Stopper.
+        progress_reporter: for Tune, a CLIReporter that chooses the columns.
+        log_to_file: for Tune, whether a trial's output is written to files in its directory: True, a file name, or two file names.
         worker_runtime_env: the runtime environment of workers and trials.
     """
 
@@ -178,7 +182,7 @@ class RunConfig:
         return locate(_DEFAULT_STORAGE if self.storage_path is None else self.storage_path, self.storage_filesystem)
 
     def directory(self, default_name: str) -> str:
-        """Makes the directory of the run, and returns its path. Raises OSError if it cannot be written."""
+        """Creates the directory of the run, and returns its path. Raises OSError if it cannot be written."""
         return run_location(self, default_name).path
 
 

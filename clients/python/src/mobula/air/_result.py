@@ -74,7 +74,7 @@ def read_lines(location: Location) -> Iterator[Metrics]:
 
 @dataclass
 class Result:
-    """The last metrics and the latest checkpoint of a run, or its error. path is its directory."""
+    """The last metrics and the latest checkpoint of a run, or its error. ``path`` is the run's directory."""
 
     metrics: Metrics
     checkpoint: Checkpoint | None = None
@@ -86,7 +86,10 @@ class Result:
 
     @classmethod
     def from_path(cls, path: StrPath, storage_filesystem: object = None) -> Result:
-        """Reads the directory of a run. It may read a pickle, so it must be trusted. Raises FileNotFoundError if it has no results and no error."""
+        """Reads the directory of a run.
+
+        It may read a pickle, so the directory must be trusted. Raises FileNotFoundError if it has no results and no error.
+        """
         location = locate(path, storage_filesystem)
         rows, failed = list(read_lines(location / RESULT_FILE)), _has_failed(location)
         if not (rows or failed):
@@ -101,7 +104,7 @@ class Result:
 
     @property
     def filesystem(self) -> Any:
-        """The ``pyarrow.fs.FileSystem`` in which ``path`` lies; None if pyarrow is not installed."""
+        """The ``pyarrow.fs.FileSystem`` that contains ``path``, or None if pyarrow is not installed."""
         return locate(self.path, self._storage_filesystem).arrow_filesystem()
 
     @property
@@ -112,7 +115,7 @@ class Result:
 
     @functools.cached_property
     def metrics_dataframe(self) -> pandas.DataFrame:
-        """All that was reported, a row for each report. It is read from the run's directory, and needs pandas."""
+        """All reported metrics, with one row per report. They are read from the run's directory, which needs pandas."""
         import pandas
 
         return pandas.DataFrame([flatten(row) for row in read_lines(locate(self.path, self._storage_filesystem) / RESULT_FILE)])

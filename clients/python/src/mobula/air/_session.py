@@ -15,7 +15,7 @@ from mobula.air._resources import PlacementGroupFactory
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Context:
-    """Where a function runs. Outside a trial the facts of the trial are None; outside a training it is worker 0 of 1."""
+    """Describes where a function runs. Outside a trial, the trial's properties are None. Outside a training run, the function is worker 0 of 1."""
 
     experiment_name: str | None = None
     trial_id: str | None = None
@@ -47,7 +47,7 @@ class Context:
         return self.trial_dir
 
     def get_trial_resources(self) -> PlacementGroupFactory | None:
-        """Returns what the trial holds."""
+        """Returns the resources of the trial."""
         return self.trial_resources
 
     def get_metadata(self) -> Metrics:
@@ -59,7 +59,7 @@ class Context:
         return self.world_size
 
     def get_world_rank(self) -> int:
-        """Returns this worker's number among all."""
+        """Returns this worker's rank among all workers."""
         return self.world_rank
 
     def get_local_world_size(self) -> int:
@@ -67,11 +67,11 @@ class Context:
         return self.local_world_size
 
     def get_local_rank(self) -> int:
-        """Returns this worker's number among those of its node."""
+        """Returns this worker's rank among the workers on its node."""
         return self.local_rank
 
     def get_node_rank(self) -> int:
-        """Returns this node's number among those with workers."""
+        """Returns this node's rank among the nodes that have workers."""
         return self.node_rank
 
 
@@ -108,9 +108,9 @@ def using(session: Session) -> Iterator[None]:
 def report(
     metrics: Mapping[str, object] | float | None = None, checkpoint: Checkpoint | None = None, checkpoint_dir_name: str | None = None, **named: object
 ) -> None:
-    """Reports metrics, as a dict or by name, and perhaps a checkpoint. A trial that is to stop ends here.
+    """Reports metrics, as a dict or as keywords, and optionally a checkpoint. If Tune has decided to stop the trial, the call does not return.
 
-    Outside a trial or a training it does nothing, so that the function can be tried by calling it.
+    Outside a trial or a training run it does nothing, so you can test the function by calling it directly.
     """
     if checkpoint is not None and not isinstance(checkpoint, Checkpoint):
         raise TypeError(f"checkpoint must be a Checkpoint, such as Checkpoint.from_directory(path), not {type(checkpoint).__name__}")
@@ -125,10 +125,10 @@ def report(
 
 
 def get_checkpoint() -> Checkpoint | None:
-    """Returns the checkpoint to go on from; None at a first start."""
+    """Returns the checkpoint to resume from, or None on a first start."""
     return None if _current is None else _current.checkpoint
 
 
 def get_context() -> Context:
-    """Returns where the calling function runs."""
+    """Returns a description of the trial or the training worker in which the caller runs."""
     return Context() if _current is None else _current.context

@@ -1,4 +1,4 @@
-"""Graphs of calls that are described first and run later: ``.bind()`` where ``.remote()`` would run at once, ``.execute()`` to run.
+"""Graphs of calls that are built first and run later. Write ``.bind()`` instead of ``.remote()``, and run the graph with ``.execute()``.
 
 ```python
 with InputNode() as x:

@@ -1,6 +1,7 @@
-"""Datasets: tables of any size, streamed through tasks and actors within a budget of memory.
+"""Datasets: tables of any size, streamed through tasks and actors within a memory budget.
 
-`Dataset` builds plans, _engine runs them, _io reads and writes files, and _blocks is what happens to an Arrow table within one process.
+`Dataset` builds plans. Internally, ``_engine`` runs the plans, ``_io`` reads and writes files, and ``_blocks`` transforms Arrow tables within one
+process.
 """
 
 from mobula.data import aggregate, datasource, expressions, preprocessors

@@ -33,10 +33,10 @@ _IN_TEST = "is in the test set"
 
 
 class Dataset(Writing):
-    """Rows with named columns, as a plan for making them.
+    """A lazily computed table: a plan that produces rows with named columns.
 
-    A method that returns a dataset only extends the plan. It runs each time that rows are asked for, unless `materialize` has kept them.
-    Rows keep their order. Where a method takes a function it also takes a class, whose instances are called in a pool of actors.
+    A method that returns a dataset only extends the plan. The plan runs each time that you read rows, unless `materialize` has stored them. Rows keep
+    their order. A method that takes a function also takes a callable class, whose instances run in a pool of actors.
     """
 
     def _derive(self, plan: Node) -> Dataset:
@@ -77,11 +77,11 @@ class Dataset(Writing):
 
         Args:
             fn: the function, or a class.
-            batch_size: rows of a batch; the last of a task may have fewer. Without a number, each block is one.
+            batch_size: the number of rows in a batch. The last batch of a task may have fewer. Without a number, each block is one batch.
             batch_format: what the function gets: a dict of arrays ("numpy"), a DataFrame ("pandas") or a table ("pyarrow").
-            zero_copy_batch: spares a copy; the arrays are then read-only.
+            zero_copy_batch: avoids a copy. The arrays are then read-only.
             udf_modifying_row_count: False lets a later `limit` apply before the function.
-            options: the function's further arguments, and where it runs.
+            options: the function's additional arguments, and its resources and compute strategy.
         """
         size = None if batch_size == "default" or batch_size == "auto" else batch_size
         check_count("batch_size", size)
@@ -92,7 +92,10 @@ class Dataset(Writing):
         return self._call(function, step)
 
     def filter(self, fn: Callable[..., object] | Expr | None = None, expr: Expr | str | None = None, **options: Unpack[FunctionOptions]) -> Dataset:
-        """Keeps the rows for which a function is true or, much faster, an expression: ``col("age") > 30``, or the text ``"age > 30"``."""
+        """Keeps the rows for which a function or an expression is true.
+
+        An expression is much faster: ``col("age") > 30``, or the string ``"age > 30"``.
+        """
         condition = expr if fn is None else fn
         if condition is None or (fn is not None and expr is not None):
             raise ValueError("filter needs either a function or expr")
@@ -124,7 +127,7 @@ class Dataset(Writing):
         return self._derive(evaluated(self._plan, f"WithColumns({', '.join(named)})", partial(operations.assign, named), needs, options))
 
     def select_columns(self, cols: str | Sequence[str], **options: Unpack[ComputeOptions]) -> Dataset:
-        """Keeps these columns, in this order. Right after `read_parquet`, the others are not even read."""
+        """Keeps these columns, in this order. Right after `read_parquet`, the other columns are not read at all."""
         names = column_names("cols", cols)
         if not names:
             raise ValueError("select_columns needs at least one column")
@@ -136,7 +139,7 @@ class Dataset(Writing):
         return self._apply(Step.each("DropColumns", partial(operations.drop, column_names("cols", cols)), keeps_rows=True), options)
 
     def rename_columns(self, names: Sequence[str] | Mapping[str, str], **options: Unpack[ComputeOptions]) -> Dataset:
-        """Renames some columns by a dict of old and new names, or all by a list in the order of `columns`, which it calls."""
+        """Renames some columns with a dict from old to new names, or all columns with a list. With a list, it calls `columns` to get their order."""
         if not isinstance(names, Mapping):
             new = column_names("names", names)
             old = self.columns() or new  # an empty dataset may not know its columns
@@ -147,18 +150,18 @@ class Dataset(Writing):
         return self._apply(Step.each("RenameColumns", partial(operations.rename, dict(names)), keeps_rows=True), options)
 
     def limit(self, limit: int) -> Dataset:
-        """Keeps the first rows. What comes before stops when they are there."""
+        """Keeps the first rows. Earlier stages stop as soon as there are enough rows."""
         check_count("limit", limit, 0)
         return self._derive(Limit(self._plan, limit))
 
     def random_sample(self, fraction: float, *, seed: Seed = None) -> Dataset:
-        """Keeps each row with a probability."""
+        """Keeps each row with the probability ``fraction``."""
         if not 0 <= fraction <= 1:
             raise ValueError(f"fraction must be between 0 and 1, not {fraction}")
         return self._derive(Sample(self._plan, seed, fraction))
 
     def random_shuffle(self, *, seed: Seed = None) -> Dataset:
-        """Puts all rows in random order: without a seed, another in each run."""
+        """Shuffles all rows. Without a seed, each run has a different order."""
         return self._derive(Shuffle(self._plan, seed))
 
     def randomize_block_order(self, *, seed: Seed = None) -> Dataset:
@@ -188,10 +191,10 @@ class Dataset(Writing):
         sort: bool = False,
         strict: bool = False,
     ) -> Dataset:
-        """Cuts the rows into so many blocks, or into blocks of so many rows. Each must fit a worker's memory.
+        """Splits the rows into ``num_blocks`` blocks, or into blocks of ``target_num_rows_per_block`` rows. Each block must fit in a worker's memory.
 
-        With ``keys``, rows that agree in them come to the same block. What ``sort`` and ``strict`` ask for always holds: such blocks are
-        sorted, and all blocks but the last have exactly the target's length.
+        With ``keys``, rows with equal keys go to the same block, and each block is sorted. With a target number of rows, all blocks but the last have
+        exactly that length. ``sort`` and ``strict`` therefore have no effect.
         """
         check_count("num_blocks", num_blocks)
         check_count("target_num_rows_per_block", target_num_rows_per_block)
@@ -206,7 +209,7 @@ class Dataset(Writing):
         return self._derive(ByKey(f"Repartition({num_blocks})", [(plan, order)], order.sort, num_blocks, exact=True))
 
     def groupby(self, key: str | Sequence[str] | None, num_partitions: int | None = None) -> GroupedData:
-        """Groups the rows by columns; None makes one group. The groups are spread over at least ``num_partitions`` tasks."""
+        """Groups the rows by columns. With None, all rows form one group. The groups are spread over at least ``num_partitions`` tasks."""
         check_count("num_partitions", num_partitions)
         return GroupedData(self, [] if key is None else column_names("key", key), num_partitions)
 
@@ -215,7 +218,7 @@ class Dataset(Writing):
         return self._derive(Union(_plans("union", self, *other)))
 
     def zip(self, *other: Dataset) -> Dataset:
-        """Appends the columns of other datasets of the same length. A name that is taken gets ``_1``, ``_2`` and so on."""
+        """Appends the columns of other datasets of the same length. A duplicate column name gets the suffix ``_1``, ``_2`` and so on."""
         return self._derive(reduce(Zip, _plans("zip", self, *other)))
 
     def join(
@@ -228,7 +231,7 @@ class Dataset(Writing):
         left_suffix: str | None = None,
         right_suffix: str | None = None,
     ) -> Dataset:
-        """Joins with another dataset where keys are equal; null equals nothing. The suffixes tell apart other columns that both have."""
+        """Joins with another dataset on equal keys. Null keys never match. The suffixes distinguish other columns that both datasets have."""
         if join_type not in get_args(JoinType):
             raise ValueError(f"join_type must be one of {', '.join(get_args(JoinType))}, not {join_type!r}")
         check_count("num_partitions", num_partitions)
@@ -239,7 +242,7 @@ class Dataset(Writing):
         return self._derive(ByKey("Join", sources, Join(join_type, left, right, left_suffix or "", right_suffix or ""), num_partitions))
 
     def materialize(self) -> MaterializedDataset:
-        """Runs the plan and keeps its blocks in the object store, which moves to disk what it has no room for."""
+        """Runs the plan and keeps its blocks in the object store, which spills them to disk if it is full."""
         return self._keep(Stored(list(self._parts())))
 
     def iterator(self) -> DataIterator:
@@ -247,29 +250,29 @@ class Dataset(Writing):
         return DataIterator(self)
 
     def streaming_split(self, n: int, *, equal: bool = False, locality_hints: Sequence[object] | None = None) -> list[DataIterator]:
-        """Returns n iterators that share the rows of each run, for readers in any processes.
+        """Returns n iterators that divide the rows of each run between them. The readers may be in any processes.
 
-        Their numbers of rows differ by at most one; with ``equal`` not at all, for which fewer than n are left out. Rows are dealt in their
-        order, wherever ``locality_hints`` says that the readers are.
+        The iterators' row counts differ by at most one. With ``equal`` the counts are the same, and up to n - 1 rows are dropped. Rows are
+        distributed in order, and ``locality_hints`` has no effect.
         """
         check_count("n", n)
         return shares(self, n, equal)
 
     def split(self, n: int, *, equal: bool = False, locality_hints: Sequence[object] | None = None) -> list[MaterializedDataset]:
-        """Runs the plan and cuts its rows into n datasets. The options are those of `streaming_split`."""
+        """Runs the plan and splits its rows into n datasets. The options are those of `streaming_split`."""
         check_count("n", n)
         kept = self.materialize()
         return kept._cut(tables.even_bounds(kept.count() // n * n if equal else kept.count(), n))
 
     def split_at_indices(self, indices: Sequence[int]) -> list[MaterializedDataset]:
-        """Runs the plan and cuts its rows before each of the indices."""
+        """Runs the plan and splits its rows before each of the indices."""
         if not len(indices) or any(start > stop for start, stop in pairwise([0, *indices])):
             raise ValueError(f"indices must be at least one, sorted and not negative, not {indices}")
         kept = self.materialize()
         return kept._cut([0, *indices, max(indices[-1], kept.count())])
 
     def split_proportionately(self, proportions: Sequence[float]) -> list[MaterializedDataset]:
-        """Runs the plan and cuts its rows into these fractions and the rest, none of them empty."""
+        """Runs the plan and splits its rows into these fractions and a remainder. No part is empty."""
         if not proportions or min(proportions) <= 0 or sum(proportions) >= 1:
             raise ValueError(f"proportions must be positive and together less than 1, not {proportions}")
         kept = self.materialize()
@@ -283,7 +286,11 @@ class Dataset(Writing):
     def train_test_split(
         self, test_size: float, *, shuffle: bool = False, seed: int | None = None, stratify: str | None = None
     ) -> tuple[MaterializedDataset, MaterializedDataset]:
-        """Runs the plan and cuts off its last rows: a fraction, or a number. With ``stratify``, the same fraction of each value of that column."""
+        """Runs the plan and returns a training set and a test set.
+
+        The test set is the last rows, given as a fraction or a number. With ``stratify``, it has the same fraction of the rows for each value of that
+        column.
+        """
         kept = (self.random_shuffle(seed=seed) if shuffle else self).materialize()
         rows, is_fraction = kept.count(), isinstance(test_size, float)
         if not 0 < test_size < (1 if is_fraction else rows):
@@ -311,9 +318,9 @@ class Dataset(Writing):
         Args:
             test_size: a fraction.
             split_type: "random" chooses rows by their numbers, so the plan must give the same rows in each run. "hash" chooses by a column.
-            hash_column: rows with the same value in this column come to the same set.
-            seed: of a random split. Without one, a seed is drawn now and holds for all runs of both sets.
-            options: where the rows are chosen.
+            hash_column: rows with the same value in this column go to the same set.
+            seed: the seed of a random split. By default, a seed is drawn now and used for all runs of both sets.
+            options: the options of the tasks that select the rows.
         """
         in_test = is_test_row(self._plan, test_size, split_type, hash_column, seed)
         given: dict[str, Any] = dict(options)
@@ -339,7 +346,7 @@ class Dataset(Writing):
 
 
 class MaterializedDataset(Dataset):
-    """A dataset whose blocks are there. They are freed when it and the datasets made of it are gone."""
+    """A dataset whose blocks are in the object store. They are freed when this dataset and all datasets derived from it are gone."""
 
     _plan: Stored  # pyright: ignore[reportIncompatibleVariableOverride]
 

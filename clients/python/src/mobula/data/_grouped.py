@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 class GroupedData:
-    """What `Dataset.groupby` returns. Results come in the order of the keys; without ``on``, all columns but the keys are aggregated."""
+    """The result of `Dataset.groupby`. Results are sorted by key. Without ``on``, a method aggregates all columns except the keys."""
 
     def __init__(self, dataset: Dataset, keys: Sequence[str], partitions: int | None) -> None:
         self._dataset, self._keys, self._partitions = dataset, keys, partitions
@@ -33,7 +33,7 @@ class GroupedData:
     def map_groups(
         self, fn: Callable[..., object], *, batch_format: BatchFormat = "default", zero_copy_batch: bool = False, **options: Unpack[FunctionOptions]
     ) -> Dataset:
-        """Is `Dataset.map_batches` with each group as one batch, which must fit a worker's memory. By default the batch is a DataFrame."""
+        """Like `Dataset.map_batches`, with each group as one batch. A group must fit in a worker's memory. By default the batch is a DataFrame."""
         check_format(batch_format)
         batch_format = "pandas" if batch_format == "default" else batch_format
         function, order = Function("map_groups", fn, options), Order(self._keys)
@@ -53,11 +53,11 @@ class GroupedData:
         return self._each(on, lambda name: Sum(name, ignore_nulls))
 
     def min(self, on: Columns = None, ignore_nulls: bool = True) -> Dataset:
-        """Returns each group's least values."""
+        """Returns each group's minimums."""
         return self._each(on, lambda name: Min(name, ignore_nulls))
 
     def max(self, on: Columns = None, ignore_nulls: bool = True) -> Dataset:
-        """Returns each group's greatest values."""
+        """Returns each group's maximums."""
         return self._each(on, lambda name: Max(name, ignore_nulls))
 
     def mean(self, on: Columns = None, ignore_nulls: bool = True) -> Dataset:

@@ -89,7 +89,7 @@ class Iteration:
         return _Epochs(self._rows)
 
     def iter_batches(self, *, batch_format: BatchFormat = "default", **options: Unpack[BatchOptions]) -> Iterable[Batch]:
-        """Returns the rows in batches: dicts of NumPy arrays, or what ``batch_format`` says."""
+        """Returns the rows in batches: dicts of NumPy arrays, or the given ``batch_format``."""
         formats.check_format(batch_format)
         return self._batches(partial(formats.to_batch, batch_format=batch_format), **options)
 
@@ -102,9 +102,9 @@ class Iteration:
         pin_memory: bool = False,
         **options: Unpack[BatchOptions],
     ) -> Iterable[Batch]:
-        """Returns the rows as dicts of tensors, or as what ``collate_fn`` makes of each batch.
+        """Returns the rows as dicts of tensors, or as the result of ``collate_fn`` for each batch.
 
-        The tensors are moved to ``device``. "auto" is the worker's own device in a trainer; elsewhere it leaves them where they are.
+        The tensors are moved to ``device``. In a trainer, "auto" means the worker's device. Elsewhere, "auto" does not move them.
         """
         if collate_fn is not None:
             if dtypes is not None:

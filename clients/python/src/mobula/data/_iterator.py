@@ -25,7 +25,7 @@ _ROUNDS_AHEAD, _LAG_WAIT_S = 4, 1.0
 
 
 class DataIterator(Iteration):
-    """Rows to iterate over. Each pass is an epoch, which runs the dataset's plan anew. It can be sent to a task or an actor."""
+    """An iterator over a dataset, which can be sent to a task or an actor. Each pass is an epoch, and runs the dataset's plan again."""
 
     def __init__(self, dataset: Dataset) -> None:
         self._dataset = dataset
@@ -42,7 +42,7 @@ class DataIterator(Iteration):
         return self._dataset.schema()
 
     def stats(self) -> str:
-        """Returns the figures of the latest epoch."""
+        """Returns the statistics of the latest epoch."""
         return self._dataset.stats()
 
     def get_context(self) -> DataContext:

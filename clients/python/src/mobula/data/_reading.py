@@ -65,7 +65,10 @@ def read_parquet(
     schema: pa.Schema | None = None,
     **options: Unpack[FileOptions],
 ) -> Dataset:
-    """Reads Parquet: these ``columns`` of the rows for which ``filter`` holds. Without a ``schema``, it has the columns of all files."""
+    """Reads Parquet files.
+
+    ``columns`` selects columns, and ``filter`` selects rows. Without a ``schema``, the dataset has the columns of all files.
+    """
     if options.get("arrow_open_stream_args"):
         check_known("read_parquet", options, options.keys() - {"arrow_open_stream_args"})
     files = Files(paths, options, ["parquet", "parq", "pq"], hive=True)
@@ -84,13 +87,13 @@ def read_csv(
     infer_bytes: int | None = None,
     **options: Unpack[FileOptions],
 ) -> Dataset:
-    """Reads CSV. The delimiter, titles above the header and decimal commas are recognised, unless an option sets them.
+    """Reads CSV files. It detects the delimiter, title lines above the header and decimal commas, unless an option sets them.
 
-    The comma in ``parse_options`` and the point in ``convert_options`` are Arrow's defaults, and set nothing. ``delimiter=","`` and
-    ``decimal_point="."`` do.
+    A comma in ``parse_options`` and a point in ``convert_options`` are Arrow's defaults, so they do not turn detection off. To do that, pass
+    ``delimiter=","`` or ``decimal_point="."``.
 
-    The first run reads all files once to infer the types that ``convert_options`` does not give. With ``infer_bytes`` it reads only about so
-    many bytes for that, and a later value that needs another type is an error.
+    The first run reads all files once to infer the types that ``convert_options`` does not give. With ``infer_bytes``, it reads only about that many
+    bytes, and a later value that needs another type is an error.
     """
     check_count("infer_bytes", infer_bytes)
     for name, mark in ("delimiter", delimiter), ("decimal_point", decimal_point):
@@ -111,7 +114,7 @@ def read_json(
     infer_bytes: int | None = None,
     **options: Unpack[FileOptions],
 ) -> Dataset:
-    """Reads JSON objects as rows: one on each line, one after another, or in an array. The file shows which, so ``lines`` is not needed.
+    """Reads JSON objects as rows: one on each line, one after another, or in an array. The layout is detected, so ``lines`` is not needed.
 
     The first run reads all files once to infer the schema, unless ``parse_options`` gives all of it. ``infer_bytes`` is as in `read_csv`.
     """
@@ -141,7 +144,7 @@ def read_binary_files(paths: Paths, **options: Unpack[FileOptions]) -> Dataset:
 
 
 def read_numpy(paths: Paths, *, allow_pickle: bool = False, **options: Unpack[FileOptions]) -> Dataset:
-    """Reads .npy files into the column "data". ``allow_pickle`` is for arrays of objects, and lets a file run code."""
+    """Reads .npy files into the column "data". ``allow_pickle`` is for arrays of objects, and allows a file to run arbitrary code."""
     files = Files(paths, options, ["npy"])
     return _read_files(FileSource("ReadNumpy", files, partial(binary.read_array, allow_pickle)), files, options)
 
@@ -153,12 +156,12 @@ def read_sql(
     sql_params: Sequence[object] | Mapping[str, object] | None = None,
     **options: Unpack[ReadOptions],
 ) -> Dataset:
-    """Reads the rows of a query, over a connection of Python's DB-API that a worker makes."""
+    """Reads the rows of a query. A worker opens the DB-API connection."""
     return read_datasource(SQLDatasource(sql, connection_factory, sql_params), **options)
 
 
 def read_datasource(datasource: Datasource, **options: Unpack[ReadOptions]) -> Dataset:
-    """Reads a source of the program's own."""
+    """Reads a custom `Datasource`."""
     if type(datasource).get_read_tasks is Datasource.get_read_tasks:
         refuse_hooks(datasource, "create_reader", "prepare_read")
     return _read(_OwnSource(datasource), options, on_any_node=datasource.supports_distributed_reads)
@@ -187,7 +190,7 @@ def range(n: int, **options: Unpack[ReadOptions]) -> Dataset:
 
 
 def range_tensor(n: int, *, shape: tuple[int, ...] = (1,), **options: Unpack[ReadOptions]) -> Dataset:
-    """Returns n tensors in the column "data", each filled with its number."""
+    """Returns n tensors in the column "data", each filled with its index."""
     return _read(_Range(n, "data", tuple(shape)), options)
 
 

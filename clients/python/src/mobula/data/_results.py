@@ -33,7 +33,7 @@ Value: TypeAlias = Any
 
 
 class Results(Iteration):
-    """A plan, and what running it gives.
+    """The methods of a dataset that run its plan and return results.
 
     Attributes:
         context: the settings of its runs.
@@ -74,7 +74,7 @@ class Results(Iteration):
         return _rows_of(self._all_parts(limit))
 
     def take_all(self, limit: int | None = None) -> list[Row]:
-        """Returns all rows. Raises ValueError if they are more than ``limit``."""
+        """Returns all rows. Raises ValueError if there are more than ``limit``."""
         parts = self._all_parts(None if limit is None else limit + 1)
         _check_limit(count_rows(parts), limit)
         return _rows_of(parts)
@@ -94,7 +94,7 @@ class Results(Iteration):
             print(row)
 
     def to_pandas(self, limit: int | None = None) -> pd.DataFrame:
-        """Returns all rows as a DataFrame. Raises ValueError if they are more than ``limit``."""
+        """Returns all rows as a DataFrame. Raises ValueError if there are more than ``limit``."""
         block = self._collect(self._plan if limit is None else Limit(self._plan, limit + 1))
         _check_limit(len(block), limit)
         return formats.to_frame(block)
@@ -114,7 +114,7 @@ class Results(Iteration):
         return [_converted.remote(part, "numpy", column) for part in self._all_parts()]
 
     def count(self) -> int:
-        """Returns the number of rows. Where the plan does not tell it, the plan runs."""
+        """Returns the number of rows. It runs the plan unless the count is known without that."""
         rows = self._plan.rows()
         if rows is not None:
             return rows
@@ -126,7 +126,7 @@ class Results(Iteration):
         return builtins.sum(part.nbytes for part in self._parts())
 
     def schema(self, fetch_if_missing: bool = True) -> Schema | None:
-        """Returns the columns with their types, for which the plan may run up to its first row. None if they are not known."""
+        """Returns the columns and their types, or None if they are unknown. It may run the plan up to the first row."""
         if self._schema is None:
             schema = self._plan.schema()
             if schema is None and fetch_if_missing:
@@ -144,7 +144,7 @@ class Results(Iteration):
         return list(dict.fromkeys(path for node in self._plan.walk() if isinstance(node, Read) for path in node.source.paths()))
 
     def stats(self) -> str:
-        """Returns a table of what each operator did and holds in the latest run, which may still go on; nothing before the first."""
+        """Returns a table of each operator's work and memory in the latest run, even an unfinished one. It is empty before the first run."""
         return "" if self._stats is None else str(self._stats)
 
     def explain(self) -> None:
@@ -156,7 +156,7 @@ class Results(Iteration):
         return next(formats.to_rows(self._collect(aggregated(self._plan, (), aggs))), None) if aggs else {}
 
     def unique(self, column: str, ignore_nulls: bool = False) -> list[Value]:
-        """Returns the different values of a column. They are sorted, unless they are lists, structs or tensors."""
+        """Returns the distinct values of a column. They are sorted, unless they are lists, structs or tensors."""
         rows = formats.to_rows(self._collect(distinct_values(self._plan, column)))
         return [row[column] for row in rows if not ignore_nulls or row[column] is not None]
 
@@ -168,23 +168,23 @@ class Results(Iteration):
         return results.popitem()[1] if results and len(results) == 1 else results
 
     def sum(self, on: Columns = None, ignore_nulls: bool = True) -> Value:
-        """Returns the sum of a column; for several, a dict with keys such as ``sum(price)``; None if there are no values."""
+        """Returns the sum of a column, or None if it has no values. For several columns, returns a dict with keys such as ``sum(price)``."""
         return self._total(on, lambda name: Sum(name, ignore_nulls))
 
     def min(self, on: Columns = None, ignore_nulls: bool = True) -> Value:
-        """Returns the least value, as `sum` does the sum."""
+        """Returns the minimum, in the same form as `sum`."""
         return self._total(on, lambda name: Min(name, ignore_nulls))
 
     def max(self, on: Columns = None, ignore_nulls: bool = True) -> Value:
-        """Returns the greatest value, as `sum` does the sum."""
+        """Returns the maximum, in the same form as `sum`."""
         return self._total(on, lambda name: Max(name, ignore_nulls))
 
     def mean(self, on: Columns = None, ignore_nulls: bool = True) -> Value:
-        """Returns the mean, as `sum` does the sum."""
+        """Returns the mean, in the same form as `sum`."""
         return self._total(on, lambda name: Mean(name, ignore_nulls))
 
     def std(self, on: Columns = None, ddof: int = 1, ignore_nulls: bool = True) -> Value:
-        """Returns the standard deviation, as `sum` does the sum."""
+        """Returns the standard deviation, in the same form as `sum`."""
         return self._total(on, lambda name: Std(name, ddof, ignore_nulls))
 
 

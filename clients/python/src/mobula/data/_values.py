@@ -39,7 +39,7 @@ def _several(values: Any) -> Sequence[Any]:
 
 
 def from_items(items: Iterable[object], *, override_num_blocks: int | None = None, parallelism: int = -1) -> MaterializedDataset:
-    """Returns a row for each item: a dict is the row, anything else stands in the column "item"."""
+    """Returns a dataset with one row per item. A dict becomes the row, and any other item goes into the column "item"."""
     if isinstance(items, str | Mapping) or is_frame(items):
         raise TypeError(f"from_items needs a list of rows, not a {type(items).__name__}; from_blocks([...]) takes columns")
     block = formats.from_rows([item if isinstance(item, Mapping) else {"item": item} for item in items])
@@ -67,29 +67,29 @@ def from_numpy(ndarrays: Array | Sequence[Array]) -> MaterializedDataset:
 
 
 def from_pandas_refs(dfs: mobula.ObjectRef[pd.DataFrame] | Sequence[mobula.ObjectRef[pd.DataFrame]]) -> MaterializedDataset:
-    """Is `from_pandas` for refs, which are fetched one at a time."""
+    """Like `from_pandas`, for refs, which are fetched one at a time."""
     return from_blocks(mobula.get(ref) for ref in _several(dfs))
 
 
 def from_arrow_refs(tables: mobula.ObjectRef[pa.Table] | Sequence[mobula.ObjectRef[pa.Table]]) -> MaterializedDataset:
-    """Is `from_arrow` for refs, which are fetched one at a time."""
+    """Like `from_arrow`, for refs, which are fetched one at a time."""
     return from_blocks(mobula.get(ref) for ref in _several(tables))
 
 
 def from_numpy_refs(ndarrays: mobula.ObjectRef[Array] | Sequence[mobula.ObjectRef[Array]]) -> MaterializedDataset:
-    """Is `from_numpy` for refs, which are fetched one at a time."""
+    """Like `from_numpy`, for refs, which are fetched one at a time."""
     return from_blocks({"data": mobula.get(ref)} for ref in _several(ndarrays))
 
 
 def from_torch(dataset: torch.utils.data.Dataset[object]) -> MaterializedDataset:
-    """Returns the items of a dataset of PyTorch in the column "item". The program itself reads them, at once."""
+    """Returns the items of a PyTorch dataset in the column "item". The calling process reads them immediately."""
     source: Any = dataset
     items = source if isinstance(source, Iterable) else (source[at] for at in range(len(source)))
     return from_items({"item": item} for item in items)
 
 
 def from_huggingface(dataset: datasets.Dataset, *, override_num_blocks: int | None = None) -> MaterializedDataset:
-    """Returns the rows of a dataset of Hugging Face."""
+    """Returns the rows of a Hugging Face dataset."""
     if isinstance(dataset, Mapping):
         raise TypeError(f"from_huggingface needs one split of a dataset: choose among {list(dataset)}")
     return _stored(dataset.with_format("arrow").iter(batch_size=10_000), block_count(override_num_blocks))

@@ -47,10 +47,10 @@ class ParquetOptions(WriteOptions, total=False):
 
 
 class Writing(Results):
-    """A plan whose rows can be written. Files go into a folder, one for each task: after ``repartition(1)`` there is one."""
+    """The methods of a dataset that write its rows. Each task writes one file into the folder, so use ``repartition(1)`` for a single file."""
 
     def write_datasink(self, datasink: Datasink[T], **options: Unpack[ComputeOptions]) -> None:
-        """Writes to a sink of the program's own."""
+        """Writes to a custom `Datasink`."""
         self._write(self._plan, datasink, options)
 
     def _write(self, plan: Node, datasink: Datasink[T], options: Mapping[str, object]) -> None:
@@ -141,7 +141,7 @@ class Writing(Results):
         arrow_csv_args_fn: Callable[[], Mapping[str, object]] = dict,
         **options: Unpack[WriteOptions],
     ) -> None:
-        """Writes CSV in UTF-8, each file with a header. The function is another way to give ``write_options``.
+        """Writes CSV in UTF-8, each file with a header. ``arrow_csv_args_fn`` is another way to give ``write_options``.
 
         With ``escape_formulas``, a text that begins with ``=``, ``+``, ``-`` or ``@`` gets an apostrophe before it, so that a spreadsheet
         does not run it.

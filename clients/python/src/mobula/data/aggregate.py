@@ -1,7 +1,7 @@
 """Aggregations, for `Dataset.aggregate` and `GroupedData.aggregate`.
 
-Each has two halves. `Aggregation.states` reduces the groups of one block to a row of state each, where the block is made; `Aggregation.results`
-merges the rows of state that belong to the same group.
+An aggregation has two phases. In the task that produces a block, `Aggregation.states` reduces each group to one row of state. Then
+`Aggregation.results` merges the rows of state that belong to the same group.
 """
 
 # ruff: noqa: D102  # the methods are described where they are declared
@@ -33,7 +33,7 @@ Result = TypeVar("Result")
 
 
 class Aggregation:
-    """Makes one value of the rows of a group; ``name`` is that of its column."""
+    """Reduces the rows of a group to one value. ``name`` is the name of the result's column."""
 
     name: str
 
@@ -94,7 +94,7 @@ def _ratio(amounts: Column, counts: Column) -> Column:
 
 
 class Count(_OnColumn):
-    """The number of rows; with ``ignore_nulls``, of those that have a value in a column."""
+    """The number of rows. With ``ignore_nulls``, it counts only the rows that have a value in the column."""
 
     _LABEL = "count"
 
@@ -122,19 +122,19 @@ class _Associative(_OnColumn):
 
 
 class Min(_Associative):
-    """The least value."""
+    """The minimum."""
 
     _LABEL = _FUNCTION = "min"
 
 
 class Max(_Associative):
-    """The greatest value."""
+    """The maximum."""
 
     _LABEL = _FUNCTION = "max"
 
 
 class Sum(_OnColumn):
-    """The sum. One of integers is exact, and raises OverflowError if it does not fit 64 bits."""
+    """The sum. A sum of integers is exact, and raises OverflowError if it does not fit in 64 bits."""
 
     _LABEL = "sum"
 
@@ -188,7 +188,7 @@ class Mean(_OnColumn):
 
 
 class MissingValuePercentage(Mean):
-    """How many of a hundred values are null or NaN."""
+    """The percentage of values that are null or NaN."""
 
     _LABEL = "missing_pct"
 
@@ -200,7 +200,7 @@ class MissingValuePercentage(Mean):
 
 
 class ZeroPercentage(Mean):
-    """How many of a hundred values are zero. Without ``ignore_nulls``, nulls count as other values."""
+    """The percentage of values that are zero. Without ``ignore_nulls``, nulls count as non-zero values."""
 
     _LABEL = "zero_pct"
 
@@ -259,7 +259,7 @@ class AsList(_Collecting):
 
 
 class Unique(_Collecting):
-    """The different values, as a list."""
+    """The distinct values, as a list."""
 
     _LABEL = "unique"
 
@@ -271,7 +271,7 @@ class Unique(_Collecting):
 
 
 class CountDistinct(Unique):
-    """The number of different values."""
+    """The number of distinct values."""
 
     _LABEL = "count_distinct"
 
@@ -298,9 +298,10 @@ class Quantile(_Collecting):
 
 
 class AggregateFn(Aggregation, Generic[State]):
-    """An aggregation made of functions.
+    """An aggregation that is defined by functions.
 
-    ``init(key)`` gives a state, one of ``accumulate_row`` and ``accumulate_block`` adds to it, ``merge`` joins two, ``finalize`` ends.
+    ``init(key)`` returns a new state. Either ``accumulate_row`` or ``accumulate_block`` adds to a state. ``merge`` combines two states, and
+    ``finalize`` converts a state to the result.
     """
 
     def __init__(
@@ -341,7 +342,7 @@ def _exactly(results: list[Any]) -> Column:
 
 
 class AggregateFnV2(Aggregation, Generic[State, Result]):
-    """An aggregation to derive from: define `aggregate_block`, `combine` and, if the state is not the result, `finalize`."""
+    """The base class of custom aggregations. A subclass defines `aggregate_block` and `combine`, and `finalize` if the state is not the result."""
 
     def __init__(self, name: str, zero_factory: Callable[[], State], *, on: str | None, ignore_nulls: bool) -> None:
         self.name, self._zero_factory, self._target_col_name, self._ignore_nulls = name, zero_factory, on, ignore_nulls
@@ -355,7 +356,7 @@ class AggregateFnV2(Aggregation, Generic[State, Result]):
         raise NotImplementedError
 
     def combine(self, current_accumulator: State, new: State) -> State:
-        """Joins two states."""
+        """Merges two states."""
         raise NotImplementedError
 
     def finalize(self, accumulator: State) -> Result | State | None:

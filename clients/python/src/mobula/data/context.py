@@ -13,7 +13,7 @@ __all__ = ["DataContext", "ExecutionOptions", "ExecutionResources"]
 
 @dataclass(slots=True)
 class ExecutionResources:
-    """Amounts of CPUs, GPUs and bytes of the object store; None says nothing."""
+    """Amounts of CPUs, GPUs and object store bytes. None leaves an amount unspecified."""
 
     cpu: float | None = None
     gpu: float | None = None
@@ -32,13 +32,13 @@ class ExecutionResources:
 
 @dataclass
 class ExecutionOptions:
-    """What a run of a dataset may use.
+    """The limits of a dataset run.
 
     Attributes:
-        resource_limits: the most CPUs and GPUs that one stage uses, and the most bytes that wait between all stages.
-        exclude_resources: what of the cluster is not counted.
-        preserve_order: rows keep their order whatever this says.
-        verbose_progress: the progress bar is one line whatever this says.
+        resource_limits: the maximum CPUs and GPUs of one stage, and the maximum bytes that are buffered between all stages.
+        exclude_resources: the cluster resources that the run leaves to other work.
+        preserve_order: has no effect. Rows always keep their order.
+        verbose_progress: has no effect. The progress bar is always one line.
     """
 
     resource_limits: ExecutionResources = field(default_factory=ExecutionResources)
@@ -54,11 +54,11 @@ class ExecutionOptions:
 
 @dataclass
 class DataContext:
-    """Settings. A dataset takes a copy of the current ones when it is read or made from values.
+    """The settings of datasets. A dataset copies the current settings when it is created.
 
     Attributes:
-        target_max_block_size: bytes at which the output of a task is cut into blocks; less is taken where the object store is small.
-        max_errored_blocks: how many tasks of a run may raise, and have their rows left out; -1 is any number.
+        target_max_block_size: the size in bytes at which a task's output is split into blocks. A small object store lowers it.
+        max_errored_blocks: how many tasks of a run may raise an exception. Their rows are dropped. -1 means no limit.
         enable_auto_log_stats: whether each run ends by printing its `Dataset.stats` to standard error.
         enable_progress_bars: whether a run that takes more than a second shows its progress, if standard error is a terminal.
     """

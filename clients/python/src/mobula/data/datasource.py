@@ -1,4 +1,4 @@
-"""Sources and sinks of a program's own, for `read_datasource` and `Dataset.write_datasink`."""
+"""Custom sources and sinks, for `read_datasource` and `Dataset.write_datasink`."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ T = TypeVar("T")
 
 @dataclass(slots=True)
 class BlockMetadata:
-    """What is known of the rows of a `ReadTask` before it runs. The numbers guide how tasks are bundled, and `Dataset.input_files` has the files."""
+    """The known properties of a `ReadTask` before it runs. The sizes determine how tasks are bundled, and `Dataset.input_files` lists the files."""
 
     num_rows: int | None = None
     size_bytes: int | None = None
@@ -36,7 +36,7 @@ class BlockMetadata:
 
 @dataclass(slots=True)
 class ReadTask:
-    """A piece of a source. ``read_fn`` is called in a worker, and gives batches of any format."""
+    """A piece of a source. ``read_fn`` is called in a worker, and produces batches of any format."""
 
     read_fn: Callable[[], Iterable[Batch]]
     metadata: BlockMetadata
@@ -48,17 +48,17 @@ class ReadTask:
 
 
 class Datasource:
-    """The base of a source: define `get_read_tasks`."""
+    """The base class of sources. A subclass defines `get_read_tasks`."""
 
     supports_distributed_reads: bool = True
     """Whether the tasks may run on any node. Otherwise they run on the node of the program."""
 
     def get_name(self) -> str:
-        """Returns what plans call it."""
+        """Returns the source's name in plans."""
         return type(self).__name__.removesuffix("Datasource")
 
     def get_read_tasks(self, parallelism: int) -> list[ReadTask]:
-        """Returns the pieces of the source, if possible about so many. It is called in each run."""
+        """Returns the read tasks of the source, about as many as requested if possible. It is called for each run."""
         raise NotImplementedError
 
 
@@ -72,29 +72,29 @@ class WriteResult(Generic[T]):
 
 
 class Datasink(Generic[T]):
-    """The base of a sink: define `write`, which workers call on copies. The other methods are called in the program."""
+    """The base class of sinks. A subclass defines `write`, which workers call on copies of the sink. The other methods run in the calling program."""
 
     supports_distributed_writes: bool = True
     """Whether the tasks may run on any node. Otherwise they run on the node of the program."""
 
     def get_name(self) -> str:
-        """Returns what plans call it."""
+        """Returns the sink's name in plans."""
         return type(self).__name__.removesuffix("Datasink")
 
     @property
     def min_rows_per_write(self) -> int | None:
-        """How many rows each call of `write` but the last gets at least."""
+        """The minimum number of rows in each call of `write` except the last."""
         return None
 
     def on_write_start(self, schema: pa.Schema | None = None) -> None:
         """Is called before anything is written. An override may leave out ``schema``, which is that of the first block, if there is one."""
 
     def write(self, blocks: Iterable[Block], ctx: TaskContext) -> T:
-        """Writes Arrow tables. When its worker dies it is called again, with the same ``ctx.task_idx``."""
+        """Writes Arrow tables. If its worker dies, it is called again, with the same ``ctx.task_idx``."""
         raise NotImplementedError
 
     def on_write_complete(self, write_result: WriteResult[T]) -> None:
-        """Is called when all is written."""
+        """Is called when all rows have been written."""
 
     def on_write_failed(self, error: BaseException) -> None:
         """Is called when the run fails or is interrupted."""
@@ -102,7 +102,7 @@ class Datasink(Generic[T]):
 
 @dataclass(frozen=True, slots=True)
 class BlockAccessor:
-    """A block in other forms."""
+    """Converts a block to other formats."""
 
     _block: Block
 
@@ -116,7 +116,7 @@ class BlockAccessor:
         return len(self._block)
 
     def iter_rows(self, public_row_format: bool = True) -> Iterator[Row]:
-        """Yields the rows, which have one format only: dicts."""
+        """Yields the rows, always as dicts."""
         return formats.to_rows(self._block)
 
     def to_arrow(self) -> pa.Table:

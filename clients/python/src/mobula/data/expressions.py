@@ -149,7 +149,7 @@ _and, _or = functools.partial(_logical, "and_kleene"), functools.partial(_logica
 
 
 class Expr:
-    """An expression, made by `col`, `lit` and operators. A division of two integers gives an integer, rounded toward zero, as in SQL."""
+    """An expression, built from `col`, `lit` and operators. A division of two integers gives an integer, rounded toward zero, as in SQL."""
 
     def __init__(
         self, text: builtins.str, value: Callable[[Block], Column], name: builtins.str | None = None, *, needs: Sequence[Dependency] = ()
@@ -189,7 +189,7 @@ class Expr:
     sin, cos, tan, asin, acos, atan = map(_method, ("sin", "cos", "tan", "asin", "acos", "atan"))
 
     def negate(self, *args: object, **kwargs: Any) -> Expr:
-        """The value with the other sign. The arguments are passed to Arrow's function."""
+        """The negated value. The arguments are passed to Arrow's function."""
         return _call(f"negate({self})", _negate, [self], *args, **kwargs)
 
     def abs(self, *args: object, **kwargs: Any) -> Expr:
@@ -353,7 +353,7 @@ def _generated(text: str, make: Callable[[int, int, int], Column], seeds: Seeds)
 
 
 def monotonically_increasing_id() -> Expr:
-    """The number of each row in its dataset, from 0 and without gaps."""
+    """The index of each row in its dataset, from 0 and without gaps."""
     return _generated("monotonically_increasing_id()", evaluation.row_numbers, Seeds(0))
 
 
@@ -368,7 +368,7 @@ def uuid() -> Expr:
 
 
 def unnest(expr: Expr) -> Expr:
-    """A struct of which `Dataset.with_columns` makes each field a column."""
+    """Marks a struct, so that `Dataset.with_columns` turns each of its fields into a column."""
     return _Unnested(f"unnest({expr})", expr._value, needs=expr._needs)
 
 
@@ -386,7 +386,7 @@ def download(uri_column_name: str, *, filesystem: FileSystem | None = None) -> E
 
     Args:
         uri_column_name: a column of text.
-        filesystem: one of Arrow or fsspec; by default the one that each path or URI names.
+        filesystem: an Arrow or fsspec file system. By default it is chosen from each path or URI.
     """
     paths = col(uri_column_name)
     return Expr(f"download({paths})", lambda block: contents(paths.evaluate(block), filesystem), needs=[FewRows(FILES_AT_ONCE)])
@@ -412,7 +412,7 @@ DataType = _Types()
 def udf(return_dtype: pa.DataType) -> Callable[[Callable[..., object]], Callable[..., Any]]:
     """Turns a function of Arrow arrays into a function of expressions, whose result has this type.
 
-    A class with ``__call__`` is called twice: ``Model(path)(col("text"))``. It runs in a pool of actors, each of which makes one instance.
+    A class with ``__call__`` is called twice: ``Model(path)(col("text"))``. It runs in a pool of actors, each of which creates one instance.
     """
 
     def decorate(function: Callable[..., object]) -> Callable[..., Any]:
@@ -458,7 +458,7 @@ _OPERATORS: dict[type[ast.AST], Callable[..., Any]] = {
 
 
 def parse(text: str) -> Expr:
-    """Returns the expression of a text in Python's syntax, in which names are columns: ``"1 < n <= 5 and kind in ['a', 'b']"``."""
+    """Parses an expression in Python's syntax, in which names are columns: ``"1 < n <= 5 and kind in ['a', 'b']"``."""
     try:
         return _parsed(ast.parse(text.strip(), mode="eval").body)
     except (SyntaxError, ValueError) as error:

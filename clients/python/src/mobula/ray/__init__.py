@@ -1,7 +1,7 @@
-"""Ray's names on Mobula: ``import mobula.ray as ray``, and nothing else in the program changes.
+"""Ray's API on Mobula. Write ``import mobula.ray as ray``, and leave the rest of the program unchanged.
 
-``python -m mobula.ray script.py`` runs a program whose own imports still say ``ray``. Every name here is Mobula's own, looked up when it
-is first used; a name of Ray that Mobula does not have raises an AttributeError (ModuleNotFoundError for a module) that says so.
+``python -m mobula.ray script.py`` runs a program that still imports ``ray``. Each name refers to Mobula's implementation, and is looked up on first
+use. If Mobula lacks a name that Ray has, the AttributeError or ModuleNotFoundError says so.
 """
 
 from __future__ import annotations

@@ -5,6 +5,6 @@ from mobula._calls.handle import ActorHandle, ActorMethod
 from mobula._calls.method import method
 
 ActorProxy = ActorHandle
-"""How programs of Ray annotate a handle."""
+"""The type with which Ray programs annotate a handle."""
 
 __all__ = ["ActorClass", "ActorClassInheritanceException", "ActorHandle", "ActorMethod", "ActorProxy", "exit_actor", "method"]

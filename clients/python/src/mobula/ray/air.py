@@ -1,4 +1,4 @@
-"""Ray's ``ray.air``: where early versions of Ray 2 had what Tune and Train share."""
+"""Ray's ``ray.air``, where early versions of Ray 2 kept the classes that Tune and Train share."""
 
 from mobula.air import *  # noqa: F403
 from mobula.ray import _library

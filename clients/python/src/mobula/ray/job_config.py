@@ -12,7 +12,7 @@ __all__ = ["JobConfig", "LoggingConfig"]
 
 @dataclass(slots=True)
 class JobConfig:
-    """What ``init(job_config=…)`` takes: the runtime environment, namespace and metadata of the job."""
+    """The runtime environment, the namespace and the metadata of a job, for ``init(job_config=…)``."""
 
     runtime_env: dict[str, Any] | None = None
     ray_namespace: str | None = None
@@ -41,9 +41,9 @@ class JobConfig:
 
 @dataclass(slots=True, frozen=True)
 class LoggingConfig:
-    """How the loggers of driver and workers write, for ``init(logging_config=…)``.
+    """The logging settings of the driver and the workers, for ``init(logging_config=…)``.
 
-    The encoding is TEXT or JSON, the level that of the root logger; the attributes are further ones of `logging.LogRecord` to be written.
+    The encoding is TEXT or JSON. The level applies to the root logger. The additional attributes of `logging.LogRecord` are written with each record.
     """
 
     encoding: str = "TEXT"

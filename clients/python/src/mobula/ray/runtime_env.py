@@ -1,4 +1,4 @@
-"""Ray's ``ray.runtime_env``: dictionaries with checked keys. Everywhere a plain dict does as well."""
+"""Ray's ``ray.runtime_env``: dictionaries with validated keys. A plain dict works everywhere too."""
 
 from mobula.runtime_env import RuntimeEnv, RuntimeEnvConfig
 

@@ -7,9 +7,9 @@ algorithm = rl.PPOConfig().environment("CartPole-v1").build_algo()
 print(algorithm.train()["env_runners"]["episode_return_mean"])
 ```
 
-An algorithm has the policies and improves them. Its runners, each in an actor, play episodes with the weights that come with every call.
-Weights are one vector, and a loss gives its gradient by the outputs of the network, so the same algorithms train the built-in networks in
-NumPy and the user's own in torch (docs/adr/0013-learning-without-torch.md).
+An algorithm owns the policies and trains them. Its env runners are actors that sample episodes, and they get the current weights with every call. The
+weights are one flat vector, and a loss returns its gradient with respect to the network's outputs. The same algorithms can therefore train both the
+built-in NumPy networks and custom torch networks (docs/adr/0013-learning-without-torch.md).
 """
 
 from __future__ import annotations

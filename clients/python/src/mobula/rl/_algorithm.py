@@ -45,7 +45,7 @@ _UNCALLED_OF_CONFIG = (
 
 
 class Algorithm(Trainable):
-    """Policies that learn in an environment. ``train`` does an iteration; Tune runs an algorithm as it does any Trainable."""
+    """Trains policies in an environment. ``train`` runs one iteration. Tune can run an algorithm like any other Trainable."""
 
     config_class: ClassVar[type[AlgorithmConfig]] = AlgorithmConfig
     learner_class: ClassVar[type[Learner[Any]]] = Learner
@@ -80,7 +80,7 @@ class Algorithm(Trainable):
         return PlacementGroupFactory([{"CPU": cpus, "GPU": own.num_gpus}, *runners], own.placement_strategy)
 
     def setup(self, config: Settings) -> None:
-        """Checks the settings, and makes an environment and the policies."""
+        """Validates the settings, and creates an environment and the policies."""
         own = self.get_default_config()
         if self._given_config is not None and type(own) in type(self._given_config).__mro__[1:]:
             own = self._given_config.copy()  # of the user's subclass, with its own settings and methods
@@ -140,7 +140,7 @@ class Algorithm(Trainable):
             policy.blueprint = replace(policy.blueprint, explore=self.config.explore)
 
     def training_step(self) -> None:
-        """Plays and learns once. An iteration repeats it until it has its minimum of steps and of seconds."""
+        """Samples and updates the policies once. An iteration repeats this until it reaches its minimum steps and seconds."""
         raise NotImplementedError(f"{type(self).__name__} must define training_step()")
 
     def _sample(self, steps: int, overlap: int = 0) -> list[Trajectory]:
@@ -152,7 +152,7 @@ class Algorithm(Trainable):
         return [trajectory for rollout in rollouts for trajectory in rollout.trajectories]
 
     def step(self) -> ResultDict:
-        """Does an iteration. Programs call ``train``."""
+        """Runs one iteration. Programs call ``train`` instead."""
         config: AlgorithmConfig = self.config
         self._apply_changes()
         if not self._checked:
@@ -180,7 +180,7 @@ class Algorithm(Trainable):
         return result
 
     def train(self) -> ResultDict:
-        """Does an iteration, and returns its metrics."""
+        """Runs one iteration, and returns its metrics."""
         result = super().train()
         result["config"] = self.config.to_dict()
         self._announce("on_train_result", result=result)
@@ -188,7 +188,10 @@ class Algorithm(Trainable):
         return result
 
     def evaluate(self) -> ResultDict:
-        """Plays for ``evaluation_duration`` without learning, and returns the metrics. Older programs find them below "evaluation" too."""
+        """Runs episodes for ``evaluation_duration`` without training, and returns the metrics.
+
+        For older programs, they are also under "evaluation".
+        """
         self._announce("on_evaluate_start")
         self._apply_changes()
         group, aggregator = self.eval_env_runner_group, MetricsAggregator(window=0, logged=self._evaluation_logger)
@@ -211,7 +214,7 @@ class Algorithm(Trainable):
         prev_action: Action = None,
         prev_reward: float | None = None,
     ) -> Action:
-        """Returns the action for an observation, or with ``full_fetch`` all that the policy returns. No network reads the previous step."""
+        """Returns the action for an observation or, with ``full_fetch``, the policy's whole output. The previous step's data has no effect."""
         result = self.get_policy(policy_id).compute_single_action(observation, explore=self.config.explore if explore is None else explore)
         return result if full_fetch else result[0]
 
@@ -224,7 +227,7 @@ class Algorithm(Trainable):
         return dict(zip(observations, actions, strict=True))
 
     def get_policy(self, policy_id: PolicyID | None = None) -> Policy:
-        """Returns a policy; the only one needs no name. Raises KeyError if there is none of that name."""
+        """Returns a policy. If there is only one, the name is optional. Raises KeyError for an unknown name."""
         if policy_id is None:
             policy_id = next(iter(self._policies)) if len(self._policies) == 1 else DEFAULT_POLICY_ID
         if policy_id not in self._policies:
@@ -251,7 +254,7 @@ class Algorithm(Trainable):
             self.get_policy(name).set_weights(own)
 
     def get_state(self) -> State:
-        """Returns all that is needed to go on, but for the episodes under way."""
+        """Returns the state that is needed to resume training. It does not include unfinished episodes."""
         with contextlib.suppress(ValueError):  # a refused change must not cost the checkpoint, which keeps the settings in force
             self._apply_changes()
         usual = algorithm_class(self.config.algorithm_name) if self.config.algorithm_name in ALGORITHMS else Algorithm
@@ -278,7 +281,7 @@ class Algorithm(Trainable):
         return {"globals": get_globals(), "training": training, "evaluation": evaluation}
 
     def set_state(self, state: State) -> None:
-        """Goes on from a state. The settings stay those of this algorithm, so that a training can go on with others."""
+        """Restores a state. This algorithm keeps its own settings, so training can resume with different settings."""
         if state["algorithm"] != self.config.algorithm_name:
             raise ValueError(f"{self.config.algorithm_name} cannot go on from a checkpoint of {state['algorithm']}")
         for name, own in state["policies"].items():
@@ -316,7 +319,7 @@ class Algorithm(Trainable):
         return path if isinstance(path, str) and checkpoint.location.remote else checkpoint.path
 
     def restore_from_path(self, path: StrPath) -> None:
-        """Goes on from a checkpoint."""
+        """Restores the state from a checkpoint."""
         self.restore(path)
 
     @classmethod
@@ -329,7 +332,7 @@ class Algorithm(Trainable):
         return algorithm
 
     def cleanup(self) -> None:
-        """Ends the runners. The policies can still be used. Programs call ``stop``."""
+        """Stops the runners. The policies can still be used. Programs call ``stop``."""
         try:
             self.env_runner_group.stop()
         finally:

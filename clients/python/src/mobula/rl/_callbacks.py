@@ -13,10 +13,10 @@ T = TypeVar("T")
 
 
 class RLlibCallback:
-    """Subclasses define the methods that they need, with the keyword arguments that they need. All can have ``metrics_logger``.
+    """The base class of callbacks. A subclass defines only the methods and keyword arguments that it needs. Every method can take ``metrics_logger``.
 
-    The algorithm has an instance, and so has each runner. Events of episodes come with ``episode``, ``env_runner`` (or ``worker``), ``env``
-    (or ``base_env``), ``env_index`` and ``policies``.
+    The algorithm and each runner have their own instance. Episode events get ``episode``, ``env_runner`` (or ``worker``), ``env`` (or ``base_env``),
+    ``env_index`` and ``policies``.
     """
 
     def on_algorithm_init(self, *_: Any, **event: Any) -> None:
@@ -35,7 +35,7 @@ class RLlibCallback:
         """The ``algorithm`` was restored."""
 
     def on_environment_created(self, *_: Any, **event: Any) -> None:
-        """The ``env_runner`` has made its ``env`` from the ``env_context``."""
+        """The ``env_runner`` has created its ``env`` from the ``env_context``."""
 
     def on_episode_start(self, *_: Any, **event: Any) -> None:
         """The ``episode`` has its first observation."""

@@ -24,9 +24,9 @@ _MERGED = ("model", "env_config", "replay_buffer_config", "exploration_config", 
 
 @dataclass(kw_only=True)
 class AlgorithmConfig:
-    """Settings, which are attributes. The methods that change them return the configuration, and each of them takes any setting.
+    """The settings of an algorithm, as attributes. Each method that changes settings accepts any setting, and returns the configuration.
 
-    Names are checked at once. Values are checked when the algorithm is built, since until then they may be search spaces of Tune.
+    Names are validated immediately. Values are validated when the algorithm is built, because until then they may be Tune search spaces.
     """
 
     algorithm_name: ClassVar[str] = ""
@@ -36,20 +36,20 @@ class AlgorithmConfig:
     observation_space: Space = None
     action_space: Space = None
     horizon: int | None = None
-    """After so many steps an episode is truncated."""
+    """The number of steps after which an episode is truncated."""
     clip_rewards: bool | float | None = None
-    """True learns from the signs of rewards, a number from rewards of at most that size. Reported returns are never clipped."""
+    """With True, training uses the signs of the rewards. With a number, it clips them to that magnitude. Reported returns are never clipped."""
     normalize_actions: bool = True
-    """Whether the network gives continuous actions from -1 to 1, which are stretched and clipped to the bounds of their space."""
+    """Whether the network gives continuous actions from -1 to 1, which are then scaled and clipped to the bounds of their space."""
     clip_actions: bool = False
     action_mask_key: str = "action_mask"
     render_env: bool = False
 
     num_env_runners: int = 2
-    """The number of actors that play; with 0 the algorithm's own process does."""
+    """The number of actors that sample. With 0, the algorithm's own process samples."""
     num_envs_per_env_runner: int = 1
     rollout_fragment_length: int | Literal["auto"] = "auto"
-    """The steps that a runner takes in each environment at a call."""
+    """The number of steps that a runner samples in each environment per call."""
     batch_mode: Literal["truncate_episodes", "complete_episodes"] = "truncate_episodes"
     observation_filter: Literal["NoFilter", "MeanStdFilter"] = "NoFilter"
     env_to_module_connector: Callable[..., object] | None = None
@@ -60,7 +60,7 @@ class AlgorithmConfig:
     num_gpus_per_env_runner: float = 0
     custom_resources_per_env_runner: Mapping[str, float] = field(default_factory=dict)
     num_cpus_for_main_process: float | Literal["auto"] = "auto"
-    """With "auto" the learner has one thread, and in a trial it takes turns with the runners on their CPUs."""
+    """With "auto", the learner has one thread, and in a trial it shares the runners' CPUs."""
     num_gpus: float = 0
     placement_strategy: str = "PACK"
 
@@ -74,10 +74,10 @@ class AlgorithmConfig:
     model: Settings = field(default_factory=lambda: copy.deepcopy(MODEL_DEFAULTS))
     rl_module_spec: RLModuleSpec | MultiRLModuleSpec | None = None
     framework_str: str = "torch"
-    """The framework of the user's own networks. The built-in ones are the same for every value."""
+    """The framework of custom networks. It does not affect the built-in networks."""
 
     policies: Collection[PolicyID] = (DEFAULT_POLICY_ID,)
-    """Names, or a dict of a PolicySpec for each."""
+    """The names of the policies, or a dict from names to PolicySpecs."""
     policy_mapping_fn: Callable[..., PolicyID] | None = None
     policies_to_train: Collection[PolicyID] | None = None
     algorithm_config_overrides_per_module: Mapping[PolicyID, Settings] = field(default_factory=dict)
@@ -119,14 +119,14 @@ class AlgorithmConfig:
         return self
 
     def training(self, **settings: object) -> Self:
-        """Changes settings. RLlib sorts them into sections, whose names are other names of this method."""
+        """Changes settings. RLlib's other sections, such as ``env_runners`` and ``evaluation``, are aliases of this method."""
         return self.update_from_dict(settings)
 
     env_runners = rollouts = learners = resources = rl_module = multi_agent = evaluation = exploration = training
     reporting = debugging = fault_tolerance = api_stack = experimental = checkpointing = offline_data = training
 
     def environment(self, env: str | EnvCreator | None = None, **settings: object) -> Self:
-        """Sets the environment: an id of Gymnasium, a registered name, or a class or function that takes the ``env_config``."""
+        """Sets the environment: a Gymnasium id, a registered name, or a class or function that takes the ``env_config``."""
         return self.training(env=self.env if env is None else env, **settings)
 
     def framework(self, framework: str = "torch", **settings: object) -> Self:
@@ -134,7 +134,7 @@ class AlgorithmConfig:
         return self.training(framework=framework, **settings)
 
     def callbacks(self, callbacks_class: type[RLlibCallback] | Sequence[type[RLlibCallback]] | None = None, **hooks: Callable[..., object]) -> Self:
-        """Sets classes whose methods are called at events, and functions for single ones, such as ``on_episode_end=f``."""
+        """Sets callback classes, and functions for single events, such as ``on_episode_end=f``."""
         return self.training(callbacks_class=callbacks_class or self.callbacks_class, callback_functions=hooks)
 
     def build_algo(self, env: str | EnvCreator | None = None) -> Algorithm:
@@ -163,13 +163,13 @@ class AlgorithmConfig:
         return {_DICT_NAMES.get(name, name): _copy_dicts(value) for name, value in vars(self).items()}
 
     def copy(self, copy_frozen: bool | None = None) -> Self:
-        """Returns settings that can be changed without changing these. No configuration is ever frozen."""
+        """Returns an independent copy. Configurations are never frozen."""
         other = copy.copy(self)
         vars(other).update(_copy_dicts(vars(self)))
         return other
 
     def validate(self) -> None:
-        """Raises ValueError for a value that cannot be used, and makes ints of counts that were written as floats."""
+        """Raises ValueError for an invalid value, and converts counts that were given as floats to ints."""
         self._check_counts(0, "num_env_runners", "evaluation_num_env_runners", "min_sample_timesteps_per_iteration", "max_num_env_runner_restarts")
         self._check_counts(1, "num_envs_per_env_runner", "train_batch_size", "evaluation_duration", "metrics_num_episodes_for_smoothing")
         self._check_counts(0, *(name for name in ("horizon", "evaluation_interval", "seed") if self[name] is not None))

@@ -26,7 +26,7 @@ class _Series(NamedTuple):
 
 
 class MetricsLogger:
-    """Takes values from callbacks. Those of runners appear in the result below "env_runners", those of the algorithm at its top."""
+    """Collects metrics from callbacks. Runners' metrics appear in the result under "env_runners", and the algorithm's at the top level."""
 
     def __init__(self) -> None:
         self._series: dict[tuple[str, ...], _Series] = {}

@@ -35,15 +35,15 @@ def algorithm_class(name: str) -> type[Algorithm]:
 
 
 def register_env(name: str, env_creator: EnvCreator) -> None:
-    """Names a function that makes an environment from its ``env_config``.
+    """Registers a function that creates an environment from its ``env_config``.
 
-    What the driver registers, before or after ``init``, is known to all tasks and trials of its job.
+    A name that the driver registers, before or after ``init``, is available to all tasks and trials of its job.
     """
     registry.add("environment", name, env_creator)
 
 
 def register_model(model_name: str, model_class: type) -> None:
-    """Names a class for the setting ``model={"custom_model": name}``, as ``register_env`` does for environments."""
+    """Registers a class for the setting ``model={"custom_model": name}``, as ``register_env`` does for environments."""
     registry.add("model", model_name, model_class)
 
 

@@ -38,11 +38,11 @@ class DefaultModelConfig(_Spec):
     head_fcnet_hiddens: Sequence[int] = ()
     head_fcnet_activation: str | None = "relu"
     vf_share_layers: bool = True
-    """Whether both heads stand on the same layers."""
+    """Whether the action head and the value head share their layers."""
     free_log_std: bool = False
-    """Whether the spread of continuous actions is a weight of its own instead of a function of the observation."""
+    """Whether the standard deviation of continuous actions is a free parameter, instead of a function of the observation."""
     use_lstm: bool = False
-    """Recurrent networks are refused."""
+    """Recurrent networks are not supported."""
     custom_model: str | type | None = None
     custom_model_config: Settings = field(default_factory=dict)
 
@@ -57,7 +57,7 @@ def model_settings(model: Mapping[str, object]) -> Settings:
 
 @dataclass
 class PolicySpec(_Spec):
-    """One policy among several. Spaces that are not given are those of its agents; ``config`` has the settings in which it differs."""
+    """One of several policies. The spaces default to those of its agents. ``config`` has the settings that differ for this policy."""
 
     policy_class: None = None
     observation_space: Space = None

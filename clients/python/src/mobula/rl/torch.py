@@ -60,7 +60,7 @@ class TorchRLModule(nn.Module):
         self.setup()
 
     def setup(self) -> None:
-        """Makes the layers."""
+        """Creates the layers."""
 
     def _forward(self, batch: Batch) -> Batch:
         """Returns "action_dist_inputs": logits, Q-values, or means and then logarithms of deviations. "embeddings" go to ``compute_values``."""

@@ -14,7 +14,7 @@ serve.run(Hello.bind(), blocking=True)
 ```
 
 `run` gives an application to the controller (`_controller`), an actor that outlives the program. The controller stores its state in the control plane
-(`_controller_state`, `_store`), so a new controller adopts the running actors. Its loop (`_control_loop`) takes the decisions of the pure modules
+(`_controller_state`, `_store`), so a new controller adopts the running actors. Its loop (`_control_loop`) gets decisions from the pure modules
 `_applications`, `_reconcile`, `_placement` and `_autoscaling`, and `_replica_set` and `_proxy_set` carry them out. The proxies (`_proxy`), which are
 Go processes that serve HTTP, and handles (`_router`) call replicas (`_replica`) directly.
 """

@@ -169,17 +169,17 @@ def run(
     """Runs an application, or updates the one of that name, and returns a handle of its ingress when all replicas are ready.
 
     Args:
-        target: what ``Deployment.bind`` returned.
-        blocking: go on waiting until Ctrl-C.
+        target: the result of ``Deployment.bind``.
+        blocking: whether to keep waiting until Ctrl-C.
         name: the application's name.
-        route_prefix: its path; None for no HTTP. By default the deployment's option of that name, or "/".
-        logging_config: for the deployments that have none.
+        route_prefix: its HTTP path, or None for no HTTP. The default is the deployment's option of that name, or "/".
+        logging_config: the default for deployments that have no logging configuration.
         host: the proxy's address, if this call starts it.
-        port: the proxy's port, likewise.
+        port: the proxy's port, if this call starts it.
         _local_testing_mode: run one instance of each deployment in this process, without a cluster and without HTTP.
 
     Raises:
-        DeployError: a constructor raised, the route is taken, or the cluster has no room. A former version of the application goes on serving.
+        DeployError: a constructor raised, the route is taken, or the cluster has no room. The previous version of the application keeps serving.
     """
     default = target.deployment._options.get("route_prefix", "/") if isinstance(target, Application) else "/"
     checked = RunTarget(target, name, default if isinstance(route_prefix, EllipsisType) else route_prefix, logging_config)
@@ -191,7 +191,7 @@ def run(
 
 
 def run_many(targets: Sequence[RunTarget], blocking: bool = False) -> list[DeploymentHandle]:
-    """Is `run` for several applications, which start side by side."""
+    """Like `run`, for several applications, which start concurrently."""
     open_serve()
     specs = []
     with contextlib.ExitStack() as undo:
@@ -217,12 +217,12 @@ def wait_for_shutdown() -> None:
 
 
 def status() -> ServeStatus:
-    """Returns the state of all applications; of none when Serve does not run."""
+    """Returns the state of all applications. The result is empty if Serve is not running."""
     return call_if_running("status") or ServeStatus()
 
 
 def delete(name: str, _blocking: bool = True) -> None:
-    """Ends an application, if there is one of that name, once its requests are answered."""
+    """Deletes an application after its requests have been answered. Does nothing if there is no such application."""
     call_if_running("delete", name, _blocking)
     if _blocking:
         _router.forget(name)
@@ -239,7 +239,7 @@ def shutdown() -> None:
 
 
 async def shutdown_async() -> None:
-    """Is `shutdown` for a coroutine."""
+    """Like `shutdown`, for coroutines."""
     await asyncio.to_thread(shutdown)
 
 
@@ -249,7 +249,10 @@ def get_app_handle(name: str) -> DeploymentHandle:
 
 
 def get_deployment_handle(deployment_name: str, app_name: str | None = None) -> DeploymentHandle:
-    """Returns a handle of a deployment; in a replica ``app_name`` is by default its own. Raises KeyError when the application has no such one."""
+    """Returns a handle of a deployment.
+
+    In a replica, ``app_name`` defaults to the replica's application. Raises KeyError for an unknown deployment.
+    """
     if app_name is None:
         if ReplicaContext.current is None:
             raise RayServeException("outside of a replica, get_deployment_handle needs app_name")

@@ -38,16 +38,16 @@ def start(
     http_host: str | None = None,
     http_port: int | None = None,
 ) -> Client:
-    """Starts Serve with other options than `run` would, unless it runs already.
+    """Starts Serve with the given options, unless it is already running. Without this call, `run` starts Serve with the defaults.
 
     Args:
         proxy_location: "Disabled" for no HTTP, "HeadOnly" for one proxy on a server, "EveryNode" for a proxy on each node. By default there is
             one proxy, on this program's node.
         http_options: address and limits of the proxy.
-        logging_config: for the deployments that have none.
-        detached: whether Serve outlives this program, on a node that does.
-        http_host: the option ``host``, as Ray 1.0 took it.
-        http_port: the option ``port``, likewise.
+        logging_config: the default for deployments that have no logging configuration.
+        detached: whether Serve outlives this program. That needs a node that outlives the program too.
+        http_host: Ray 1.0's name for the option ``host``.
+        http_port: Ray 1.0's name for the option ``port``.
 
     Raises:
         RayServeException: the port is taken.
@@ -63,7 +63,7 @@ def start(
 
 
 def connect() -> Client:
-    """Returns a client of the Serve that runs. Raises RayServeException when none does."""
+    """Returns a client of the running Serve instance. Raises RayServeException if Serve is not running."""
     call("url")
     return Client()
 
@@ -160,7 +160,7 @@ class EndpointHandle:
 
 
 class Client:
-    """Manages backends, which run code, and endpoints, which route requests to them. A name that is unknown or taken is a ValueError."""
+    """Manages backends, which run code, and endpoints, which route requests to them. An unknown or duplicate name raises ValueError."""
 
     @property
     def root_url(self) -> str | None:
@@ -187,7 +187,7 @@ class Client:
         _api.deploy([_api.with_launcher(backend_tag, None, [*others, dataclasses.replace(spec, backend=_batching(func_or_class, c))])])
 
     def update_backend_config(self, backend_tag: str, config_options: BackendConfig | Mapping[str, object]) -> None:
-        """Changes options of a backend. The replicas that it has stay."""
+        """Changes options of a backend. Its existing replicas keep running."""
         app = _backend(backend_tag)
         *others, spec = app.deployments
         if isinstance(config_options, BackendConfig):
@@ -216,11 +216,11 @@ class Client:
         return {tag: self.get_backend_config(tag) for tag in _backends()}
 
     def delete_backend(self, backend_tag: str) -> None:
-        """Ends a backend that no endpoint uses."""
+        """Deletes a backend that no endpoint uses."""
         _api.delete(_backend(backend_tag).name)
 
     def create_endpoint(self, endpoint_name: str, *, backend: str, route: str | None = None, methods: Sequence[str] = ("GET",)) -> None:
-        """Makes an endpoint that sends all to one backend. Without a route only handles reach it."""
+        """Creates an endpoint that sends all requests to one backend. Without a route, it can be called only through handles."""
         check_name(endpoint_name, "an endpoint")
         if route is not None:
             check_route(route, "route")
@@ -231,7 +231,7 @@ class Client:
         _set_endpoint(endpoint_name, Endpoint(route, [method.upper() for method in methods], {backend: 1.0}))
 
     def set_traffic(self, endpoint_name: str, traffic_policy_dictionary: Mapping[str, float]) -> None:
-        """Shares the requests of an endpoint out among backends."""
+        """Splits the requests of an endpoint between backends."""
         traffic = {tag: float(share) for tag, share in traffic_policy_dictionary.items()}
         if not math.isclose(sum(traffic.values()), 1, abs_tol=1e-6) or min(traffic.values()) < 0:
             raise ValueError(f"the shares of traffic must add up to 1, and none may be negative: {traffic}")
@@ -253,5 +253,5 @@ class Client:
         return EndpointHandle(endpoint_name)
 
     def shutdown(self) -> None:
-        """Ends Serve."""
+        """Shuts Serve down."""
         _api.shutdown()

@@ -199,9 +199,9 @@ def batch(
 ) -> Callable[..., Any]:
     """Turns an ``async`` function or method that takes lists and returns a list into one that is called with single values.
 
-    A batch runs when it is full, or when its first call has waited ``batch_wait_timeout_s``. Its size is the number of its calls, or what
-    ``batch_size_fn`` says of their first arguments. A function that yields lists becomes one that yields values; ``StopIteration`` in a list
-    ends that caller's. The result has ``set_max_batch_size`` and ``set_batch_wait_timeout_s``.
+    A batch runs when it is full, or when its first call has waited for ``batch_wait_timeout_s``. Its size is the number of its calls, or the result
+    of ``batch_size_fn`` for their first arguments. A function that yields lists becomes one that yields single values. ``StopIteration`` in such a
+    list ends the stream of that caller. The decorated function has the methods ``set_max_batch_size`` and ``set_batch_wait_timeout_s``.
     """
     options = _Options(max_batch_size, batch_wait_timeout_s, max_concurrent_batches, batch_size_fn)
 

@@ -63,7 +63,7 @@ class ReplicaRank(int):
 
 @dataclass
 class ReplicaContext:
-    """A replica. ``world_size`` is the number of replicas that its deployment is meant to have."""
+    """Describes a replica. ``world_size`` is the target number of replicas of its deployment."""
 
     app_name: str
     deployment: str
@@ -81,12 +81,12 @@ class ReplicaContext:
 
 
 def get_replica_context() -> ReplicaContext:
-    """Returns the replica in which this is called. Raises RayServeException elsewhere."""
+    """Returns the context of the calling replica. Raises RayServeException outside a replica."""
     if ReplicaContext.current is None:
         raise RayServeException("this is no replica of a deployment, so it has no replica context")
     return ReplicaContext.current
 
 
 def get_multiplexed_model_id() -> str:
-    """Returns the model that the request asks for, by the header ``serve_multiplexed_model_id`` or the handle's option; else an empty text."""
+    """Returns the model id from the request's header ``serve_multiplexed_model_id`` or from the handle's option, or else an empty string."""
     return request.get().model_id

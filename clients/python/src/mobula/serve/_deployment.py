@@ -67,7 +67,7 @@ def _configure(target: object, options: Mapping[str, Any]) -> DeploymentConfig:
 
 
 class Deployment:
-    """A class or function with the options by which it is served, each of which is an attribute. `deployment` makes one."""
+    """A class or function with its serving options, which are available as attributes. The decorator `deployment` creates it."""
 
     def __init__(self, func_or_class: Callable[..., object], options: Options) -> None:
         if isinstance(func_or_class, Deployment) or not (inspect.isclass(func_or_class) or inspect.isroutine(func_or_class)):
@@ -113,11 +113,11 @@ class Deployment:
         run(self.bind(*args, **kwargs), name=self.name, route_prefix=self._options.get("route_prefix", f"/{self.name}"))
 
     def get_handle(self) -> RayServeHandle:
-        """Returns a handle of what `deploy` has started, whose calls return refs."""
+        """Returns a handle of the application that `deploy` started. Its calls return refs."""
         return RayServeHandle(self.name, self.name)
 
     def delete(self) -> None:
-        """Ends what `deploy` has started."""
+        """Deletes the application that `deploy` started."""
         from mobula.serve._api import delete
 
         delete(self.name)
@@ -125,7 +125,7 @@ class Deployment:
 
 @dataclasses.dataclass(frozen=True, eq=False)
 class Application:
-    """A deployment with the arguments of its constructor: what `run` takes."""
+    """A deployment with the arguments of its constructor. Pass it to `run`."""
 
     deployment: Deployment
     args: tuple[object, ...]
@@ -141,7 +141,7 @@ def deployment(**options: Unpack[Options]) -> Callable[[Callable[..., object]], 
 
 
 def deployment(func_or_class: Callable[..., object] | None = None, /, **options: Unpack[Options]) -> object:
-    """Makes a deployment of a class or function. Raises TypeError or ValueError for an option that cannot be honoured."""
+    """Turns a class or function into a deployment. Raises TypeError or ValueError for an invalid or unsupported option."""
     if func_or_class is None:
         return lambda target: Deployment(target, options)
     return Deployment(func_or_class, options)

@@ -118,10 +118,10 @@ def multiplexed(*, max_num_models_per_replica: int = 3) -> Callable[[F], F]: ...
 
 
 def multiplexed(func: F | None = None, max_num_models_per_replica: int = 3) -> F | Callable[[F], F]:
-    """Caches what an ``async`` function or method loads for a model's id. Beyond the limit (-1: none) the least recently used model is dropped.
+    """Caches the models that an ``async`` function or method loads by id. At the limit, the least recently used model is evicted. -1 means no limit.
 
-    Models that are loading or that a request still uses count towards the limit, so a request for another model may have to wait.
-    Requests for one model go to one replica while that has room.
+    Models that are loading, or that a request still uses, count towards the limit. A request for another model may therefore have to wait. Requests
+    for the same model go to the same replica while that replica has capacity.
     """
     if not isinstance(max_num_models_per_replica, int) or (max_num_models_per_replica < 1 and max_num_models_per_replica != -1):
         raise ValueError(f"max_num_models_per_replica must be a whole number above 0, or -1, not {max_num_models_per_replica!r}")

@@ -1,4 +1,4 @@
-"""The options of deployments and of the HTTP proxy. Wherever one of these classes is taken, a dict of its fields is too."""
+"""The options of deployments and of the HTTP proxy. You can pass a dict of its fields in place of any of these classes."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ _ACTOR_OPTIONS = ("accelerator_type", "fallback_strategy", "label_selector", "me
 
 
 def parse(cls: type[C], given: C | Mapping[str, object]) -> C:
-    """Returns options as an instance of their class. Raises TypeError for one that the class does not have."""
+    """Converts options to an instance of their class. Raises TypeError for an unknown option."""
     if isinstance(given, cls):
         return given
     if not isinstance(given, Mapping):
@@ -40,7 +40,7 @@ def parse(cls: type[C], given: C | Mapping[str, object]) -> C:
 
 
 def check_numbers(options: object, names: str, *, least: float, whole: bool = False) -> None:
-    """Raises TypeError or ValueError unless each of the named attributes is such a number, or None where that is its default."""
+    """Raises TypeError or ValueError unless each of the named attributes is a number of the required kind, or None where that is its default."""
     for name in names.split():
         value = getattr(options, name)
         if value is None and getattr(type(options), name, 0) is None:
@@ -106,16 +106,17 @@ class AutoscalingPolicy:
 
 @dataclass(frozen=True, kw_only=True)
 class AutoscalingConfig:
-    """How the number of replicas follows the requests that run or wait.
+    """How the number of replicas follows the number of running and waiting requests.
 
     Attributes:
         min_replicas: with 0, the first request starts a replica.
         initial_replicas: by default ``min_replicas``.
-        target_ongoing_requests: how many requests each replica shall have. ``target_num_ongoing_requests_per_replica`` is its former name.
+        target_ongoing_requests: the desired number of requests per replica. ``target_num_ongoing_requests_per_replica`` is its former name.
         look_back_period_s: the time over which the load is averaged.
-        upscale_delay_s: how long the load must ask for more replicas before it gets them; ``downscale_delay_s`` for fewer.
-        upscaling_factor: multiplies a step up, as ``downscaling_factor`` does one down. The smoothing factors are their former names.
-        metrics_interval_s: the longest time between two reports of a handle's load. They report four times a second in any case.
+        upscale_delay_s: how long the load must stay high before replicas are added. ``downscale_delay_s`` is the same for removing replicas.
+        upscaling_factor: multiplies the size of a step up, and ``downscaling_factor`` that of a step down. The smoothing factors are their former
+            names.
+        metrics_interval_s: the longest time between two reports of a handle's load. Handles report four times a second regardless.
         aggregation_function: how the load within ``look_back_period_s`` is combined: "mean", "max" or "min".
         policy: a custom policy, which chooses the number of replicas in place of ``target_ongoing_requests``.
     """
@@ -158,8 +159,8 @@ class LoggingConfig:
     Attributes:
         encoding: "TEXT" or "JSON".
         enable_access_log: whether there is a line for each HTTP request.
-        logs_dir: a directory in which each replica writes the same to a file.
-        additional_log_standard_attrs: attributes of ``logging.LogRecord`` that each line has too.
+        logs_dir: a directory in which each replica also writes its log to a file.
+        additional_log_standard_attrs: additional attributes of ``logging.LogRecord`` to include in each line.
     """
 
     log_level: int | str = "INFO"
@@ -227,9 +228,9 @@ class HTTPOptions:
 
     Attributes:
         host: the address to listen on; None for no HTTP.
-        port: 0 for any that is free; ``Client.root_url`` then tells it.
+        port: the port. With 0, a free port is chosen, and ``Client.root_url`` reports it.
         location: the same as ``proxy_location`` of `start`.
-        root_path: what a proxy in front of this one takes off the paths.
+        root_path: the path prefix that a reverse proxy in front of Serve removes.
         request_timeout_s: how long a request may wait and run; beyond it the status is 408.
         client_timeout_s: how long a client may take to send its headers, and to send or take each 64 KiB of a body.
         max_body_bytes: the longest body or WebSocket message; beyond it the status is 413.
@@ -260,7 +261,7 @@ class HTTPOptions:
 
 
 def check_route(path: object, option: str) -> None:
-    """Raises ValueError for what cannot be the path of a route."""
+    """Raises ValueError if the value is not a valid route path."""
     if not isinstance(path, str) or not path.startswith("/") or (path != "/" and path.endswith("/")):
         raise ValueError(f"{option} must be '/', or begin with a slash and not end with one: {path!r}")
     if not path.isprintable() or set(path) & set("{}?#"):

@@ -16,7 +16,7 @@ __all__ = ["BackPressureError", "DeployError", "DeploymentUnavailableError", "Ra
 
 
 class RayServeException(Exception):
-    """Base of the errors of Serve."""
+    """The base class of Serve's errors."""
 
 
 class DeployError(RayServeException, RuntimeError):
@@ -24,7 +24,7 @@ class DeployError(RayServeException, RuntimeError):
 
 
 class BackPressureError(RayServeException):
-    """As many calls wait as ``max_queued_requests`` allows; this one was not run."""
+    """The number of waiting calls has reached ``max_queued_requests``. This call did not run."""
 
 
 class DeploymentUnavailableError(RayServeException):

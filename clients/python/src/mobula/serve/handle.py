@@ -28,11 +28,11 @@ class _Response:
 
     @property
     def request_id(self) -> str:
-        """The id of the call, which is that of the request in which it was made, if any."""
+        """The id of the call. A call that is made while a request is handled has the id of that request."""
         return self._call.request.id
 
     def cancel(self) -> None:
-        """Drops the call if it waits. An ``async`` method that runs gets CancelledError, as do the calls that it has made."""
+        """Cancels the call. A waiting call is dropped. A running ``async`` method gets CancelledError, and so do the calls that it has made."""
         self._call.cancel()
 
     def cancelled(self) -> bool:
@@ -53,10 +53,10 @@ class _Response:
 
 
 class DeploymentResponse(_Response):
-    """The result of a call, to come. Await it, wait for it with `result`, or pass it to another call, which then gets its value."""
+    """The future result of a call. Await it, wait for it with `result`, or pass it to another call, which then gets its value."""
 
     def result(self, *, timeout_s: float | None = None) -> Any:
-        """Returns the result, or raises what the method raised. After TimeoutError the call goes on."""
+        """Returns the result, or raises the method's exception. After a TimeoutError, the call keeps running."""
         try:
             self._call.outcome.exception(timeout_s)
         except TimeoutError:
@@ -86,7 +86,7 @@ class DeploymentResponse(_Response):
 
 
 class DeploymentResponseGenerator(_Response):
-    """What a method yields, for ``for`` and ``async for``. When it is dropped before its end, the call is cancelled."""
+    """The items that a method yields, for ``for`` and ``async for``. Dropping the generator before its end cancels the call."""
 
     _ended = False
 
@@ -154,10 +154,13 @@ class _Handle:
 
 
 class DeploymentHandle(_Handle):
-    """A deployment: ``handle.remote(…)`` calls its ``__call__``, ``handle.method.remote(…)`` another method. It can be sent anywhere."""
+    """A handle of a deployment, which can be sent to any process.
+
+    ``handle.remote(…)`` calls the deployment's ``__call__``, and ``handle.method.remote(…)`` calls another method.
+    """
 
     def remote(self, /, *args: object, **kwargs: object) -> Any:
-        """Makes a call and returns at once: a `DeploymentResponse`, or with the option ``stream`` a `DeploymentResponseGenerator`."""
+        """Submits a call, and immediately returns a `DeploymentResponse` or, with the option ``stream``, a `DeploymentResponseGenerator`."""
         call = self._new_call(args, kwargs)
         _submit_after_arguments(call)
         if not self._stream:
@@ -169,10 +172,10 @@ class DeploymentHandle(_Handle):
 
 
 class RayServeHandle(_Handle):
-    """A handle as Ray 1 had them."""
+    """A handle with the API of Ray 1."""
 
     def remote(self, /, *args: object, **kwargs: object) -> ObjectRef[Any]:
-        """Makes a call and returns its ref. The call is bound to one replica, and fails if that is dead."""
+        """Makes a call and returns its ref. The call is bound to one replica, and fails if that replica is dead."""
         call = self._new_call(args, kwargs)
         ref: ObjectRef[Any] = call.router.send_now(call)
         return ref

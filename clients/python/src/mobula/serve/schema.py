@@ -1,4 +1,4 @@
-"""What `status` returns."""
+"""The types that `status` returns."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class DeploymentStatus(enum.StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class DeploymentStatusOverview:
-    """A deployment. ``replica_states`` counts its replicas by "STARTING", "RUNNING" and "STOPPING", where there are any."""
+    """The status of a deployment. ``replica_states`` counts its "STARTING", "RUNNING" and "STOPPING" replicas, and omits counts of zero."""
 
     status: DeploymentStatus
     replica_states: dict[str, int]

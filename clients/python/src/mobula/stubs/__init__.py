@@ -1,12 +1,12 @@
-"""What the typed packages that ``mobula-gen`` writes stand on: functions and actors of programs in other languages.
+"""Support for the typed packages that ``mobula-gen`` generates, which call functions and actors in other languages.
 
-A generated package declares them as Python has it, and this module makes them remote:
+A generated package declares them in Python, and this module makes them remote:
 
 ```python notest
 import mobula
 from clients import hello
 
-mobula.stubs.go_program("./hello")  # the program that serves what is called
+mobula.stubs.go_program("./hello")  # the program that serves the functions
 print(mobula.get(hello.square.remote(3)))
 ```
 """
@@ -26,7 +26,7 @@ from mobula.stubs._structure import structure
 T = TypeVar("T")
 
 Arg: TypeAlias = T | ObjectRef[T]
-"""What a remote function takes: a value, or a ref of one."""
+"""An argument of a remote function: a value, or a ref to one."""
 
 __all__ = [
     "Actor",

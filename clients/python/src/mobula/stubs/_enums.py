@@ -16,7 +16,7 @@ def _unknown(cls: Any, value: Any, of: Any) -> Any:
 
 
 class IntEnum(enum.IntEnum):
-    """An enum of numbers. One that it does not list is a member without a name of its own."""
+    """An enum of integers. An unlisted value becomes a member without a name of its own."""
 
     @classmethod
     def _missing_(cls, value: object) -> Any:
@@ -24,7 +24,7 @@ class IntEnum(enum.IntEnum):
 
 
 class StrEnum(enum.StrEnum):
-    """An enum of texts. One that it does not list is a member without a name of its own."""
+    """An enum of strings. An unlisted value becomes a member without a name of its own."""
 
     @classmethod
     def _missing_(cls, value: object) -> Any:

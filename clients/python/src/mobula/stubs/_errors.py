@@ -18,11 +18,11 @@ E = TypeVar("E", bound="RemoteError")
 
 
 class RemoteError(CrossLanguageError):
-    """An error of another language that is known by its registered name. Its fields are attributes."""
+    """An error from another language, identified by its registered name. Its fields are attributes."""
 
 
 def error(name: str, *fields: str) -> Callable[[type[E]], type[E]]:
-    """Makes a class that of the errors which are registered as ``name``; ``fields`` are the names of its attributes there, in their order."""
+    """Binds an exception class to the errors that are registered as ``name``. ``fields`` lists the source's names of its attributes, in order."""
 
     def register(cls: type[E]) -> type[E]:
         def make(link: value_pb2.ErrorLink) -> BaseException:

@@ -9,11 +9,12 @@ VARIABLE = "MOBULA_GO_PROGRAM"
 
 
 def go_program(program: str | os.PathLike[str], package: str = "") -> None:
-    """Says which program serves functions and actors of Go: those of ``package``, an import path, or all others.
+    """Sets the program that serves Go functions and actors.
 
-    It may also stand in the environment variable ``MOBULA_GO_PROGRAM``. What is said before ``init`` holds in tasks too.
+    With ``package``, an import path, the program serves only that package. Otherwise it serves all packages that have no program of their own. The
+    environment variable ``MOBULA_GO_PROGRAM`` can name the program too. A program that is set before ``init`` also applies in tasks.
 
-    Raises ValueError for a program that is not there.
+    Raises ValueError if the program does not exist.
     """
     path = os.path.abspath(program)
     if not os.path.isfile(path):

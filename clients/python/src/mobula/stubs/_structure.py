@@ -12,7 +12,7 @@ C = TypeVar("C")
 
 
 def structure(*names: str, omit_none: str = "") -> Callable[[type[C]], type[C]]:
-    """Gives the names that the fields of a dataclass have in its source, in their order.
+    """Declares the source's names of the fields of a dataclass, in order.
 
     ``omit_none`` lists the fields, separated by spaces, that are not sent while they are None, so that the source uses its own default.
     """

@@ -18,16 +18,16 @@ class Backend:
     """
 
     share_cuda_visible_devices = False
-    """Whether a worker sees the GPUs of all workers of its node, as NCCL wants it."""
+    """Whether a worker sees the GPUs of all workers on its node, which NCCL requires."""
 
     def on_start(self, worker_group: WorkerGroup, backend_config: Any) -> None:
         """Connects the workers."""
 
     def on_training_start(self, worker_group: WorkerGroup, backend_config: Any) -> None:
-        """Is called last before the training begins."""
+        """Is called just before the training function starts."""
 
     def on_shutdown(self, worker_group: WorkerGroup, backend_config: Any) -> None:
-        """Disconnects the workers after a training that ran to its end. After any other they are killed."""
+        """Disconnects the workers after a successful run. After a failed or interrupted run, the workers are killed instead."""
 
 
 class BackendConfig:
@@ -40,5 +40,5 @@ class BackendConfig:
 
     @property
     def train_func_context(self) -> Callable[[], contextlib.AbstractContextManager[object]]:
-        """Makes what is entered around the training function, on its thread."""
+        """Returns the factory of a context manager that is entered around the training function, on its thread."""
         return contextlib.nullcontext

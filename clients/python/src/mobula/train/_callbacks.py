@@ -13,7 +13,7 @@ CHECKPOINT_PATH_KEY = "checkpoint_path"
 
 @dataclass(frozen=True, slots=True)
 class RunContext:
-    """The settings of the training that calls back."""
+    """The settings of the training run that calls a callback."""
 
     run_config: RunConfig
     scaling_config: ScalingConfig
@@ -25,7 +25,7 @@ class RunContext:
 
 
 class UserCallback:
-    """The base of what ``RunConfig(callbacks=...)`` of a trainer takes. The workers wait meanwhile, and an exception ends the training."""
+    """The base class of a trainer's ``RunConfig(callbacks=...)``. The workers wait while a callback runs, and an exception stops the run."""
 
     def after_report(self, run_context: RunContext, metrics: list[Metrics], checkpoint: Checkpoint | None) -> None:
         """Is called with the metrics of all ranks, when their checkpoint is stored."""
@@ -35,7 +35,7 @@ class UserCallback:
 
 
 class TuneReportCallback(UserCallback):
-    """For a trial of Tune that calls ``fit``: reports the metrics of rank 0 as the trial's, with ``checkpoint_path``."""
+    """A callback for a Tune trial that calls ``fit``. It reports the metrics of rank 0 to Tune, with ``checkpoint_path``."""
 
     def after_report(self, run_context: RunContext, metrics: list[Metrics], checkpoint: Checkpoint | None) -> None:
         """Reports to Tune."""

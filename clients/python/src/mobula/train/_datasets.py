@@ -17,7 +17,7 @@ Datasets: TypeAlias = Mapping[str, "Dataset | Callable[[], Dataset]"]
 
 @dataclass
 class DataConfig:
-    """Names the datasets that are split among the workers, in parts of equal length. Each worker reads the whole of the others."""
+    """Selects the datasets that are split among the workers, in parts of equal length. Every worker reads the other datasets in full."""
 
     datasets_to_split: Literal["all"] | Sequence[str] = "all"
 

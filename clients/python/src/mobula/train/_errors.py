@@ -13,7 +13,7 @@ _NOT_THE_USERS = ("site-packages", "dist-packages", os.path.dirname(os.__file__)
 
 
 class TrainingFailedError(RuntimeError):
-    """A training could not start, or could not go on."""
+    """A training run could not start, or could not continue."""
 
 
 class WorkerGroupError(TrainingFailedError):

@@ -95,7 +95,7 @@ _Actor: Any = mobula.remote(TrainWorker)
 
 
 class WorkerGroup:
-    """The workers of a training, by rank. Those of one node have neighbouring ranks."""
+    """The workers of a training run, by rank. Workers on the same node have consecutive ranks."""
 
     def __init__(self, config: BackendConfig) -> None:
         self.workers: list[Any] = []
@@ -106,7 +106,7 @@ class WorkerGroup:
     @classmethod
     @contextlib.contextmanager
     def start(cls, reservation: Reservation, config: BackendConfig, context: Context, runtime_env: object = None) -> Iterator[WorkerGroup]:
-        """Gives a group on which the backend is set up, and kills it afterwards. Raises WorkerGroupError."""
+        """Returns a context manager that starts a group and sets up the backend, and kills the group on exit. Raises WorkerGroupError."""
         group, bundles = cls(config), reservation.group.bundle_specs
         try:
             for index in range(len(bundles) - reservation.size, len(bundles)):
@@ -143,7 +143,7 @@ class WorkerGroup:
         gather(joined)
 
     def finish(self) -> None:
-        """Has the backend disconnect the workers."""
+        """Makes the backend disconnect the workers."""
         self._backend.on_shutdown(self, self._config)
 
     def __len__(self) -> int:

@@ -136,10 +136,11 @@ def report(
     delete_local_checkpoint_after_upload: bool | None = None,
     **named: object,
 ) -> None:
-    """Reports metrics, as a dict or by name, and perhaps a checkpoint. Every rank calls it equally often, and waits here for the others.
+    """Reports metrics, as a dict or as keywords, and optionally a checkpoint.
 
-    The metrics of the run are those of rank 0. The directories of all ranks become one checkpoint; of files with the same name, that of
-    the lowest rank stays. In a trial of Tune this reports to Tune, and elsewhere it does nothing.
+    Every rank must call it the same number of times, and each call waits for the other ranks. The metrics of the run are those of rank 0. The
+    directories of all ranks are merged into one checkpoint. If several ranks have a file with the same name, the lowest rank's file is kept. In a
+    Tune trial, the function reports to Tune. Elsewhere it does nothing.
     """
     if metrics is not None and named:
         name = next(iter(named))
@@ -187,7 +188,7 @@ def get_all_reported_checkpoints() -> list[ReportedCheckpoint]:
 
 
 def get_dataset_shard(dataset_name: str | None = None) -> DataIterator:
-    """Returns this worker's part of one of the trainer's ``datasets``; the name may be left out if there is one. Raises KeyError."""
+    """Returns this worker's shard of one of the trainer's ``datasets``. The name is optional if there is only one. Raises KeyError."""
     shards = session.shards if (session := _current()) else {}
     if dataset_name is None and len(shards) == 1:
         (dataset_name,) = shards

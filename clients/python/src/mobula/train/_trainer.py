@@ -34,7 +34,7 @@ class DataParallelTrainer:
         backend_config: sets up a framework on the workers.
         scaling_config: how many workers there are, and their resources.
         run_config: where results go, which checkpoints are kept, and how often the group may fail.
-        datasets: what ``get_dataset_shard`` gives parts of, by name.
+        datasets: the datasets for ``get_dataset_shard``, by name.
         dataset_config: which of them are split.
         resume_from_checkpoint: what ``get_checkpoint`` returns while the run has no checkpoint of its own.
         metadata: what ``get_context().get_metadata()`` returns.
@@ -74,11 +74,11 @@ class DataParallelTrainer:
         self.metadata = metadata or {}
 
     def fit(self) -> Result:
-        """Trains, going on from the latest checkpoint if a run of this name has left one.
+        """Runs the training. If a run with this name has left a checkpoint, it resumes from the latest one.
 
         Raises:
             WorkerGroupError: workers failed more often than max_failures allows.
-            TrainingFailedError: there is no room for the workers, or the ranks do not report equally often.
+            TrainingFailedError: the cluster lacks the resources for the workers, or the ranks do not report equally often.
         """
         _check(self.run_config)
         demand = self._demand()

@@ -33,11 +33,11 @@ def get_network_params() -> Metrics:
 
 @dataclass
 class LightGBMConfig(BackendConfig):
-    """Has each worker choose a port, and tells all workers of all ports."""
+    """Makes each worker choose a port, and sends all addresses to all workers."""
 
     @property
     def backend_cls(self) -> type[Backend]:
-        """Exchanges the addresses."""
+        """The backend, which exchanges the addresses."""
         return _LightGBMBackend
 
 

@@ -1,4 +1,4 @@
-"""Lightning in the function of a TorchTrainer: give its Trainer a strategy, the environment and the callback from here."""
+"""Runs Lightning in the training function of a TorchTrainer. Pass this module's strategy, environment and callback to Lightning's Trainer."""
 
 from __future__ import annotations
 

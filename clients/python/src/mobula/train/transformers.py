@@ -1,4 +1,4 @@
-"""The Trainer of Hugging Face's transformers in the function of a TorchTrainer."""
+"""Runs the Trainer of Hugging Face's transformers in the training function of a TorchTrainer."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class RayTrainReportCallback(transformers.TrainerCallback):
     CHECKPOINT_NAME = "checkpoint"
 
     def on_save(self, args: transformers.TrainingArguments, state: transformers.TrainerState, control: object, **kwargs: object) -> None:
-        """Reports."""
+        """Reports the checkpoint."""
         metrics = {name: value for logged in state.log_history for name, value in logged.items()}
         saved = os.path.abspath(os.path.join(args.output_dir or "", f"checkpoint-{state.global_step}"))
         barrier()  # every rank has written its part

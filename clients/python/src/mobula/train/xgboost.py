@@ -36,7 +36,7 @@ class XGBoostConfig(BackendConfig):
 
     @property
     def backend_cls(self) -> type[Backend]:
-        """Starts the tracker."""
+        """The backend, which starts the tracker."""
         return _XGBoostBackend
 
     @property

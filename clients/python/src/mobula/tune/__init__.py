@@ -1,4 +1,4 @@
-"""Hyperparameter search: runs a function with many configurations, each in a process of its own, and finds the best.
+"""Hyperparameter search: runs a function with many configurations, each in its own process, and finds the best.
 
 ```python
 from mobula import tune
@@ -10,7 +10,7 @@ results.get_best_result("loss", "min").config
 | Step | Where |
 |---|---|
 | the arguments become a plan | `_tuner`, `_run`, `_registry`, `_plan` |
-| the driver's loop | `_experiment`, `_runner`; trials come from `_generator` and `search`, processes from `_pool`, verdicts from `schedulers` |
+| the driver's loop | `_experiment`, `_runner`; trials come from `_generator` and `search`, processes from `_pool`, decisions from `schedulers` |
 | a trial's process | `_host`, `_function`, `_trainable` |
 | what is written | `_files`, `_tensorboard`; for restoring, `_journal` and `_snapshot`, in the order that `_commit` gives |
 | what is shown and returned | `_display`, `_reporter`, `_errors`, `_analysis` |

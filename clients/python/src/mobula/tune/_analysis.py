@@ -50,7 +50,7 @@ def _value(trial: Trial, metric: str, statistic: str) -> float:
 class ExperimentAnalysis:
     """The trials of an experiment. Given only a directory, it reads them from there, also while the experiment runs.
 
-    Where a method takes metric and mode, they are by default those of the experiment.
+    The arguments ``metric`` and ``mode`` of all methods default to those of the experiment.
     """
 
     _filesystem: object = None  # of remote storage
@@ -105,7 +105,7 @@ class ExperimentAnalysis:
         return trial.path if trial else None
 
     def get_best_checkpoint(self, trial: Trial, metric: str | None = None, mode: str | None = None) -> Checkpoint | None:
-        """Returns the best checkpoint of a trial; None if none came with the metric."""
+        """Returns the best checkpoint of a trial, or None if no checkpoint was reported with the metric."""
         try:
             return _result(trial).get_best_checkpoint(*self._goal(metric or self.default_metric or "training_iteration", mode))
         except RuntimeError:
@@ -122,7 +122,7 @@ class ExperimentAnalysis:
         return [(checkpoint.path, number(result, metric)) for checkpoint, result in trial.checkpoints.kept]
 
     def get_all_configs(self, prefix: bool = False) -> dict[str, Metrics]:
-        """Returns the configurations by trial id; with prefix flattened, as "config/lr"."""
+        """Returns the configurations by trial id. With ``prefix``, the keys are flattened, as in "config/lr"."""
         return {trial.trial_id: flatten({"config": trial.config}) if prefix else trial.config for trial in self.trials}
 
     def dataframe(self, metric: str | None = None, mode: str | None = None) -> pandas.DataFrame:
@@ -200,7 +200,7 @@ class ExperimentAnalysis:
 
 
 class ResultGrid:
-    """The Results of an experiment, one for each trial, in the order in which the trials were made."""
+    """The Results of an experiment, one for each trial, in the order in which the trials were created."""
 
     def __init__(self, experiment_analysis: ExperimentAnalysis) -> None:
         self._experiment_analysis = experiment_analysis
@@ -223,7 +223,7 @@ class ResultGrid:
 
     @property
     def filesystem(self) -> Any:
-        """The ``pyarrow.fs.FileSystem`` in which ``experiment_path`` lies; None if pyarrow is not installed."""
+        """The ``pyarrow.fs.FileSystem`` that contains ``experiment_path``, or None if pyarrow is not installed."""
         return locate(self.experiment_path, self._experiment_analysis._filesystem).arrow_filesystem()
 
     @property
@@ -238,7 +238,7 @@ class ResultGrid:
 
     @property
     def num_terminated(self) -> int:
-        """How many trials ended without a failure."""
+        """How many trials finished without a failure."""
         return sum(trial.status == Trial.TERMINATED for trial in self._experiment_analysis.trials)
 
     def __len__(self) -> int:

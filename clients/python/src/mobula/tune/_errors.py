@@ -17,7 +17,7 @@ _EXAMPLES_MAX = 3
 
 
 class TuneError(Exception):
-    """An experiment cannot go on, or trials of it have failed."""
+    """An experiment cannot continue, or some of its trials have failed."""
 
     __module__ = "mobula.tune"
 

@@ -185,7 +185,7 @@ def _copy(source: Location, place: Location, name: str) -> None:
 
 @contextlib.contextmanager
 def checkpoint_dir(step: int) -> Iterator[str]:
-    """Gives a directory to write a checkpoint into, which goes with the next report. It is the older form of ``report(checkpoint=…)``."""
+    """Provides a directory for a checkpoint, which is sent with the next report. It is the older form of ``report(checkpoint=…)``."""
     run = _session.current()
     if not isinstance(run, FunctionRun):
         with tempfile.TemporaryDirectory() as directory:

@@ -39,16 +39,16 @@ class TuneConfig:
 
     Attributes:
         mode: "min" or "max".
-        metric: what is optimized; "a/b" for a nested one.
+        metric: the metric to optimize. Write "a/b" for a nested metric.
         search_alg: a searcher or its name; by default grid and random search.
         scheduler: a scheduler or its name; by default every trial runs to its end.
-        num_samples: how often the space is sampled, each time with its whole grid; -1 is until something else ends the experiment.
+        num_samples: how often the space is sampled. Each sample runs the whole grid. With -1, sampling continues until the experiment is stopped.
         max_concurrent_trials: how many trials run at a time; by default as many as fit.
         time_budget_s: all trials are stopped after this time.
-        reuse_actors: a process runs one trial after another.
+        reuse_actors: whether a process is reused for further trials.
         trial_name_creator: returns the name of a trial.
         trial_dirname_creator: returns the name of its directory.
-        chdir_to_trial_dir: a trial's working directory is that of its results.
+        chdir_to_trial_dir: whether a trial's working directory is the directory of its results.
     """
 
     mode: str | None = None

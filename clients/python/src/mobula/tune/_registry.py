@@ -39,12 +39,12 @@ _registered: dict[str, Runnable] = {}
 
 
 def register_trainable(name: str, trainable: Runnable, warn: bool = True) -> None:
-    """Gives a function or class a name by which experiments of this program can ask for it."""
+    """Registers a function or class under a name that this program's experiments can use."""
     _registered[name] = resolve(trainable)
 
 
 def register_env(name: str, env_creator: Callable[..., object]) -> None:
-    """Names an environment for reinforcement learning: ``mobula.rl.register_env``."""
+    """Registers an environment for reinforcement learning. It is the same as ``mobula.rl.register_env``."""
     importlib.import_module("mobula.rl").register_env(name, env_creator)
 
 

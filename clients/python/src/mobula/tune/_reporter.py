@@ -23,7 +23,7 @@ def _titled(columns: Iterable[str] | Mapping[str, str]) -> dict[str, str]:
 
 
 class ProgressReporter:
-    """Shows the progress of an experiment in a way of its own."""
+    """The base class of custom progress displays."""
 
     def setup(self, start_time: float | None = None, total_samples: int | None = None, metric: str | None = None, mode: str | None = None) -> None:
         """Is called before the first trial."""
@@ -43,10 +43,10 @@ class CLIReporter(ProgressReporter):
 
     Attributes:
         metric_columns: names, or a dict of names and titles; by default iterations, seconds and the first infer_limit metrics.
-        parameter_columns: likewise; by default the values that are searched.
+        parameter_columns: names, or a dict of names and titles; by default the hyperparameters that are searched.
         total_samples: the number of trials to expect; by default it is counted.
         max_error_rows: how many kinds of failure are listed at the end.
-        print_intermediate_tables: also without a terminal, the table is printed every max_report_frequency seconds.
+        print_intermediate_tables: whether the table is printed every max_report_frequency seconds even without a terminal.
         sort_by_metric: the best trials come first.
     """
 
@@ -66,7 +66,7 @@ class CLIReporter(ProgressReporter):
     _reported: float = field(default=-math.inf, init=False, repr=False)
 
     def setup(self, start_time: float | None = None, total_samples: int | None = None, metric: str | None = None, mode: str | None = None) -> None:
-        """Takes the goal of the experiment, unless it has its own."""
+        """Adopts the experiment's metric and mode, unless the reporter has its own."""
         self.metric, self.mode, self._reported = self.metric or metric, self.mode or mode, -math.inf
 
     def add_metric_column(self, metric: str, representation: str | None = None) -> None:
@@ -106,7 +106,7 @@ class CLIReporter(ProgressReporter):
         return {title: values[name] for name, title in {**columns, **self._added}.items() if values[name] is not None}
 
     def table(self, trials: list[Trial], rows_max: int) -> list[str]:
-        """Returns the lines of the table. Where there are too many trials, it has those that run, those that failed, and the best."""
+        """Returns the lines of the table. If there are too many trials, it shows the running, the failed and the best ones."""
         chosen = set(sorted(trials, key=lambda trial: (_ORDER.index(trial.status), self._rank(trial)))[:rows_max])
         listed = [trial for trial in trials if trial in chosen]
         if self.sort_by_metric:
@@ -127,7 +127,7 @@ class CLIReporter(ProgressReporter):
 
 @dataclass(kw_only=True, eq=False)
 class JupyterNotebookReporter(CLIReporter):
-    """Prints the table now and then; with overwrite, in the place of a cell's earlier output."""
+    """Prints the table periodically. With ``overwrite``, it replaces the cell's earlier output."""
 
     overwrite: bool = True
 

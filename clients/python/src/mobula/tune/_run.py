@@ -74,7 +74,7 @@ class Options(TypedDict, total=False):
 
 
 class Experiment:
-    """A name, what is run, and options of ``run``."""
+    """A named experiment: a trainable, and options of ``run``."""
 
     def __init__(self, name: str, run: Tunable, **options: Unpack[Options]) -> None:
         self.name, self.run_identifier = name, run
@@ -103,7 +103,7 @@ def run(run_or_experiment: Tunable | Experiment, name: str | None = None, **opti
 def run_experiments(
     experiments: Experiment | Sequence[Experiment] | Mapping[str, Metrics], *scheduler_first: TrialScheduler, **options: Unpack[Options]
 ) -> list[Trial]:
-    """Runs experiments one after another, and returns all their trials. The options hold for each that does not have them itself."""
+    """Runs experiments one after another, and returns all their trials. The options are defaults for all experiments."""
     if scheduler_first:
         (options["scheduler"],) = scheduler_first
     if isinstance(experiments, Mapping):

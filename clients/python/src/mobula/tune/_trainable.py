@@ -41,10 +41,10 @@ class Saved:
 
 
 class Trainable:
-    """Something that learns step by step, and can be saved between steps.
+    """The base class for training that runs in steps, and can be saved between steps.
 
-    A subclass defines ``setup`` and ``step``, and for checkpoints ``save_checkpoint`` and ``load_checkpoint``. Tune, or a program by itself,
-    calls ``train``, ``save``, ``restore`` and ``stop``.
+    A subclass defines ``setup`` and ``step``, and for checkpoints ``save_checkpoint`` and ``load_checkpoint``. Tune or your own code calls ``train``,
+    ``save``, ``restore`` and ``stop``.
     """
 
     def __init_subclass__(cls, **options: object) -> None:
@@ -70,7 +70,7 @@ class Trainable:
         """Prepares the training. It is called once, before any step or checkpoint."""
 
     def step(self) -> Metrics:
-        """Does one iteration and returns its metrics; ``"done": True`` among them ends the trial."""
+        """Runs one iteration and returns its metrics. If they include ``"done": True``, the trial finishes."""
         raise NotImplementedError(f"{type(self).__name__} must define step()")
 
     def save_checkpoint(self, checkpoint_dir: str) -> Metrics | str | None:
@@ -78,26 +78,26 @@ class Trainable:
         raise NotImplementedError(f"{type(self).__name__} must define save_checkpoint() to be saved or paused")
 
     def load_checkpoint(self, checkpoint: Any) -> None:
-        """Takes the state from the dict or the path that ``save_checkpoint`` returned, or else from its directory."""
+        """Restores the state from the dict or the path that ``save_checkpoint`` returned, or else from its directory."""
         raise NotImplementedError(f"{type(self).__name__} must define load_checkpoint() to be restored")
 
     def reset_config(self, new_config: Metrics) -> bool:
-        """Makes this object fit for another trial, and reports whether it could. With ``reuse_actors`` that saves a ``setup``."""
+        """Prepares this object for another trial, and reports whether it succeeded. With ``reuse_actors``, that avoids a call of ``setup``."""
         return False
 
     def log_result(self, result: Metrics) -> None:
         """Is called in the trial's process with the result of each step."""
 
     def cleanup(self) -> None:
-        """Gives back what ``setup`` took."""
+        """Releases the resources that ``setup`` acquired."""
 
     @classmethod
     def default_resource_request(cls, config: Metrics) -> PlacementGroupFactory | Mapping[str, float] | None:
-        """Returns what a trial with this configuration needs; None for one CPU."""
+        """Returns the resources of a trial with this configuration. None means one CPU."""
         return None
 
     def train(self) -> Metrics:
-        """Does one step, and returns its metrics with the count of iterations, the times and the configuration."""
+        """Runs one step, and returns its metrics with the count of iterations, the times and the configuration."""
         start = time.perf_counter()
         metrics = self.step()
         if not isinstance(metrics, dict):
@@ -126,7 +126,7 @@ class Trainable:
         write_whole(os.path.join(directory, _STATE_FILE), json.dumps(state, default=float).encode())
 
     def restore(self, checkpoint_path: StrPath) -> None:
-        """Goes on from a checkpoint: a path, a Checkpoint, or what ``save`` returned."""
+        """Restores a checkpoint, given as a path, a Checkpoint, or the result of ``save``."""
         with Checkpoint(checkpoint_path).as_directory() as directory:
             file = Path(directory, _STATE_FILE)
             try:
@@ -139,7 +139,7 @@ class Trainable:
             )
 
     def reset(self, new_config: Metrics) -> bool:
-        """Starts anew with another configuration, if ``reset_config`` can."""
+        """Starts over with another configuration, if ``reset_config`` succeeds."""
         self.config = new_config
         self._trial_context = get_context()
         self._logdir = self._trial_context.trial_dir or self._logdir
@@ -149,7 +149,7 @@ class Trainable:
         return True
 
     def stop(self) -> None:
-        """Ends the training."""
+        """Stops the training."""
         self.cleanup()
 
     def get_config(self) -> Any:
@@ -168,7 +168,7 @@ class Trainable:
 
     @property
     def logdir(self) -> str:
-        """The directory of the trial; outside Tune a temporary one, made when it is first asked for."""
+        """The directory of the trial. Outside Tune, it is a temporary directory that is created on first use."""
         if self._logdir is None:
             self._logdir = tempfile.mkdtemp(prefix=f"{type(self).__name__}_")
         return self._logdir
@@ -185,5 +185,5 @@ class Trainable:
 
     @property
     def trial_resources(self) -> PlacementGroupFactory | None:
-        """What the trial holds."""
+        """The resources of the trial."""
         return self._trial_context.trial_resources

@@ -61,7 +61,7 @@ class Trial:
         evaluated_params: the values of config that were searched, by the names of their paths.
         experiment_tag: its number and those values.
         path: its directory in the storage.
-        placement_group_factory: what it holds while it runs.
+        placement_group_factory: its resources while it runs.
     """
 
     PENDING: ClassVar[str] = "PENDING"
@@ -88,7 +88,7 @@ class Trial:
     _staging: str | None = None  # with remote storage, where the driver writes the files of the trial
 
     def note(self, result: Metrics, numbers: dict[str, float]) -> None:
-        """Takes a result, and its ``scalars``."""
+        """Records a result and its ``scalars``."""
         self.last_result = result
         for name, value in numbers.items():
             series = self._series.get(name)
@@ -102,7 +102,7 @@ class Trial:
         self.last_result, self._series = {}, {}
 
     def is_finished(self) -> bool:
-        """Reports whether the trial has ended, well or not."""
+        """Reports whether the trial has finished or failed."""
         return self.status in (self.TERMINATED, self.ERROR)
 
     @property

@@ -43,17 +43,17 @@ class Tuner:
         self._results: ResultGrid | None = None
 
     def fit(self) -> ResultGrid:
-        """Runs the trials. Those that fail are in the results' ``errors``. After Ctrl-C it returns what there is.
+        """Runs the trials. Failures are listed in the results' ``errors``. After Ctrl-C, it returns the results so far.
 
         Raises:
-            TuneError: a trial needs what the cluster does not have, or does not report the metric.
+            TuneError: a trial needs resources that the cluster does not have, or does not report the metric.
             OSError: the results cannot be written.
         """
         self._results = ResultGrid(conduct(Plan(self._trainable, self._space, self._tune, self._run), self._resume))
         return self._results
 
     def get_results(self) -> ResultGrid:
-        """Returns what ``fit`` returned, or what the directory of a restored experiment has."""
+        """Returns the results of ``fit``, or those in the directory of a restored experiment."""
         if self._results is not None:
             return self._results
         if self._resume is None:
@@ -63,7 +63,7 @@ class Tuner:
 
     @classmethod
     def can_restore(cls, path: StrPath, storage_filesystem: object = None) -> bool:
-        """Reports whether a directory is that of an experiment."""
+        """Reports whether a directory contains an experiment."""
         directory = locate(path, storage_filesystem)
         return (directory / SETTINGS_FILE).is_file() and bool(_journal.events(directory))
 
@@ -78,16 +78,16 @@ class Tuner:
         param_space: Space | None = None,
         storage_filesystem: object = None,
     ) -> Tuner:
-        """Returns the experiment of a directory; ``fit`` does what is left of it. It reads pickles, so the directory must be trusted.
+        """Restores an experiment from its directory, so that ``fit`` continues it. It reads pickles, so the directory must be trusted.
 
         Args:
             path: the directory or URI of the experiment, which may have been moved.
-            trainable: what it ran.
-            resume_unfinished: unfinished trials go on from their latest checkpoints, and the remaining ones are made.
-            resume_errored: failed trials go on from their latest checkpoints.
-            restart_errored: failed trials start from the beginning.
-            param_space: the same space again, if it has refs or other things that ended with the earlier program.
-            storage_filesystem: a file system of pyarrow, within which path lies.
+            trainable: the trainable that the experiment ran.
+            resume_unfinished: whether unfinished trials resume from their latest checkpoints, and the remaining trials are created.
+            resume_errored: whether failed trials resume from their latest checkpoints.
+            restart_errored: whether failed trials restart from the beginning.
+            param_space: the same search space again. It is needed if the space has refs or other objects that did not outlive the earlier program.
+            storage_filesystem: the pyarrow file system that contains ``path``.
         """
         directory = locate(path, storage_filesystem)
         if not cls.can_restore(directory.path, directory.filesystem):

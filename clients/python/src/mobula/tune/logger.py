@@ -1,4 +1,4 @@
-"""Callbacks that log results somewhere. JSON, CSV and TensorBoard files are written without any."""
+"""Callbacks that log results. JSON, CSV and TensorBoard files are always written, and need no callback."""
 
 from __future__ import annotations
 
@@ -55,15 +55,15 @@ class LoggerCallback(Callback):
 
 
 class JsonLoggerCallback(LoggerCallback):
-    """Asks for result.json, which every trial has."""
+    """Has no effect, because every trial writes result.json."""
 
 
 class CSVLoggerCallback(LoggerCallback):
-    """Asks for progress.csv, which every trial has."""
+    """Has no effect, because every trial writes progress.csv."""
 
 
 class TBXLoggerCallback(LoggerCallback):
-    """Asks for TensorBoard's events, which every trial has."""
+    """Has no effect, because every trial writes TensorBoard events."""
 
 
 def pretty_print(result: Metrics, exclude: Collection[str] | None = None) -> str:

@@ -1,4 +1,4 @@
-"""Conditions that end a trial or the whole experiment: ``RunConfig(stop=…)``."""
+"""Conditions that stop a trial or the whole experiment: ``RunConfig(stop=…)``."""
 
 from __future__ import annotations
 
@@ -21,19 +21,19 @@ def _deviation(values: Collection[float]) -> float:
 
 
 class Stopper:
-    """Stops nothing. A subclass overrides one method or both; the driver calls them."""
+    """The base class of stoppers, which stops nothing. A subclass overrides one or both methods. The driver calls them."""
 
     def __call__(self, trial_id: str, result: Metrics) -> bool:
-        """Reports whether the trial ends with this result."""
+        """Reports whether to stop the trial after this result."""
         return False
 
     def stop_all(self) -> bool:
-        """Reports whether the experiment ends now."""
+        """Reports whether to stop the experiment now."""
         return False
 
 
 class FunctionStopper(Stopper):
-    """Ends a trial when a function of its id and result says so."""
+    """Stops a trial when a function of its id and its result returns True."""
 
     def __init__(self, function: Callable[[str, Metrics], bool]) -> None:
         self._function = function
@@ -44,7 +44,7 @@ class FunctionStopper(Stopper):
 
 
 class CombinedStopper(Stopper):
-    """Stops what any of several stoppers stops."""
+    """Stops a trial or the experiment when any of several stoppers does."""
 
     def __init__(self, *stoppers: Stopper) -> None:
         self._stoppers = stoppers
@@ -60,25 +60,25 @@ class CombinedStopper(Stopper):
 
 
 class MaximumIterationStopper(Stopper):
-    """Ends a trial after max_iter iterations."""
+    """Stops a trial after max_iter iterations."""
 
     def __init__(self, max_iter: int) -> None:
         self._max_iter = max_iter
 
     def __call__(self, trial_id: str, result: Metrics) -> bool:
-        """Looks at the count of iterations."""
+        """Reports whether the trial has reached max_iter."""
         return bool(result["training_iteration"] >= self._max_iter)
 
 
 class TimeoutStopper(Stopper):
-    """Ends the experiment after so many seconds. The time between its interruption and its restoration does not count."""
+    """Stops the experiment after a timeout. The time between an interruption and the restore does not count."""
 
     def __init__(self, timeout: float | datetime.timedelta) -> None:
         self._left_s = timeout.total_seconds() if isinstance(timeout, datetime.timedelta) else float(timeout)
         self._asked: float | None = None
 
     def stop_all(self) -> bool:
-        """Looks at the clock."""
+        """Reports whether the timeout has passed."""
         now = time.monotonic()
         if self._asked is not None:
             self._left_s -= now - self._asked
@@ -90,7 +90,10 @@ class TimeoutStopper(Stopper):
 
 
 class TrialPlateauStopper(Stopper):
-    """Ends a trial whose last num_results values deviate less than std, once it has grace_period results and has passed metric_threshold."""
+    """Stops a trial when the standard deviation of its last num_results values is below ``std``.
+
+    The trial must first have reported grace_period results, and must have reached metric_threshold if that is set.
+    """
 
     def __init__(
         self,
@@ -107,7 +110,7 @@ class TrialPlateauStopper(Stopper):
         self._counts: Counter[str] = Counter()
 
     def __call__(self, trial_id: str, result: Metrics) -> bool:
-        """Looks at the trial's recent values."""
+        """Reports whether the trial's recent values have reached a plateau."""
         if (value := number(result, self._metric)) is None:
             return False
         recent = self._recent.setdefault(trial_id, deque(maxlen=self._window))
@@ -117,7 +120,7 @@ class TrialPlateauStopper(Stopper):
 
 
 class ExperimentPlateauStopper(Stopper):
-    """Ends the experiment when its top best values have deviated by at most std for patience results."""
+    """Stops the experiment when the standard deviation of its ``top`` best values has been at most ``std`` for ``patience`` results."""
 
     def __init__(self, metric: str, std: float = 0.001, top: int = 10, mode: str = "min", patience: int = 0) -> None:
         if top < 2:

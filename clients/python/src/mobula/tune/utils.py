@@ -1,4 +1,4 @@
-"""Helps to try a trainable before an experiment depends on it."""
+"""Helpers that test a trainable before you use it in an experiment."""
 
 import tempfile
 
@@ -10,7 +10,10 @@ __all__ = ["validate_save_restore"]
 
 
 def validate_save_restore(trainable_cls: type[Trainable], config: Metrics | None = None, num_gpus: float = 0) -> bool:
-    """Has one instance train and save, and a new one restore and go on, in a worker. Returns True, or raises what they raised."""
+    """Tests in a worker that one instance can train and save, and that a new instance can restore and continue.
+
+    Returns True, or raises their error.
+    """
     mobula.get(mobula.remote(_save_and_restore).options(num_gpus=num_gpus).remote(trainable_cls, config))
     return True
 

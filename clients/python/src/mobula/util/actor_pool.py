@@ -1,4 +1,4 @@
-"""A fixed set of actors that share out calls."""
+"""A pool that distributes calls over a fixed set of actors."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class ActorPool:
     """
 
     def __init__(self, actors: Iterable[Any]) -> None:
-        """Makes a pool of actors that nobody else gives work to."""
+        """Creates a pool. The actors should get work only from this pool."""
         self._idle = list(actors)  # the last one is next: its process is the warmest
         self._dead: Any = None  # the actor that died last of all; it stays, so that what is left has an outcome
         self._actor_of: dict[Any, tuple[int, Any]] = {}  # ref of a call under way: its number and its actor
@@ -134,7 +134,7 @@ class ActorPool:
         return bool(self._idle) and not self._waiting
 
     def pop_idle(self) -> Any | None:
-        """Takes a free actor out of the pool; None when none is free."""
+        """Removes an idle actor from the pool and returns it. Returns None if no actor is idle."""
         return self._idle.pop() if self.has_free() else None
 
     def push(self, actor: Any) -> None:

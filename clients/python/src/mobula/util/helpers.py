@@ -1,4 +1,4 @@
-"""Results in the order in which they come, and the address of this node."""
+"""Helpers that yield results in the order of completion, and the address of this node."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""Counters, gauges and histograms of the user's own.
+"""Application metrics: counters, gauges and histograms.
 
-Values are kept in the process that records them, where ``snapshot`` reads them. A node that has a port for metrics shows those of all its
-processes there, under Ray's names. They go to OpenTelemetry's metrics API as well when ``opentelemetry`` is installed: with an SDK and the
-``OTEL_*`` variables set they are exported from every worker and driver.
+Each process keeps the values that it records, and ``snapshot`` reads them. A node with a metrics port serves the values of all its processes, under
+Ray's names. If ``opentelemetry`` is installed, the values also go to OpenTelemetry's metrics API. With an SDK and the ``OTEL_*`` variables, every
+worker and driver exports them.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _metrics: dict[tuple[str, tuple[Any, ...]], Metric] = {}
 
 
 class Metric:
-    """What all metrics have: a name, tags and one value for each combination of their values."""
+    """The base class of metrics. A metric has a name, tags, and one value for each combination of tag values."""
 
     _kind = ""  # by which the node knows it
 
@@ -64,7 +64,7 @@ class Metric:
         }  # fmt: skip
 
     def set_default_tags(self, default_tags: Mapping[str, str]) -> Metric:
-        """Sets the values of tags that a record does not give. Raises ``ValueError`` for tags that the metric does not have."""
+        """Sets the tag values to use when a record omits them. Raises ``ValueError`` for a tag that the metric does not have."""
         for key in default_tags:
             if key not in self._tag_keys:
                 raise ValueError(f"Unrecognized tag key {key}.")
@@ -135,7 +135,7 @@ class Gauge(Metric):
         return None if meter is None else meter.create_gauge(self._name, description=self._description)
 
     def set(self, value: float | None, tags: Mapping[str, str] | None = None) -> None:
-        """Sets the gauge; None records nothing."""
+        """Sets the gauge. None records nothing."""
         if value is None:
             return
         if isinstance(value, bool) or not isinstance(value, int | float):
@@ -149,7 +149,7 @@ class Gauge(Metric):
 
 
 class Histogram(Metric):
-    """How often values fell between boundaries."""
+    """Counts values in the buckets between its boundaries."""
 
     _kind = "histogram"
 
@@ -197,7 +197,7 @@ class Histogram(Metric):
 
 
 def snapshot() -> dict[str, dict[tuple[str, ...], Any]]:
-    """Returns the metrics of this process: name to values by tags; for a histogram the counts between its boundaries."""
+    """Returns this process's metrics by name. Each maps tag values to a number or, for a histogram, to its bucket counts."""
     with _lock:
         return {name: {k: list(v) if isinstance(v, list) else v for k, v in m._series.items()} for (name, _), m in _metrics.items()}
 

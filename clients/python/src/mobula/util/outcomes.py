@@ -1,4 +1,4 @@
-"""What became of a call, without unpacking what it returned."""
+"""Reads the outcome of a call without deserializing its result."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ __all__: list[str] = []
 
 
 def error_of(ref: ObjectRef[Any]) -> BaseException | None:
-    """Returns the error that stands for a ref, which it waits for; None when it is a value."""
+    """Waits for a ref, and returns its error, or None if it has a value."""
     stored = ref._session.get_one(ref._id)
     if stored.format != _values.ERROR:
         return None
@@ -24,5 +24,5 @@ def error_of(ref: ObjectRef[Any]) -> BaseException | None:
 
 
 def when_known(ref: ObjectRef[Any], callback: Callable[[], None]) -> None:
-    """Has ``callback`` called, on the thread for callbacks, when the outcome of a ref is there."""
+    """Calls ``callback`` on the callback thread when the ref is ready."""
     ref._session.on_ready(ref._id, lambda _: refs._deliver(callback))

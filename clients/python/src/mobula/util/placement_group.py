@@ -1,4 +1,4 @@
-"""Placement groups: resources that are reserved together, all of them or none."""
+"""Placement groups: bundles of resources that are reserved atomically."""
 
 from __future__ import annotations
 
@@ -27,6 +27,6 @@ __all__ = [
 
 
 def get_current_placement_group() -> PlacementGroup | None:
-    """Returns the group in which the calling task or actor runs; None outside of one, and in a driver."""
+    """Returns the group in which the calling task or actor runs. Returns None outside a group, and in a driver."""
     group = get_runtime_context().get_placement_group_id()
     return None if group is None else PlacementGroup(PlacementGroupID(bytes.fromhex(group)))

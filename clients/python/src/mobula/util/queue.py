@@ -25,7 +25,7 @@ __all__ = ["Empty", "Full", "Queue"]
 T = TypeVar("T")
 
 _COME_S = 1.0
-"""How long an item waits for somebody who was told to come."""
+"""How long an item stays reserved for a reader that has been notified."""
 
 _CALLS_MAX = 100_000
 """How many calls may wait at a queue at once."""
@@ -119,7 +119,7 @@ class Queue:
         self.put(item, block=False)
 
     def put_nowait_batch(self, items: Iterable[Any]) -> None:
-        """Adds all items or none, without waiting. Raises ``Full``, ``TypeError`` when ``items`` is not iterable."""
+        """Adds all items or none, without waiting. Raises ``Full`` if they do not fit, and ``TypeError`` if ``items`` is not iterable."""
         if not isinstance(items, Iterable):
             raise TypeError("Argument 'items' must be an Iterable")
         mobula.get(self._open.put_nowait_batch.remote(list(items)))
@@ -129,7 +129,7 @@ class Queue:
         return self.get(block=False)
 
     def get_nowait_batch(self, num_items: int) -> list[Any]:
-        """Takes so many items or none, without waiting. Raises ``Empty``."""
+        """Takes the given number of items without waiting. If there are too few, takes none and raises ``Empty``."""
         if not isinstance(num_items, int):
             raise TypeError("Argument 'num_items' must be an int")
         if num_items < 0:
@@ -139,7 +139,7 @@ class Queue:
             return [item for _, item in call.wait()]
 
     def shutdown(self, force: bool = False, grace_period_s: int = 5) -> None:
-        """Ends the queue: at once if ``force``, else behind the calls that wait, but at the latest after ``grace_period_s`` seconds."""
+        """Stops the queue's actor. Pending calls get up to ``grace_period_s`` seconds to finish. With ``force``, the actor is killed immediately."""
         if self.actor is None:
             return
         if not force:
@@ -208,7 +208,7 @@ class _Call:
 
 
 _Item = tuple[int, Any]
-"""An item and its number, by which it finds its place again when it comes back."""
+"""An item and its sequence number, which restores its position if a reader returns it."""
 
 
 class _QueueActor:

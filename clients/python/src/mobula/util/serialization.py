@@ -1,4 +1,4 @@
-"""Serializers of the user's own, for classes that cannot be pickled or not well."""
+"""Custom serializers, for classes that cannot be pickled or that pickle inefficiently."""
 
 from mobula._values import deregister_serializer, register_serializer
 

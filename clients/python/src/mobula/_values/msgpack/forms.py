@@ -43,7 +43,7 @@ class NotPortableError(TypeError):
 
 
 class RemoteError(Exception):
-    """An error that was sent as a plain value by a program in another language: its text is all that crossed."""
+    """An error that a program in another language sent as a plain value. Only its text is available."""
 
 
 class Time(datetime.datetime):

@@ -16,12 +16,12 @@ Unit: TypeAlias = Literal["any", "row", "block", "task"]
 
 @dataclass(frozen=True, slots=True)
 class TaskContext:
-    """What a task knows of itself. Its number stays the same when it runs again.
+    """Describes a task of a dataset run. Its index stays the same when it is retried.
 
     Attributes:
-        task_idx: its number among the tasks of its stage.
-        block_bytes: the size of the blocks that it should give.
-        choices: what its steps have decided by the types in their blocks. The run fails if two blocks lead to different choices.
+        task_idx: its index among the tasks of its stage.
+        block_bytes: the target size of its output blocks.
+        choices: the decisions that its steps have taken from the types in their blocks. The run fails if two blocks lead to different choices.
     """
 
     task_idx: int

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 
 class FileBasedDatasource(Datasource):
-    """The base of a reader of files: define ``_read_stream``. Where it runs is said to `read_datasource`."""
+    """The base class of file readers. A subclass defines ``_read_stream``. Pass the options of its tasks to `read_datasource`."""
 
     def __init__(self, paths: Paths, **options: Unpack[FileOptions]) -> None:
         check_known(type(self).__name__, options, FileOptions.__annotations__.keys() - ReadOptions.__annotations__.keys())
@@ -53,7 +53,7 @@ class FileBasedDatasource(Datasource):
 
 
 class BlockBasedFileDatasink(FileSink):
-    """The base of a writer of files: define `write_block_to_file`. Where it runs is said to `Dataset.write_datasink`."""
+    """The base class of file writers. A subclass defines `write_block_to_file`. Pass the options of its tasks to `Dataset.write_datasink`."""
 
     def __init__(self, path: Path, *, file_format: str = "bin", **options: Unpack[WriteOptions]) -> None:
         check_known(type(self).__name__, options, WriteOptions.__annotations__.keys() - ComputeOptions.__annotations__.keys())
@@ -72,7 +72,7 @@ class BlockBasedFileDatasink(FileSink):
 
 
 class RowBasedFileDatasink(BlockBasedFileDatasink):
-    """The base of a writer of one file for each row: define `write_row_to_file`."""
+    """The base class of writers that write one file per row. A subclass defines `write_row_to_file`."""
 
     def __init__(self, path: Path, *, file_format: str = "bin", **options: Unpack[WriteOptions]) -> None:
         super().__init__(path, file_format=file_format, **one_row_per_file(options))

@@ -40,7 +40,10 @@ Decoder: TypeAlias = Callable[[Opener], Iterable[Block]]
 
 @dataclass(frozen=True, slots=True)
 class FileShuffleConfig:
-    """Read the files in random order: with a seed, in the same sequence of orders each time the program runs, or always in the same order."""
+    """Shuffles the order of the files. A seed makes the order reproducible.
+
+    With ``reseed_after_execution``, each run of the dataset gets another order. Otherwise all runs with a seed get the same order.
+    """
 
     seed: int | None = None
     reseed_after_execution: bool = True

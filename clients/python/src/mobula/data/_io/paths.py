@@ -88,7 +88,7 @@ def _is_hidden(name: str) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Partitioning:
-    """How the folders below ``base_dir`` give columns: as ``year=2024/`` ("hive"), or as ``2024/`` with ``field_names`` ("dir").
+    """How the folders below ``base_dir`` encode columns: as ``year=2024/`` ("hive"), or as ``2024/`` with ``field_names`` ("dir").
 
     The values are text, unless ``field_types`` names int, float or bool.
     """
@@ -103,7 +103,7 @@ class Partitioning:
             raise ValueError('a partitioning has the style "hive", or the style "dir" and field_names')
 
     def parse(self, path: str) -> dict[str, object]:
-        """Returns the values that the path of a file gives."""
+        """Returns the partition values in the path of a file."""
         if self.base_dir:
             base = os.fspath(self.base_dir)
             base = base.split("://", 1)[1].removeprefix("anonymous@") if "://" in base else os.path.abspath(os.path.expanduser(base))
@@ -126,7 +126,7 @@ class Partitioning:
 
 @dataclass(frozen=True, slots=True)
 class PathPartitionFilter:
-    """Chooses files by the values that their folders give."""
+    """Selects files by the partition values in their paths."""
 
     partitioning: Partitioning
     filter_fn: Callable[[dict[str, object]], bool]

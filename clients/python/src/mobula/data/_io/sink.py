@@ -43,7 +43,7 @@ _UNFINISHED = ".writing-"
 
 
 class SaveMode(enum.StrEnum):
-    """What a write does when its folder has files: add to them, replace them once it has succeeded, do nothing, or raise ValueError."""
+    """What a write does if its folder already has files: append, overwrite them after it has succeeded, do nothing, or raise ValueError."""
 
     APPEND = "append"
     OVERWRITE = "overwrite"

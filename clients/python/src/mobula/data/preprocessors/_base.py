@@ -37,7 +37,7 @@ class Preprocessor:
     _fitted = False
 
     def fit(self, ds: Dataset) -> Self:
-        """Learns from a dataset, in place of what it has learnt before."""
+        """Computes the statistics of a dataset. They replace those of an earlier fit."""
         if self._is_fittable:
             self._fit(ds)
             self._fitted = True
@@ -56,7 +56,7 @@ class Preprocessor:
         return ds.map_batches(transform, batch_format="pyarrow", **chosen)
 
     def fit_transform(self, ds: Dataset) -> Dataset:
-        """Is `fit` and `transform`."""
+        """Calls `fit` and then `transform`."""
         return self.fit(ds).transform(ds)
 
     def transform_batch(self, data: Batch) -> Batch:
@@ -69,12 +69,12 @@ class Preprocessor:
         return block if isinstance(data, pa.Table) else formats.to_batch(block, "numpy")
 
     def serialize(self) -> str:
-        """Returns the preprocessor, with what it has learnt, as a pickle in Base64."""
+        """Returns the preprocessor, including its fitted state, as a pickle in Base64."""
         return base64.b64encode(_cloudpickle.dumps(self)).decode()
 
     @staticmethod
     def deserialize(serialized: str) -> Preprocessor:
-        """Reads what `serialize` gave. Like every pickle, that can run code."""
+        """Restores a preprocessor from the result of `serialize`. Like any pickle, the data can run code, so it must be trusted."""
         preprocessor: Preprocessor = pickle.loads(base64.b64decode(serialized))
         return preprocessor
 
@@ -108,7 +108,7 @@ class Preprocessor:
 
 
 class Chain(Preprocessor):
-    """Preprocessors one after another. Each learns from what those before it give."""
+    """Applies preprocessors in sequence. Each is fitted on the output of the previous ones."""
 
     def __init__(self, *preprocessors: Preprocessor) -> None:
         self.preprocessors = preprocessors

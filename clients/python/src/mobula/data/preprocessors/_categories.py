@@ -42,28 +42,28 @@ class _Encoder(ByColumn):
 
 
 class OrdinalEncoder(_Encoder):
-    """Replaces each category by its number, also within lists. A missing or unknown one becomes null."""
+    """Replaces each category by its index, also within lists. A missing or unknown category becomes null."""
 
     def _values(self, block: Block, name: str) -> Column:
         return self._codes(block, name)
 
 
 class LabelEncoder(OrdinalEncoder):
-    """An `OrdinalEncoder` of one column, which can be undone."""
+    """An `OrdinalEncoder` for one column, with an inverse transformation."""
 
     def __init__(self, label_column: str, *, output_column: str | None = None) -> None:
         self.label_column, self.output_column = label_column, output_column or label_column
         super().__init__([label_column], output_columns=[self.output_column])
 
     def inverse_transform(self, ds: Dataset) -> Dataset:
-        """Returns a dataset with the labels of the numbers."""
+        """Returns a dataset in which the indices are replaced by their labels."""
         self._check_fitted()
         labels, numbers = pa.array(list(self._numbers(self.label_column))), self.output_column
         return ds.add_column(self.label_column, lambda block: labels.take(present(block, numbers).cast("int64")), batch_format="pyarrow")
 
 
 class OneHotEncoder(_Encoder):
-    """Replaces each category by a list with a 1 at its number. A missing or unknown one gives zeros."""
+    """Replaces each category by a list with a 1 at its index. A missing or unknown category gives zeros."""
 
     def _values(self, block: Block, name: str) -> Column:
         codes = self._codes(block, name)

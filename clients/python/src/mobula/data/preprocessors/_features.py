@@ -55,7 +55,7 @@ class SimpleImputer(ByColumn):
 
 
 class Tokenizer(ByColumn):
-    """Replaces each text by the list that a function makes of it; by default, by what stands between its spaces."""
+    """Replaces each string by the list of tokens that a function returns. By default it splits at spaces."""
 
     _is_fittable = False
 
@@ -71,7 +71,7 @@ class Tokenizer(ByColumn):
 
 
 class TorchVisionPreprocessor(ByColumn):
-    """Applies a transform to each image, or with ``batched`` to all of a batch: as a tensor or, if it takes none, as an array."""
+    """Applies a transform to each image or, with ``batched``, to a whole batch. The transform gets a tensor, or an array if it rejects tensors."""
 
     _is_fittable = False
 
@@ -93,7 +93,7 @@ class TorchVisionPreprocessor(ByColumn):
 
 
 class Concatenator(Preprocessor):
-    """Replaces columns by one of vectors. Lists and tensors among them need ``flatten``, and then give all their elements."""
+    """Concatenates columns into one column of vectors. Columns of lists or tensors need ``flatten``, and then contribute all their elements."""
 
     _is_fittable = False
 

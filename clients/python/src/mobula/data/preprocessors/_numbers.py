@@ -103,7 +103,7 @@ class Normalizer(ByColumn):
 
 
 class PowerTransformer(ByColumn):
-    """Applies the transformation of Yeo and Johnson, or for positive numbers that of Box and Cox, with a given power."""
+    """Applies the Yeo-Johnson transformation, or for positive numbers the Box-Cox transformation, with a given power."""
 
     _is_fittable = False
 
@@ -132,7 +132,7 @@ def _box_cox(values: Array, power: float) -> Array:
 
 
 class CustomKBinsDiscretizer(ByColumn):
-    """Replaces each number by that of its interval, as ``pandas.cut`` does. ``bins`` are the edges, for all columns or by column."""
+    """Replaces each number by the index of its bin, as ``pandas.cut`` does. ``bins`` are the edges, for all columns or by column."""
 
     _is_fittable = False
 
@@ -154,7 +154,7 @@ class CustomKBinsDiscretizer(ByColumn):
 
 
 class UniformKBinsDiscretizer(ByColumn):
-    """Replaces each number by that of its interval, of ``bins`` equal ones between the column's least and greatest value."""
+    """Replaces each number by the index of its bin. There are ``bins`` bins of equal width between the column's minimum and maximum."""
 
     def __init__(self, columns: Sequence[str], bins: int | Mapping[str, int], *, right: bool = True, output_columns: Sequence[str] | None = None):
         super().__init__(columns, output_columns)

@@ -1,4 +1,4 @@
-"""Ray's ``ray.experimental``, as far as Mobula has it: a few modules."""
+"""The modules of Ray's ``ray.experimental`` that Mobula implements."""
 
 from mobula.ray import _alias
 

@@ -1,6 +1,6 @@
 """Ray's ``ray.experimental.internal_kv``: a key-value table of the cluster, shared by all its jobs.
 
-Keys, values and namespaces are bytes, or text in UTF-8. A namespace is a part of the table of its own.
+Keys, values and namespaces are bytes, or text in UTF-8. Each namespace has its own set of keys.
 """
 
 from __future__ import annotations
@@ -23,11 +23,11 @@ __all__ = [
 
 _TIMEOUT_S = 60.0
 _NAMESPACE = "ray.internal_kv/"
-"""What the names of namespaces begin with at the node, so that they are those of no job."""
+"""The prefix of these namespaces on the node, which keeps them apart from the namespaces of jobs."""
 
 
 def _internal_kv_initialized() -> bool:
-    """Reports whether there is a cluster."""
+    """Reports whether this process is connected to a cluster."""
     return mobula.is_initialized()
 
 
@@ -43,7 +43,7 @@ def _internal_kv_exists(key: str | bytes, *, namespace: str | bytes | None = Non
 
 
 def _internal_kv_put(key: str | bytes, value: str | bytes, overwrite: bool = True, *, namespace: str | bytes | None = None) -> bool:
-    """Writes the value of a key, unless it has one and overwrite is false. Reports whether it had one."""
+    """Writes a key, and reports whether it already existed. If ``overwrite`` is false, an existing key keeps its value."""
     assert isinstance(value, (str, bytes)), f"a value must be text or bytes, not {type(value)}"
     data = value.encode() if isinstance(value, str) else value
     if _ask(session_pb2.KeyValue.OP_PUT_IF_ABSENT, key, namespace, data):
@@ -54,7 +54,7 @@ def _internal_kv_put(key: str | bytes, value: str | bytes, overwrite: bool = Tru
 
 
 def _internal_kv_del(key: str | bytes, *, del_by_prefix: bool = False, namespace: str | bytes | None = None) -> int:
-    """Deletes a key, or all that begin with it, and returns how many there were."""
+    """Deletes a key, or all keys with that prefix, and returns the number of deleted keys."""
     if not del_by_prefix:
         return len(_ask(session_pb2.KeyValue.OP_DELETE, key, namespace)) if _internal_kv_exists(key, namespace=namespace) else 0
     return sum(_internal_kv_del(k, namespace=namespace) for k in _internal_kv_list(key, namespace=namespace))

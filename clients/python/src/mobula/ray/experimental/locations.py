@@ -1,4 +1,4 @@
-"""Ray's ``ray.experimental.locations``: where objects lie, and how large they are."""
+"""Ray's ``ray.experimental.locations``: where objects are stored, and how large they are."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def get_object_locations(obj_refs: Sequence[mobula.ObjectRef[Any]], timeout_ms: 
 
 
 def get_local_object_locations(obj_refs: Sequence[mobula.ObjectRef[Any]]) -> dict[mobula.ObjectRef[Any], dict[str, Any]]:
-    """Is like ``get_object_locations``, but asks no other node. It names only the one node from which this node would request each value."""
+    """Like ``get_object_locations``, but asks no other node. It names only the one node from which this node would request each value."""
     return _locations(obj_refs, cluster=False)
 
 

@@ -1,7 +1,7 @@
-"""Ray's ``ray.experimental.tqdm_ray``: progress bars of tasks and actors that can run anywhere.
+"""Ray's ``ray.experimental.tqdm_ray``: progress bars for tasks and actors on any node.
 
-A bar is a line of text now and then, and one when it ends. It goes to standard output, so that a worker's comes to the driver as all of
-its output does, and any number of bars can be under way at once.
+A bar prints a line of text periodically, and once more when it is closed. The lines go to standard output, so the driver shows them like other worker
+output. Any number of bars can be active at the same time.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ class tqdm:
         position: int | None = None,
         flush_interval_s: float | None = None,
     ) -> None:
-        """Makes a bar. At most one line is printed in every ``flush_interval_s``, a second by default; position does nothing."""
+        """Creates a bar that prints at most one line per ``flush_interval_s``, which is one second by default. ``position`` has no effect."""
         if total is None and hasattr(iterable, "__len__"):
             total = len(iterable)  # type: ignore[arg-type]
         self.total = total
@@ -47,11 +47,11 @@ class tqdm:
         self.refresh()
 
     def set_description(self, desc: str) -> None:
-        """Says what the bar is of."""
+        """Sets the text that is printed before the bar."""
         self._desc = desc
 
     def refresh(self) -> None:
-        """Prints the bar, unless that was done a moment ago."""
+        """Prints the bar if the flush interval has passed."""
         if time.monotonic() - self._shown >= self._interval_s:
             self._print()
 
@@ -64,7 +64,7 @@ class tqdm:
         builtins.print(f"{label}{share} {self._unit} [{spent:.1f} s{rate}]", flush=True)
 
     def close(self) -> None:
-        """Prints the bar a last time, unless it was seen to be full."""
+        """Prints the bar a last time, unless it was already printed as complete."""
         if not self._closed:
             self._closed = True
             if self._shown_n != self.total:
@@ -80,5 +80,5 @@ class tqdm:
 
 
 def safe_print(*args: Any, **kwargs: Any) -> None:
-    """Prints beside the bars, which print whole lines themselves."""
+    """Prints like ``print``. The bars print whole lines, so it does not disturb them."""
     builtins.print(*args, **kwargs)

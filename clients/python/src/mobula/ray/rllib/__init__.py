@@ -1,4 +1,4 @@
-"""Ray's ``ray.rllib``: the module paths of all its generations, for ``mobula.rl``."""
+"""Ray's ``ray.rllib``: ``mobula.rl`` under the module paths of current and earlier versions of RLlib."""
 
 from typing import TYPE_CHECKING
 

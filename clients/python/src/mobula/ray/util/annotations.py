@@ -1,4 +1,4 @@
-"""Ray's ``ray.util.annotations``: decorators that say how stable an API is. Here they only mark what they decorate."""
+"""Ray's ``ray.util.annotations``: decorators that say how stable an API is. In Mobula they only set a marker."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ T = TypeVar("T")
 
 
 class RayDeprecationWarning(DeprecationWarning):
-    """A use of an API of Ray that will go."""
+    """A deprecated Ray API was used."""
 
 
 def _mark(name: str) -> Callable[..., Any]:

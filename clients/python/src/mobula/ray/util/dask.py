@@ -1,4 +1,4 @@
-"""Ray's ``ray.util.dask``: the names of ``mobula.util.dask`` as Ray has them."""
+"""Ray's ``ray.util.dask``: the names of ``mobula.util.dask`` under Ray's spellings."""
 
 from mobula.util.dask import dask_get as ray_dask_get
 from mobula.util.dask import dask_persist as ray_dask_persist

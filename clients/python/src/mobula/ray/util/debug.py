@@ -12,7 +12,7 @@ _state = {"disabled": False, "periodic": False}
 
 
 def log_once(key: str) -> bool:
-    """Reports whether what key names should be logged now: the first time, or once a minute with periodic logging."""
+    """Reports whether to log the message with this key now: the first time, or once a minute with periodic logging."""
     if _state["disabled"]:
         return False
     now = time.monotonic()
@@ -24,17 +24,17 @@ def log_once(key: str) -> bool:
 
 
 def disable_log_once_globally() -> None:
-    """Makes log_once false from now on."""
+    """Makes `log_once` return False from now on."""
     _state["disabled"] = True
 
 
 def enable_periodic_logging() -> None:
-    """Makes log_once true again for a key when a minute has passed."""
+    """Makes `log_once` return True again for a key after each minute."""
     _state["periodic"] = True
 
 
 def reset_log_once(key: str | None = None) -> None:
-    """Forgets that key was logged; all keys without one."""
+    """Forgets that a key was logged. Without a key, forgets all keys."""
     if key is None:
         _last.clear()
     else:

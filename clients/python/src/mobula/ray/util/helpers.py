@@ -1,4 +1,4 @@
-"""Ray's ``ray.util.helpers``: results in the order in which they come."""
+"""Ray's ``ray.util.helpers``: results in the order of completion."""
 
 from mobula.util.helpers import as_completed, map_unordered
 

@@ -22,7 +22,7 @@ _FRAGMENT = 10
 
 @dataclass(kw_only=True)
 class A3CConfig(ActorCriticConfig):
-    """The settings of A3C. A gradient is made from ``rollout_fragment_length`` steps in each environment of a runner."""
+    """The settings of A3C. A gradient is computed from ``rollout_fragment_length`` steps in each environment of a runner."""
 
     algorithm_name: ClassVar[str] = "A3C"
 

@@ -28,7 +28,7 @@ class ActorCriticConfig(AlgorithmConfig):
     entropy_coeff_schedule: Schedule | None = None
 
     def validate(self) -> None:
-        """Raises ValueError for a value that cannot be used."""
+        """Raises ValueError for an invalid value."""
         super().validate()
         number("lambda", self.lambda_, most=1)
         number("vf_loss_coeff", self.vf_loss_coeff)

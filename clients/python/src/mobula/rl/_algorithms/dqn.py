@@ -41,14 +41,14 @@ class DQNConfig(AlgorithmConfig):
     min_sample_timesteps_per_iteration: int = 1000
     evaluation_config: Settings | None = field(default_factory=lambda: {"explore": False})
     epsilon: Schedule = ((0, 1.0), (10_000, 0.05))
-    """The share of random actions. The older ``exploration_config`` replaces it."""
+    """The fraction of random actions. The older ``exploration_config`` replaces it."""
     num_steps_sampled_before_learning_starts: int = 1000
     training_intensity: float | None = None
-    """Transitions learnt from for each step played. With None there is one update after each call of the runners."""
+    """The number of transitions that are trained on per sampled step. With None, there is one update after each round of sampling."""
     target_network_update_freq: int = 500
-    """In steps played."""
+    """The number of sampled steps between updates of the target network."""
     tau: float = 1.0
-    """How far the target network then moves to the one that learns."""
+    """The fraction by which each update moves the target network towards the online network."""
     double_q: bool = True
     dueling: bool = True
     hiddens: list[int] = field(default_factory=lambda: [256])
@@ -60,7 +60,7 @@ class DQNConfig(AlgorithmConfig):
     store_buffer_in_checkpoints: bool = False
 
     def update_from_dict(self, config_dict: Mapping[str, Any]) -> Self:
-        """Changes settings. Those of the replay buffer may stand among the others, as they did at first."""
+        """Changes settings. The replay buffer's settings may also be given at the top level, as in early versions of RLlib."""
         settings = dict(config_dict)
         replay = {new: settings.pop(old) for old, new in _REPLAY_ALIASES.items() if old in settings}
         super().update_from_dict(settings)
@@ -72,7 +72,7 @@ class DQNConfig(AlgorithmConfig):
         return super()._implied() | {old: replay[new] for old, new in _REPLAY_ALIASES.items()}
 
     def validate(self) -> None:
-        """Raises ValueError for a value that cannot be used."""
+        """Raises ValueError for an invalid value."""
         super().validate()
         self._check_counts(0, "num_steps_sampled_before_learning_starts", "target_network_update_freq")
         self._check_counts(1, "n_step")
@@ -223,7 +223,7 @@ class DQN(Algorithm):
             logging.getLogger("mobula.rl").warning(message)
 
     def training_step(self) -> None:
-        """Plays a few steps, and learns from remembered ones."""
+        """Samples a few steps, and trains on transitions from the replay buffer."""
         config: DQNConfig = self.config
         length, before = config.rollout_fragment_length, self._aggregator.steps
         trajectories = self._sample(config.n_step if length == "auto" else length, overlap=config.n_step - 1)

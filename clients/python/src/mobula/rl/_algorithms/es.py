@@ -46,17 +46,17 @@ class ESConfig(AlgorithmConfig):
     episodes_per_batch: int = 1000
     noise_stdev: float = 0.02
     noise_size: int = 25_000_000
-    """The numbers in the table, of four bytes each."""
+    """The number of values in the noise table. Each takes four bytes."""
     action_noise_std: float = 0.01
     l2_coeff: float = 0.005
     eval_prob: float = 0.03
-    """The share of episodes that are played with unchanged weights as well. Only their returns are reported."""
+    """The fraction of episodes that also run with unperturbed weights. Only the returns of those runs are reported."""
     return_proc_mode: Literal["centered_rank"] = "centered_rank"
     tree_fan_out: int = 8
-    """How many runners the algorithm calls, and how many each of those calls."""
+    """The fan-out of the call tree: how many runners the algorithm calls, and how many runners each of those calls."""
 
     def validate(self) -> None:
-        """Raises ValueError for a value that cannot be used."""
+        """Raises ValueError for an invalid value."""
         super().validate()
         self._check_counts(1, "episodes_per_batch", "noise_size", "tree_fan_out")
         for name in ("noise_stdev", "action_noise_std", "l2_coeff", "eval_prob"):
@@ -182,7 +182,7 @@ class ES(Algorithm):
         return _Table(mobula.put(noise) if self.config.num_env_runners else noise)
 
     def training_step(self) -> None:
-        """Tries a batch of changes, and takes one step."""
+        """Evaluates a batch of perturbations, and updates the weights once."""
         (learner,) = self._learners.values()
         config, weights = learner.config, learner.policy.network.weights
         offsets, rollouts = self._try_batch(config, len(weights))
@@ -212,6 +212,6 @@ class ES(Algorithm):
         return list(zip(np.array_split(first, runners), np.array_split(second, runners), strict=True))
 
     def cleanup(self) -> None:
-        """Ends the runners, and frees the noise."""
+        """Stops the runners, and frees the noise table."""
         vars(self).pop("_table", None)
         super().cleanup()

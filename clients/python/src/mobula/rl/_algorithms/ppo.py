@@ -36,14 +36,14 @@ class PPOConfig(ActorCriticConfig):
     shuffle_batch_per_epoch: bool = True
     clip_param: float = 0.3
     vf_clip_param: float = 10.0
-    """A value whose squared error is above this teaches nothing. Raise it where returns are large."""
+    """The limit of the value function's squared error. A sample above it contributes no gradient. Raise it if returns are large."""
     use_kl_loss: bool = True
     kl_coeff: float = 0.2
-    """The first penalty for leaving the policy that played. It is adjusted so that the divergence stays near ``kl_target``."""
+    """The initial coefficient of the KL penalty. It is adjusted so that the KL divergence stays near ``kl_target``."""
     kl_target: float = 0.01
 
     def validate(self) -> None:
-        """Raises ValueError for a value that cannot be used."""
+        """Raises ValueError for an invalid value."""
         super().validate()
         self._check_counts(1, "minibatch_size", "num_epochs")
         for name in ("clip_param", "vf_clip_param", "kl_coeff", "kl_target"):
@@ -118,7 +118,7 @@ class PPO(Algorithm):
     learner_class = PPOLearner
 
     def training_step(self) -> None:
-        """Plays ``train_batch_size`` steps, and learns from them."""
+        """Samples ``train_batch_size`` steps, and trains on them."""
         config: PPOConfig = self.config
         length = config.rollout_fragment_length
         envs = self.env_runner_group.size * config.num_envs_per_env_runner

@@ -31,7 +31,7 @@ class RLModule:
         return self._forward(batch["obs"], explore=False)
 
     def forward_exploration(self, batch: Mapping[str, Observation]) -> dict[str, Any]:
-        """Does the same, with actions as they are chosen in training."""
+        """Like ``forward_inference``, but chooses the actions as in training."""
         return self._forward(batch["obs"], explore=True)
 
     def _forward(self, observations: Observation, explore: bool) -> dict[str, Any]:
@@ -41,7 +41,7 @@ class RLModule:
         return {"action_dist_inputs": convert(outputs), "actions": actions if self.action_space.shape is None else convert(np.array(actions))}
 
     def get_inference_action_dist_cls(self) -> type:
-        """Returns the class whose ``from_logits`` makes a distribution of torch from "action_dist_inputs"."""
+        """Returns the class whose ``from_logits`` creates a torch distribution from "action_dist_inputs"."""
         from mobula.rl._models.torch_distributions import TorchCategorical, TorchDiagGaussian
 
         if not isinstance(self.action_space, spaces.Discrete | spaces.Box):
@@ -76,7 +76,7 @@ class RLModule:
 
     @classmethod
     def from_checkpoint(cls, path: StrPath) -> RLModule | dict[PolicyID, RLModule]:
-        """Returns the module in a directory; for a directory of several, all by name."""
+        """Loads the module in a directory. If the directory has several modules, returns all of them by name."""
         found = Policy.from_checkpoint(path)
         return cls(found) if isinstance(found, Policy) else {name: cls(policy) for name, policy in found.items()}
 

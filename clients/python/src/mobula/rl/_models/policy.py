@@ -58,14 +58,14 @@ class Policy:
             raise ValueError(f"the {blueprint.action_mask_key} of an observation must have a number for each choice of {self.action_space}")
 
     def compute_single_action(self, obs: Observation, *, explore: bool | None = None) -> tuple[Action, list[Array], dict[str, Array]]:
-        """Returns an action, an empty recurrent state, and details such as "action_dist_inputs". Without exploring it is the best action."""
+        """Returns an action, an empty recurrent state, and details such as "action_dist_inputs". Without exploration, the action is greedy."""
         actions, state, details = self.compute_actions([obs], explore=explore)
         return actions[0], state, {name: rows[0] for name, rows in details.items()}
 
     def compute_actions(
         self, obs_batch: Sequence[Observation] | Array, *, explore: bool | None = None
     ) -> tuple[Action, list[Array], dict[str, Array]]:
-        """Does the same for many observations. The actions are an array, or a list if they are tuples or dicts."""
+        """Like ``compute_single_action``, for many observations. The actions are an array, or a list if they are tuples or dicts."""
         chosen, outputs = self.act(self.encoder.encode_batch(obs_batch), self.blueprint.explore if explore is None else explore)
         details = {"action_dist_inputs": outputs}
         if self.blueprint.kind == "actor_critic":
@@ -77,7 +77,7 @@ class Policy:
         return actions if self.action_space.shape is None else np.array(actions), [], details
 
     def act(self, rows: Array, explore: bool) -> tuple[Array, Array]:
-        """Returns encoded actions for encoded observations, and the outputs that they were chosen by."""
+        """Returns encoded actions for encoded observations, and the outputs from which they were chosen."""
         kind = self.blueprint.kind
         if kind == "dueling_q":
             outputs = self.forward(rows)[0]
@@ -104,7 +104,7 @@ class Policy:
         return self._masked(outputs, rows), values
 
     def backward(self, by_outputs: Array, by_values: Array) -> Array:
-        """Turns the gradient of a loss by the last results of ``forward`` into that by the weights. It is valid until the next call."""
+        """Backpropagates a loss's gradient from the last results of ``forward`` to the weights. The result is valid until the next call."""
         if self.blueprint.kind == "dueling_q":
             by_outputs, by_values = by_outputs - by_outputs.mean(1, keepdims=True), by_values + by_outputs.sum(1)
         return self.network.backward(np.asarray(by_outputs, np.float32), np.asarray(by_values, np.float32))
@@ -119,21 +119,21 @@ class Policy:
         return np.where(rows[:, self._mask] > 0, outputs, _FORBIDDEN) if self._mask else outputs
 
     def measure(self, batches: Sequence[Array]) -> Moments:
-        """Returns what encoded observations add to ``moments``: nothing unless this policy filters."""
+        """Returns the moments of encoded observations, for the observation filter. They are empty if this policy has no filter."""
         return Moments.of(np.concatenate(batches)) if self.blueprint.filters and batches else Moments()
 
     def snapshot(self) -> Snapshot:
-        """Returns what ``adopt`` takes. The weights are not copied."""
+        """Returns the state for ``adopt``. The weights are not copied."""
         return Snapshot(self.network.weights, self.network.get_buffers(), self.moments, self.noise)
 
     def adopt(self, snapshot: Snapshot) -> None:
-        """Becomes equal to another policy of the same blueprint."""
+        """Takes over the snapshot of another policy with the same blueprint."""
         self.network.weights[:], self.moments, self.noise = snapshot.weights, snapshot.moments, snapshot.noise
         self.network.set_buffers(snapshot.buffers)
 
     @property
     def model(self) -> nn.Module:
-        """The network as a module of torch, which shares its weights. It has neither the filter nor the mask."""
+        """The network as a torch module, which shares its weights. It has neither the filter nor the mask."""
         return self.network.as_torch()
 
     def get_weights(self) -> dict[str, Array]:
@@ -141,7 +141,7 @@ class Policy:
         return views(self.network.weights.copy(), self.network.shapes) | self.network.get_buffers()
 
     def set_weights(self, weights: Mapping[str, Array]) -> None:
-        """Replaces the weights and the buffers. Raises ValueError if they are of another network."""
+        """Replaces the weights and the buffers. Raises ValueError if they belong to a different network."""
         shapes = {name: tuple(np.shape(part)) for name, part in weights.items()}
         if any(shapes.get(name) != shape for name, shape in self.network.shapes.items()):
             raise ValueError(f"the weights are of another network: they have the shapes {shapes}, and this one has {self.network.shapes}")
@@ -153,17 +153,17 @@ class Policy:
             part[...] = weights[name]
 
     def get_state(self) -> State:
-        """Returns all that the policy is made of."""
+        """Returns the complete state of the policy."""
         return {"blueprint": dict(vars(self.blueprint)), "weights": self.get_weights(), "moments": asdict(self.moments), "noise": self.noise}
 
     def set_state(self, state: State) -> None:
-        """Takes the weights and the filter of a state."""
+        """Restores the weights and the filter from a state."""
         self.set_weights(state["weights"])
         self.moments, self.noise = Moments(**state["moments"]), state["noise"]
 
     @classmethod
     def from_state(cls, state: State) -> Policy:
-        """Returns the policy of a state."""
+        """Creates a policy from a state."""
         policy = cls(Blueprint(**state["blueprint"]))
         policy.set_state(state)
         return policy
@@ -174,7 +174,7 @@ class Policy:
 
     @classmethod
     def from_checkpoint(cls, checkpoint: StrPath) -> Policy | dict[PolicyID, Policy]:
-        """Returns the policy in a directory; for the checkpoint of an algorithm, all its policies by name."""
+        """Loads the policy in a directory. For an algorithm's checkpoint, returns all its policies by name."""
         with Checkpoint(checkpoint).as_directory() as local:
             directory = Path(local)
             if (directory / _files.ALGORITHM).exists():

@@ -14,7 +14,7 @@ from mobula.rl._types import EnvCreator
 
 
 class EnvContext(dict[str, Any]):
-    """The ``env_config``, and which environment is being made: runners count from 1, and 0 is the algorithm's own."""
+    """The ``env_config``, with the indices of the environment that is being created. Runners count from 1, and 0 is the algorithm's own runner."""
 
     def __init__(self, env_config: Mapping[str, object] | None, worker_index: int = 0, vector_index: int = 0, num_workers: int = 0) -> None:
         super().__init__(env_config or {})

@@ -87,7 +87,7 @@ class Episode:
                 self._history[name].setdefault(agent, []).append(copy.copy(value))
 
     def outcome(self) -> Outcome:
-        """Returns what results are made of."""
+        """Returns the episode's summary, from which results are computed."""
         return Outcome(self.length, dict(self.returns), self.policies, self.custom_metrics, self.hist_data)
 
     def _recall(self, name: str, indices: Indices) -> Any:

@@ -38,7 +38,7 @@ def runner_resources(config: AlgorithmConfig) -> dict[str, float]:
 
 
 class EnvRunnerGroup:
-    """Runners in actors, or one in this process. They always play with the algorithm's present weights.
+    """The env runners: actors, or one runner in this process. They always sample with the algorithm's current weights.
 
     Actors start when they are first needed, so an algorithm that was restored only to compute actions holds no resources.
     """
@@ -64,7 +64,7 @@ class EnvRunnerGroup:
         __getattr__ = attribute_or_advice
 
     def reconfigure(self, changes: Settings) -> None:
-        """Has the next call bring these settings to the runners, with those that the program has changed in ``config``."""
+        """Sends these settings to the runners with the next call, together with the program's changes to ``config``."""
         for name, value in self._tracker.take(self.config.update_from_dict(changes)).items():
             self._changed[name] = self._changed.get(name, (0,))[0] + 1, value
 
@@ -82,7 +82,7 @@ class EnvRunnerGroup:
         return {"rng": self._rng.bit_generator.state, "runners": runners}
 
     def set_generators(self, state: State) -> None:
-        """Has the runners continue from those states at their next call, if their number is the same."""
+        """Makes the runners continue from these states at their next call, unless the number of runners has changed."""
         self._rng.bit_generator.state = state["rng"]
         self._restored = list(state["runners"]) if len(state["runners"]) == self.size else []
 
@@ -94,7 +94,7 @@ class EnvRunnerGroup:
         return self._results([actor.call.remote(update, work, share) for actor, share in zip(actors, shares, strict=True)])
 
     def first(self, work: Callable[[EnvRunner, S], T], argument: S) -> T:
-        """Sets every idle runner to work, and returns the result that comes first. The others work on, for later calls."""
+        """Starts every idle runner, and returns the first result. The other runners continue, and later calls return their results."""
         if not self.config.num_env_runners:
             return work(self.local_env_runner, argument)
         for actor in set(self._prepared()).difference(self._running.values()):
@@ -105,7 +105,7 @@ class EnvRunnerGroup:
         return result
 
     def tree(self, work: Callable[[EnvRunner, S], T], shares: Sequence[S], combine: Callable[[list[T]], T], fan_out: int) -> T:
-        """Returns what ``combine`` makes of the results of ``each``, while no process talks to more than ``fan_out`` below it."""
+        """Like ``each``, but merges the results with ``combine`` in a tree, in which no process calls more than ``fan_out`` runners."""
         if not self.config.num_env_runners:
             return work(self.local_env_runner, shares[0])
         assigned = list(zip(self._prepared(), shares, strict=True))
@@ -117,7 +117,7 @@ class EnvRunnerGroup:
 
     @property
     def local_env_runner(self) -> EnvRunner:
-        """The runner in this process. It plays only if there are no others."""
+        """The runner in this process. It samples only if there are no other runners."""
         if self._local is None:
             envs = make_envs(self.config, self._creator, 0, self.config.num_envs_per_env_runner)
             self._local = EnvRunner(self.config, envs, self._policies, 0, self._rng)
@@ -148,10 +148,10 @@ class EnvRunnerGroup:
     num_remote_workers = num_remote_env_runners
 
     def sync_weights(self, *which: object, **how: object) -> None:
-        """Has nothing to do: the weights go with every call."""
+        """Does nothing, because the weights are sent with every call."""
 
     def stop(self) -> None:
-        """Closes the environments and ends the actors."""
+        """Closes the environments and stops the actors."""
         self._end_actors(_CLOSE_S)
         local, self._local = self._local, None
         if local is not None:

@@ -14,7 +14,7 @@ from mobula.rl._types import AgentID, Env, EnvCreator, MultiAgentDict, MultiAgen
 class MultiAgentEnv(gymnasium.Env):
     """An environment whose observations, actions, rewards and flags are dicts by agent.
 
-    Those agents act next that were given an observation, so they may act together or in turns. Any agent may be rewarded at any step. The
+    The agents that got an observation act next, so agents may act together or in turns. Any agent may be rewarded at any step. The
     flag "__all__" ends the episode. A subclass sets ``possible_agents`` and either ``observation_spaces`` and ``action_spaces``, or one
     ``observation_space`` and ``action_space`` for all.
     """
@@ -46,7 +46,10 @@ def _space_of(agent: AgentID, declared: Space) -> Space:
 
 
 def make_multi_agent(env_name_or_creator: str | EnvCreator) -> type[MultiAgentEnv]:
-    """Returns a class of environments in which the agents 0 to ``num_agents`` - 1, a key of the ``env_config``, each play one of their own."""
+    """Returns a multi-agent environment class in which each agent has its own copy of a single-agent environment.
+
+    The agents are numbered from 0. Their number is the key ``num_agents`` of the ``env_config``.
+    """
 
     class Copies(_Copies):
         def __init__(self, config: Settings | None = None) -> None:
@@ -99,7 +102,7 @@ class _PettingZoo(MultiAgentEnv):
 
 
 class ParallelPettingZooEnv(_PettingZoo):
-    """An environment of PettingZoo whose agents act together."""
+    """A PettingZoo environment whose agents act together."""
 
     def reset(self, *, seed: int | None = None, options: Settings | None = None) -> tuple[MultiAgentDict, MultiAgentDict]:
         """Starts an episode."""
@@ -113,7 +116,7 @@ class ParallelPettingZooEnv(_PettingZoo):
 
 
 class PettingZooEnv(_PettingZoo):
-    """An environment of PettingZoo whose agents act in turns."""
+    """A PettingZoo environment whose agents act in turns."""
 
     def reset(self, *, seed: int | None = None, options: Settings | None = None) -> tuple[MultiAgentDict, MultiAgentDict]:
         """Starts an episode."""

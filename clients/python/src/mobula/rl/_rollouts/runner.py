@@ -47,7 +47,7 @@ def make_envs(config: AlgorithmConfig, creator: EnvCreator, runner: int, count: 
 
 
 class EnvRunner:
-    """Environments and the policies that act in them. Episodes go on from one ``sample`` to the next."""
+    """Environments and the policies that act in them. Episodes continue from one ``sample`` to the next."""
 
     def __init__(self, config: AlgorithmConfig, env: VectorEnv, policies: Mapping[PolicyID, Policy], index: int, rng: np.random.Generator) -> None:
         self.config, self.env, self.policies, self.worker_index = config, env, policies, index
@@ -68,17 +68,20 @@ class EnvRunner:
         self._hooks.call("on_environment_created", env_runner=self, env=env, env_context=context, metrics_logger=self._played.report.logged)
 
     def seed(self, rng: np.random.Generator) -> None:
-        """Has the next episode of each environment start with a seed from this generator."""
+        """Makes the next episode of each environment start with a seed from this generator."""
         self._rng, self._unseeded = rng, set(range(len(self.env.envs)))
 
     def get_generators(self) -> State:
-        """Returns the states of the generators that later episodes depend on. Runner 0 shares all but its environments' with the algorithm."""
+        """Returns the states of the random generators for later episodes.
+
+        Runner 0 shares its generators with the algorithm, except its environments'.
+        """
         envs = [self.env.get_generator(index) for index in range(len(self.env.envs))]
         own = {"rng": self._rng.bit_generator.state, "globals": get_globals()} if self.worker_index else {}
         return {"envs": envs, "unseeded": sorted(self._unseeded), **own}
 
     def set_generators(self, state: State | None) -> None:
-        """Drops the episodes under way and continues from those states, unless they are of a runner with other settings."""
+        """Drops unfinished episodes and continues from these states, unless they come from a runner with other settings."""
         if state is None or len(state["envs"]) != len(self.env.envs) or ("rng" in state) != bool(self.worker_index):
             return
         self.forget()
@@ -90,7 +93,7 @@ class EnvRunner:
         self._unseeded = set(state["unseeded"])
 
     def sample(self, steps: int, overlap: int = 0) -> Rollout:
-        """Takes so many steps in each environment, or with "complete_episodes" at least so many. For ``overlap`` see ``Track.cut``."""
+        """Samples ``steps`` steps in each environment, or at least that many with "complete_episodes". See ``Track.cut`` for ``overlap``."""
         for _ in range(steps):
             self._step(range(len(self.env.envs)))
         while self.config.batch_mode == "complete_episodes" and self._episodes:
@@ -101,7 +104,7 @@ class EnvRunner:
         return self._hand_over()
 
     def play(self, episodes: int) -> Rollout:
-        """Plays so many new episodes. All that are begun are finished, since the first to end would be the short ones."""
+        """Runs this many new episodes. Every started episode is finished, because keeping only the first to finish would favour short ones."""
         self.forget()
         while (missing := episodes - self._played.report.episodes) > 0:
             idle = [index for index in range(len(self.env.envs)) if index not in self._episodes]
@@ -109,7 +112,7 @@ class EnvRunner:
         return self._hand_over()
 
     def forget(self) -> None:
-        """Drops the episodes under way, and the steps that were not handed over."""
+        """Drops unfinished episodes, and the steps that have not been returned."""
         self._episodes.clear()
         self._played = Rollout([], Report(logged=self._played.report.logged))
 

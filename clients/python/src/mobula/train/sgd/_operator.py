@@ -82,8 +82,9 @@ class TrainingOperator:
     ) -> type[TrainingOperator]:
         """Returns an operator that is set up by functions of the config.
 
-        data_creator returns a loader for training, or that and one for validation; with serialize_data_creation the first worker of each
-        node calls it before the others, so that one downloads. loss_creator may also be a class of torch.nn.
+        ``data_creator`` returns a training loader, or a training loader and a validation loader. With ``serialize_data_creation``, the first worker
+        on each node calls it before the other workers, so that only one worker downloads the data. ``loss_creator`` may also be a loss class from
+        ``torch.nn``.
         """
 
         def setup(self: TrainingOperator, config: Metrics) -> None:
@@ -103,12 +104,12 @@ class TrainingOperator:
         return type("CreatorOperator", (cls,), {"setup": setup})
 
     def setup(self, config: Metrics) -> None:
-        """Makes and registers the model, the optimizer and the loaders."""
+        """Creates and registers the model, the optimizer and the loaders."""
 
     def register(
         self, *, models: object, optimizers: object, criterion: object = None, schedulers: object = None, ddp_args: Metrics | None = None
     ) -> tuple[Any, ...]:
-        """Prepares one or several of each for distributed training, and returns those that were given, in this order."""
+        """Prepares models, optimizers, a criterion and schedulers for distributed training, and returns those that were given, in this order."""
         self._parts = {"models": _listed(models), "optimizers": _listed(optimizers), "schedulers": _listed(schedulers)}
         self.models = [prepare_model(model, True, "ddp" if self._settings.wrap_ddp else None, ddp_args) for model in _listed(models)]
         self.optimizers, self.schedulers = _listed(optimizers), _listed(schedulers)
@@ -152,7 +153,7 @@ class TrainingOperator:
         return output, target, self.criterion(output, target)
 
     def train_batch(self, batch: Any, batch_info: Metrics) -> Metrics:
-        """Takes one step on a batch of features and, last, targets."""
+        """Runs one training step. The last element of the batch is the targets, and the other elements are the features."""
         _, target, loss = self._forward(batch)
         self.optimizer.zero_grad()
         loss.backward()
@@ -175,11 +176,11 @@ class TrainingOperator:
         return {"val_loss": loss.item(), "val_accuracy": accuracy, NUM_SAMPLES: len(target)}
 
     def state_dict(self) -> Metrics | None:
-        """Returns what a subclass wants saved beside what it has registered."""
+        """Returns a subclass's additional state, which is saved together with the registered objects."""
         return None
 
     def load_state_dict(self, state_dict: Any) -> None:
-        """Takes what ``state_dict`` returned."""
+        """Restores the result of ``state_dict``."""
 
     def _batches(self, name: str, steps: int | None) -> Iterator[Any]:
         if name not in self._loaders:

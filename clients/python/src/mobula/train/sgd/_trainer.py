@@ -140,7 +140,7 @@ class TorchTrainer:
         return mean(rows) if reduce_results else rows
 
     def update_scheduler(self, metric: float) -> None:
-        """Steps the schedulers with a metric, as ReduceLROnPlateau wants it."""
+        """Steps the schedulers with a metric, as ReduceLROnPlateau requires."""
         self.apply_all_operators(lambda operator: [scheduler.step(metric) for scheduler in operator.schedulers])
         self._state = self.state_dict()
 
@@ -165,7 +165,7 @@ class TorchTrainer:
         return dict(self._of_first(TrainingOperator._state))
 
     def load_state_dict(self, state_dict: Metrics, blocking: bool = True) -> None:
-        """Gives every worker such a state. They have it when this returns, whether or not that is asked for."""
+        """Loads a state into every worker. It always waits for the workers, regardless of ``blocking``."""
         self._on_workers(lambda group: group.execute(_apply, TrainingOperator._load, WritableCopy(state_dict)))
         self._state = state_dict
 
@@ -179,7 +179,7 @@ class TorchTrainer:
         return checkpoint
 
     def load(self, checkpoint: StrPath) -> None:
-        """Goes on from such a file. Like any pickle, it must be trusted."""
+        """Restores the state from a file that ``save`` wrote. Like any pickle, the file must be trusted."""
         import torch
 
         self.load_state_dict(torch.load(checkpoint, weights_only=False))
@@ -187,7 +187,7 @@ class TorchTrainer:
     restore = load
 
     def shutdown(self, force: bool = False) -> None:
-        """Ends the workers and frees their resources; with force, without closing their process group first."""
+        """Stops the workers and frees their resources. With ``force``, it does not close their process group first."""
         group, self._group, self._ended = self._group, None, True
         with self._held, contextlib.suppress(WorkerGroupError):
             if group and not force:

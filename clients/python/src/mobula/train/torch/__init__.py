@@ -1,4 +1,4 @@
-"""Training with PyTorch. torch is imported where it is first used, so a driver that only starts a training does without it."""
+"""Training with PyTorch. torch is imported on first use, so a driver that only starts a run does not need it."""
 
 from mobula.train.torch._devices import get_device, get_devices
 from mobula.train.torch._prepare import backward, enable_reproducibility, prepare_data_loader, prepare_model, prepare_optimizer

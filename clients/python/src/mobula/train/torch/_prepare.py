@@ -51,9 +51,8 @@ def prepare_data_loader(
 ) -> DataLoader[T]:
     """Returns a loader of this rank's share of the data, whose batches are on this worker's device.
 
-    The batch size is that of one rank. A loader that shuffles does so anew after ``loader.sampler.set_epoch(epoch)``. One over an
-    IterableDataset, or with a sampler that already gives each rank its own rows, is not divided. With auto_transfer, copies from pinned
-    memory do not block.
+    The batch size is per rank. A shuffling loader reshuffles after ``loader.sampler.set_epoch(epoch)``. A loader is not sharded if it reads an
+    IterableDataset, or if its sampler already gives each rank its own rows. With auto_transfer, copies from pinned memory do not block.
     """
     loader: Any = _divided(data_loader) if add_dist_sampler and get_context().world_size > 1 else data_loader
     if move_to_device and (device := get_device()).type != "cpu":
@@ -111,7 +110,7 @@ def backward(tensor: torch.Tensor) -> None:
 
 
 def enable_reproducibility(seed: int = 0) -> None:
-    """Seeds Python, NumPy and torch, and has torch use deterministic algorithms."""
+    """Seeds Python, NumPy and torch, and makes torch use deterministic algorithms."""
     import torch
 
     random.seed(seed)

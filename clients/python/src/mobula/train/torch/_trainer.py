@@ -28,12 +28,12 @@ if TYPE_CHECKING:
 
 @dataclass
 class TorchConfig(BackendConfig):
-    """The process group.
+    """The settings of the process group.
 
     Attributes:
         backend: by default "nccl" with GPUs, else "gloo".
         init_method: "env" or "tcp". Either way the ranks meet at MASTER_ADDR and MASTER_PORT.
-        timeout_s: how long a collective of torch waits for the other ranks.
+        timeout_s: how long a torch collective waits for the other ranks.
     """
 
     backend: str | None = None
@@ -46,12 +46,12 @@ class TorchConfig(BackendConfig):
 
     @property
     def backend_cls(self) -> type[Backend]:
-        """Sets up the process group."""
+        """The backend, which sets up the process group."""
         return _TorchBackend
 
     @property
     def train_func_context(self) -> Callable[[], contextlib.AbstractContextManager[object]]:
-        """Makes the worker's GPU the current one, which each thread has for itself."""
+        """Makes the worker's GPU the current device of the training thread."""
         return _on_device
 
 
@@ -140,7 +140,7 @@ class TorchTrainer(DataParallelTrainer):
 
 
 class TorchCheckpoint(Checkpoint):
-    """A checkpoint that is one file of ``torch.save``. A new one lasts as long as the object, so it is for passing to ``report``."""
+    """A checkpoint that consists of one ``torch.save`` file. A new file lasts only as long as the object, so pass the object to ``report``."""
 
     MODEL_FILENAME = "model.pt"
 

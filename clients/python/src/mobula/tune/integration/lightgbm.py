@@ -14,7 +14,7 @@ __all__ = ["TuneReportCallback", "TuneReportCheckpointCallback"]
 
 
 class TuneReportCheckpointCallback(BoosterReporter):
-    """A callback of LightGBM that reports metrics and checkpoints."""
+    """A LightGBM callback that reports metrics and checkpoints."""
 
     CHECKPOINT_NAME = "model.txt"
     _unsaved: Metrics | None = None
@@ -39,7 +39,10 @@ class TuneReportCheckpointCallback(BoosterReporter):
         self._report(logged, env.model.save_model if due else None)
 
     def after_training(self, model: lightgbm.Booster) -> None:
-        """Reports the last round once more with the model, if it was not saved. LightGBM tells no callback when it stops early, so call this."""
+        """Reports the last round again with the model, unless that was saved.
+
+        Call it yourself, because LightGBM does not notify callbacks of an early stop.
+        """
         if self._at_end and self._unsaved is not None:
             self._report(self._unsaved, model.save_model)
             self._unsaved = None

@@ -51,12 +51,12 @@ def _experiment_id(client: Any, name: str | None, create: bool, artifact_locatio
 
 
 class MLflowLoggerCallback(LoggerCallback):
-    """Makes a run of each trial, from the driver. A restored trial continues its run.
+    """Logs each trial as an MLflow run, from the driver. A restored trial continues its run.
 
     Args:
         tracking_uri: by default MLflow's own setting.
-        registry_uri: likewise.
-        experiment_name: the experiment of MLflow, which is created if it is missing.
+        registry_uri: by default MLflow's own setting.
+        experiment_name: the MLflow experiment, which is created if it is missing.
         tags: are set on every run.
         tracking_token: authenticates with the tracking server.
         save_artifact: the directory of a trial is logged when the trial ends.
@@ -158,7 +158,7 @@ def setup_mlflow(
     tags: Mapping[str, object] | None = None,
     rank_zero_only: bool = True,
 ) -> Any:
-    """Starts a run of MLflow in a trial or a training function, logs config as its parameters, and returns the module mlflow.
+    """Starts an MLflow run in a trial or a training function, logs config as its parameters, and returns the module mlflow.
 
     The experiment and the run are by default named after those of Tune or Train. With rank_zero_only, other ranks get an object that logs nothing.
     """

@@ -1,4 +1,4 @@
-"""Reports from a Trainer of Lightning."""
+"""Reports from a Lightning Trainer."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _Callback: Any = importlib.import_module("pytorch_lightning" if _OLDER else "lig
 
 
 class TuneReportCheckpointCallback(_Callback):  # type: ignore[misc]
-    """Reports what the model has logged, with a checkpoint, at each of the hooks that on names: "validation_end", "train_epoch_end" and so on."""
+    """Reports the model's logged metrics and a checkpoint at each hook in ``on``, such as "validation_end" or "train_epoch_end"."""
 
     def __init__(
         self, metrics: Names = None, filename: str = "checkpoint", save_checkpoints: bool = True, on: str | Sequence[str] = "validation_end"

@@ -16,7 +16,7 @@ __all__ = ["WandbLoggerCallback"]
 
 
 class WandbLoggerCallback(LoggerCallback):
-    """Makes a run of each trial, from the driver. It needs wandb 0.19.10 or newer; further options are those of ``wandb.init``."""
+    """Logs each trial as a run, from the driver. It needs wandb 0.19.10 or newer; further options are those of ``wandb.init``."""
 
     def __init__(
         self,
@@ -49,7 +49,7 @@ class WandbLoggerCallback(LoggerCallback):
         self._runs[trial.trial_id].log({name: value for name, value in wanted.items() if value is not None and not callable(value)})
 
     def log_trial_save(self, trial: Trial) -> None:
-        """Uploads a checkpoint, if that is wanted."""
+        """Uploads a checkpoint, if uploads are enabled."""
         if self._upload and trial.checkpoint:
             with trial.checkpoint.as_directory() as directory:
                 self._runs[trial.trial_id].log_artifact(directory, name=f"checkpoint_{trial.trial_id}", type="model")

@@ -14,7 +14,7 @@ __all__ = ["TuneReportCallback", "TuneReportCheckpointCallback"]
 
 
 class TuneReportCheckpointCallback(BoosterReporter, xgboost.callback.TrainingCallback):  # type: ignore[misc]
-    """A callback of XGBoost that reports metrics and checkpoints."""
+    """An XGBoost callback that reports metrics and checkpoints."""
 
     CHECKPOINT_NAME = "model.ubj"
     _unsaved: Metrics | None = None

@@ -1,4 +1,4 @@
-"""Schedulers decide at each result whether a trial goes on, waits or ends."""
+"""Schedulers decide after each result whether a trial continues, pauses or stops."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ _BY_NAME: dict[str, Callable[..., TrialScheduler]] = {
 
 
 def create_scheduler(scheduler: str, **options: object) -> TrialScheduler:
-    """Returns a scheduler by its name, made with those of the options that it has. An option that no scheduler has is refused."""
+    """Creates a scheduler by name, with those of the options that it accepts. An option that no scheduler accepts is an error."""
     kind = _BY_NAME.get(scheduler.lower().replace("_", ""))
     if kind is None:
         raise unsupported(f"the scheduler {scheduler!r}", f"there are only {', '.join(_BY_NAME)}")

@@ -11,10 +11,10 @@ from mobula.tune.schedulers._scheduler import Controller, Ranking, quantile
 
 
 class ASHAScheduler(Ranking):
-    """Stops a trial at a rung unless it is among the best 1/reduction_factor of those that came there before. No trial waits for another.
+    """Asynchronous successive halving: stops a trial at a rung unless it is among the best 1/reduction_factor of the trials that reached the rung.
 
-    The rungs are at grace_period times the powers of reduction_factor. Trials are dealt in turn to the brackets, each of which leaves out one more
-    of the lowest rungs. With stop_last_trials, a trial ends at max_t.
+    No trial waits for another. The rungs are at grace_period times the powers of reduction_factor. Trials are assigned to the brackets in turn, and
+    each further bracket skips one more of the lowest rungs. With stop_last_trials, a trial stops at max_t.
     """
 
     def __init__(
@@ -43,7 +43,7 @@ class ASHAScheduler(Ranking):
         self._places: dict[str, tuple[int, int]] = {}  # each trial's bracket and its next rung
 
     def on_trial_result(self, tune_controller: Controller, trial: Trial, result: Metrics) -> str:
-        """Judges a trial that has reached a rung."""
+        """Decides whether a trial that has reached a rung continues."""
         if (read := self._read(result)) is None:
             return self.CONTINUE
         time, score = read

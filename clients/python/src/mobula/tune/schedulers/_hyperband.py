@@ -21,9 +21,10 @@ class _Bracket:
 
 
 class HyperBandScheduler(Ranking):
-    """Pauses the trials of a bracket at a milestone, and lets the best 1/reduction_factor go on to the next.
+    """Pauses the trials of a bracket at a milestone, and lets the best 1/reduction_factor continue to the next.
 
-    The first bracket has many trials and an early milestone, the last has few, which all run to max_t. A paused trial goes on from its checkpoint.
+    The first bracket has many trials and an early milestone. The last bracket has few trials, which all run to max_t. A paused trial resumes from its
+    checkpoint.
     """
 
     def __init__(
@@ -57,7 +58,7 @@ class HyperBandScheduler(Ranking):
         bracket.members.append(trial)
 
     def on_trial_remove(self, tune_controller: Controller, trial: Trial) -> None:
-        """Frees the place of a trial that never ran, as one does not when the experiment is interrupted."""
+        """Frees the slot of a trial that never ran, for example because the experiment was interrupted."""
         if not trial.last_result and self._brackets and trial in self._brackets[-1].members:
             self._brackets[-1].members.remove(trial)
             self._brackets[-1].room += 1
@@ -76,7 +77,7 @@ class HyperBandScheduler(Ranking):
         return self.PAUSE
 
     def choose_trial_to_run(self, tune_controller: Controller) -> Trial | None:
-        """Halves the brackets whose trials have all arrived, and returns a trial that is short of its milestone."""
+        """Halves the brackets whose trials have all arrived, and returns a trial that has not reached its milestone."""
         live = tune_controller.get_live_trials()
         # Then no trial is coming to fill the last bracket: the samples are used up, or the searcher waits for results.
         stalled = all(map(self._waits, live))

@@ -34,8 +34,9 @@ class _Curve:
 class MedianStoppingRule(Ranking):
     """Stops a trial whose best result is worse than the median of the other trials' means up to the same time.
 
-    It judges after grace_period, when min_samples_required others have come as far. Until they have, a trial makes way for waiting ones after each
-    min_time_slice, if that is set. Without hard_stop a trial is paused instead, and goes on when no new trial is left.
+    A trial is compared after grace_period, once min_samples_required other trials have run as long. Until then, if min_time_slice is set, the trial
+    pauses after each slice so that waiting trials can run. Without hard_stop, a poor trial is paused instead of stopped, and resumes when no new
+    trial is left.
     """
 
     def __init__(

@@ -37,19 +37,20 @@ def _check(mutations: Metrics) -> None:
 
 
 class PopulationBasedTraining(Ranking):
-    """After each interval, a trial among the worst takes the checkpoint and the configuration of one among the best, and varies the latter.
+    """After each interval, one of the worst trials copies the checkpoint and the configuration of one of the best, and perturbs the configuration.
 
     Args:
         time_attr: the metric by which intervals are measured.
         metric: what trials are compared by.
         mode: "min" or "max".
-        perturbation_interval: the length of an interval. Trials take turns by intervals where not all fit at once.
-        burn_in_period: no trial is compared before it.
-        hyperparam_mutations: for each value that is varied a list, a domain or a function. Values that a trial lacks are drawn from them.
+        perturbation_interval: the length of an interval. If not all trials fit in the cluster, they take turns after each interval.
+        burn_in_period: the time before which no trial is compared.
+        hyperparam_mutations: a list, a domain or a function for each hyperparameter to perturb. Values that a trial lacks are drawn from them.
         quantile_fraction: the share of trials that count as the best, and as the worst.
-        resample_probability: how often a value is drawn anew, and not multiplied by a factor or moved to its neighbour in the list.
-        perturbation_factors: those factors.
-        custom_explore_fn: gets the varied configuration, and returns the one to use.
+        resample_probability: the probability that a value is resampled. Otherwise it is multiplied by a factor, or moved to its neighbour in the
+            list.
+        perturbation_factors: the factors by which a value is multiplied.
+        custom_explore_fn: gets the perturbed configuration, and returns the one to use.
         log_config: each change is written to pbt_global.txt and pbt_policy_ID.txt.
         require_attrs: a result without time_attr or metric is an error.
         synch: trials wait for each other at the end of each interval.

@@ -13,26 +13,29 @@ class Controller(Protocol):
     """The experiment, as a scheduler sees it."""
 
     def get_trials(self) -> list[Trial]:
-        """Returns all trials so far. Trials are made as they are needed: at most one waits for its first start."""
+        """Returns all trials so far. Trials are created as they are needed: at most one waits for its first start."""
         ...
 
     def get_live_trials(self) -> list[Trial]:
-        """Returns the trials that have not ended."""
+        """Returns the unfinished trials."""
         ...
 
     def stop_trial(self, trial: Trial) -> None:
-        """Ends a trial: at once if it waits, else at its next result."""
+        """Stops a trial: immediately if it is waiting, and otherwise at its next result."""
 
     def request_checkpoint(self, trial: Trial) -> bool:
-        """Has a Trainable class saved before its next step. Reports whether the trial has, or will then have, a checkpoint."""
+        """Makes a Trainable class save before its next step. Reports whether the trial has, or will then have, a checkpoint."""
         ...
 
     def clone(self, trial: Trial, donor: Trial, config: Metrics) -> None:
-        """Has a trial that is paused, or is about to be, go on from the latest checkpoint of another, with a new configuration."""
+        """Makes a paused or pausing trial resume from the latest checkpoint of another trial, with a new configuration."""
 
 
 class TrialScheduler:
-    """Lets every trial run to its end. A subclass decides otherwise in ``on_trial_result``. The driver calls it, one method at a time."""
+    """The base class of schedulers, which lets every trial finish.
+
+    A subclass overrides ``on_trial_result``. The driver calls one method at a time.
+    """
 
     CONTINUE: Final = "CONTINUE"
     PAUSE: Final = "PAUSE"
@@ -43,38 +46,38 @@ class TrialScheduler:
 
     @property
     def metric(self) -> str | None:
-        """What trials are compared by."""
+        """The metric by which trials are compared."""
         return self._metric
 
     def set_search_properties(self, metric: str | None, mode: str | None, **spec: object) -> bool:
-        """Takes the goal of the experiment, unless it has its own."""
+        """Adopts the experiment's metric and mode, unless the scheduler has its own."""
         self._metric, self._mode = self._metric or metric, self._mode or mode
         return True
 
     def on_trial_add(self, tune_controller: Controller, trial: Trial) -> None:
-        """Is told of a new trial."""
+        """Is called for a new trial."""
 
     def on_trial_result(self, tune_controller: Controller, trial: Trial, result: Metrics) -> str:
         """Returns CONTINUE, PAUSE or STOP. The trial waits for the answer."""
         return self.CONTINUE
 
     def on_trial_complete(self, tune_controller: Controller, trial: Trial, result: Metrics) -> None:
-        """Is told that a running trial has ended."""
+        """Is called when a running trial has finished."""
 
     def on_trial_error(self, tune_controller: Controller, trial: Trial) -> None:
-        """Is told that a trial has failed for good."""
+        """Is called when a trial has failed permanently."""
 
     def on_trial_remove(self, tune_controller: Controller, trial: Trial) -> None:
-        """Is told that a trial was ended while it waited."""
+        """Is called when a waiting trial was stopped."""
 
     def choose_trial_to_run(self, tune_controller: Controller) -> Trial | None:
-        """Returns the pending or paused trial that is to start when there is room."""
+        """Returns the pending or paused trial to start next, when resources are free."""
         live = tune_controller.get_live_trials()
         return next((trial for status in (Trial.PENDING, Trial.PAUSED) for trial in live if trial.status == status), None)
 
 
 class FIFOScheduler(TrialScheduler):
-    """Runs trials in the order in which they were made, each to its end."""
+    """Runs every trial to completion, in the order of creation."""
 
 
 class Ranking(FIFOScheduler):
@@ -92,7 +95,7 @@ class Ranking(FIFOScheduler):
         return self._time_attr
 
     def set_search_properties(self, metric: str | None, mode: str | None, **spec: object) -> bool:
-        """Takes the goal of the experiment. Raises ValueError if there is none."""
+        """Adopts the experiment's metric and mode. Raises ValueError if they are not set."""
         super().set_search_properties(metric, mode)
         if self._mode is None:
             raise ValueError(f"{type(self).__name__} needs metric and mode: give them to it or to TuneConfig")

@@ -22,7 +22,7 @@ _BY_NAME = {
 
 
 def create_searcher(search_alg: str, **options: object) -> Searcher | BasicVariantGenerator:
-    """Returns a searcher by its name, made with those of the options that it has. An option that no searcher has is refused."""
+    """Creates a searcher by name, with those of the options that it accepts. An option that no searcher accepts is an error."""
     if search_alg.lower() not in _BY_NAME:
         raise unsupported(f"the searcher {search_alg!r}", f"there are only {', '.join(_BY_NAME)}")
     kinds = {key: getattr(importlib.import_module(f"{__name__}.{module}"), name) for key, (module, name) in _BY_NAME.items()}

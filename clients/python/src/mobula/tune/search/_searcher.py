@@ -21,7 +21,7 @@ TRIAL_INDEX = "__trial_index__"
 
 
 class Searcher:
-    """Suggests configurations and is told what became of them. The driver calls it, one method at a time."""
+    """The base class of searchers, which suggest configurations and receive their results. The driver calls one method at a time."""
 
     FINISHED: Final = "FINISHED"
 
@@ -33,16 +33,16 @@ class Searcher:
 
     @property
     def metric(self) -> str | list[str] | None:
-        """What is optimized."""
+        """The metric to optimize."""
         return self._metric
 
     @property
     def mode(self) -> str | list[str] | None:
-        """Whether the metric is to be "min" or "max"."""
+        """Whether the metric is minimized ("min") or maximized ("max")."""
         return self._mode
 
     def set_search_properties(self, metric: str | None, mode: str | None, config: Metrics, **spec: object) -> bool:
-        """Takes the goal and the search space of the experiment, and reports whether it will search that space."""
+        """Receives the experiment's metric, mode and search space, and reports whether the searcher will use that space."""
         self._metric, self._mode = self._metric or metric, self._mode or mode
         return False
 
@@ -51,10 +51,10 @@ class Searcher:
         raise NotImplementedError(f"{type(self).__name__} must define suggest()")
 
     def on_trial_result(self, trial_id: str, result: Metrics) -> None:
-        """Takes a result of a trial that goes on."""
+        """Receives an intermediate result of a trial."""
 
     def on_trial_complete(self, trial_id: str, result: Metrics | None = None, error: bool = False) -> None:
-        """Takes the last result of a trial, or the news that it failed."""
+        """Receives the last result of a trial, or its failure."""
 
     def save(self, checkpoint_path: str) -> None:
         """Writes the state to a file; by default all attributes, pickled."""
@@ -65,7 +65,7 @@ class Searcher:
         vars(self).update(pickle.loads(Path(checkpoint_path).read_bytes()))
 
     def restore_from_dir(self, checkpoint_dir: StrPath) -> None:
-        """Takes the state that a searcher left in the directory of an experiment, which may be a URI."""
+        """Restores the state that a searcher saved in the directory of an experiment, which may be a URI."""
         with tempfile.TemporaryDirectory() as directory:
             Path(directory, STATE_FILE).write_bytes((locate(checkpoint_dir) / STATE_FILE).read())
             self.restore(os.path.join(directory, STATE_FILE))
@@ -99,7 +99,7 @@ class _Wrapper(Searcher):
 
 
 class ConcurrencyLimiter(_Wrapper):
-    """Lets a searcher have at most max_concurrent unfinished trials. With batch, all of them end before the next begins."""
+    """Limits a searcher to max_concurrent unfinished trials. With ``batch``, all of them finish before the next trial starts."""
 
     def __init__(self, searcher: Searcher, max_concurrent: int, batch: bool = False) -> None:
         if max_concurrent < 1:
@@ -110,7 +110,7 @@ class ConcurrencyLimiter(_Wrapper):
         self._in_batch = 0
 
     def suggest(self, trial_id: str) -> Metrics | str | None:
-        """Asks the searcher, if there is room."""
+        """Asks the searcher, unless the limit is reached."""
         if not self.live_trials:
             self._in_batch = 0
         if (self._in_batch if self.batch else len(self.live_trials)) >= self.max_concurrent:
@@ -122,11 +122,11 @@ class ConcurrencyLimiter(_Wrapper):
         return values
 
     def on_trial_result(self, trial_id: str, result: Metrics) -> None:
-        """Tells the searcher."""
+        """Passes the result to the searcher."""
         self.searcher.on_trial_result(trial_id, result)
 
     def on_trial_complete(self, trial_id: str, result: Metrics | None = None, error: bool = False) -> None:
-        """Tells the searcher, and makes room."""
+        """Passes the result to the searcher, and frees the trial's slot."""
         self.live_trials.discard(trial_id)
         self.searcher.on_trial_complete(trial_id, result=result, error=error)
 
@@ -167,7 +167,7 @@ class Repeater(_Wrapper):
         return {**self._values, TRIAL_INDEX: len(self._group) - 1} if self._set_index else self._values
 
     def on_trial_complete(self, trial_id: str, result: Metrics | None = None, error: bool = False) -> None:
-        """Tells the searcher when the last repetition has ended."""
+        """Passes the mean to the searcher when the last repetition has finished."""
         metric, group = str(self.metric), self._groups.pop(trial_id)
         score = number(result or {}, metric)
         self._scores[trial_id] = math.nan if score is None and lookup(result or {}, metric) is not None else score

@@ -13,11 +13,11 @@ from mobula.tune.search import _space
 
 @dataclass
 class BasicVariantGenerator:
-    """Tries the whole grid once for each sample, and draws the other values at random. It is the search where no other is given.
+    """Tries the whole grid once for each sample, and draws the other values at random. It is the default searcher.
 
     Attributes:
-        points_to_evaluate: the values of the first samples; what they leave out is searched.
-        max_concurrent: how many trials run at a time; 0 is as many as fit.
+        points_to_evaluate: the values of the first samples; values that they omit are searched.
+        max_concurrent: how many trials run at a time; 0 means as many as fit.
         constant_grid_search: all points of a sample's grid have the same random values.
         random_state: a seed or a generator, to repeat a search.
     """
@@ -28,7 +28,7 @@ class BasicVariantGenerator:
     random_state: object = None
 
     def count(self, space: Metrics, num_samples: int) -> int | None:
-        """Returns the number of configurations; None if they have no end."""
+        """Returns the number of configurations, or None if it is unlimited."""
         size = _space.grid_size(space)
         first = self._first(space)
         return None if num_samples < 0 else sum(map(_space.grid_size, first)) + size * max(0, num_samples - len(first))

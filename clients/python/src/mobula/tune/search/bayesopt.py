@@ -61,13 +61,13 @@ class BayesOptSearch(Searcher):
         mode: "min" or "max".
         points_to_evaluate: configurations that are tried first.
         utility_kwargs: the acquisition function: "kind" is "ucb" with its "kappa", or "ei" or "poi" with their "xi".
-        random_state: to repeat a search.
-        random_search_steps: so many trials are random.
+        random_state: a seed that makes the search reproducible.
+        random_search_steps: the number of initial random trials.
         verbose: is passed to the optimizer, which then prints each observation.
         patience: the search ends when it has suggested the same finished configuration more often than this.
         skip_duplicate: a configuration that has been suggested before is not run again.
         analysis: an earlier experiment, whose results the search starts from.
-        repeat_float_precision: configurations that agree in so many significant digits count as the same.
+        repeat_float_precision: configurations that agree in this many significant digits count as the same.
     """
 
     def __init__(
@@ -110,7 +110,7 @@ class BayesOptSearch(Searcher):
         raise ValueError(f'the kind in utility_kwargs is "ucb", "ei" or "poi", not {utility["kind"]!r}')
 
     def set_search_properties(self, metric: str | None, mode: str | None, config: Metrics, **spec: object) -> bool:
-        """Takes the goal, and the space unless it has one."""
+        """Adopts the experiment's metric and mode, and its space unless the searcher has its own."""
         super().set_search_properties(metric, mode, config)
         if config and not self._own:
             self._axes = _spans(config)

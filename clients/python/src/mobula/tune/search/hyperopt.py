@@ -42,8 +42,8 @@ class HyperOptSearch(Searcher):
         metric: what is optimized.
         mode: "min" or "max".
         points_to_evaluate: configurations that are tried first; for an ``hp.choice`` they have the index of the value.
-        n_initial_points: so many trials are random.
-        random_state_seed: to repeat a search.
+        n_initial_points: the number of initial random trials.
+        random_state_seed: a seed that makes the search reproducible.
         gamma: the share of trials that count as good.
     """
 
@@ -67,7 +67,7 @@ class HyperOptSearch(Searcher):
         self._records: dict[str, Metrics] = {}
 
     def set_search_properties(self, metric: str | None, mode: str | None, config: Metrics, **spec: object) -> bool:
-        """Takes the goal, and the space unless it has one."""
+        """Adopts the experiment's metric and mode, and its space unless the searcher has its own."""
         super().set_search_properties(metric, mode, config)
         if config and not self._own:
             self._axes = axes(config)
@@ -99,7 +99,7 @@ class HyperOptSearch(Searcher):
         return _space.merged(self._own, values)
 
     def on_trial_complete(self, trial_id: str, result: Metrics | None = None, error: bool = False) -> None:
-        """Tells Hyperopt; a result without a finite metric is a failure."""
+        """Passes the result to Hyperopt. A result without a finite metric counts as a failure."""
         hyperopt, record = _hyperopt(), self._records.pop(trial_id)
         value = number(result or {}, str(self._metric or "_metric"))
         if error or value is None:

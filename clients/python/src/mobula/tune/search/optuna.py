@@ -54,7 +54,7 @@ def _listed(value: Any) -> list[Any]:
 
 
 class OptunaSearch(Searcher):
-    """Asks a study of Optuna for configurations.
+    """Asks an Optuna study for configurations.
 
     Args:
         space: instead of the experiment's space: Tune's domains, Optuna's distributions, or a function that calls ``trial.suggest_…``.
@@ -64,7 +64,7 @@ class OptunaSearch(Searcher):
         sampler: by default a TPESampler with seed.
         study_name: the name of the study in storage.
         storage: where Optuna keeps the study; by default in memory.
-        seed: for the default sampler. Together with one of Optuna's samplers that has no seed of its own, it is refused.
+        seed: the seed of the default sampler. It cannot be combined with an Optuna sampler that has no seed of its own.
         evaluated_rewards: the known results of points_to_evaluate, which are then not run.
     """
 
@@ -106,7 +106,7 @@ class OptunaSearch(Searcher):
         self._distributions.update({_space.name_of(path): leaf for path, leaf in self._native.items()})
 
     def set_search_properties(self, metric: str | None, mode: str | None, config: Metrics, **spec: object) -> bool:
-        """Takes the goal, and the space unless it has one."""
+        """Adopts the experiment's metric and mode, and its space unless the searcher has its own."""
         super().set_search_properties(metric, mode, config)
         self._keys = frozenset(config or ())
         if self._define or self._own:
@@ -179,7 +179,7 @@ class OptunaSearch(Searcher):
             trial.report(float(value), int(step))
 
     def on_trial_complete(self, trial_id: str, result: Metrics | None = None, error: bool = False) -> None:
-        """Tells the study; a result without a finite metric is a failure."""
+        """Passes the result to the study. A result without a finite metric counts as a failure."""
         self.on_trial_result(trial_id, result or {})
         trial, study = self._trials.pop(trial_id), self.study
         values = [number(result or {}, metric) for metric in _listed(self._metric or "_metric")]

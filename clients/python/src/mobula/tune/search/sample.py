@@ -1,4 +1,4 @@
-"""The values that a hyperparameter can take. The classes are shaped as Ray's, since other packages take them apart."""
+"""Search spaces: the values that a hyperparameter can take. The classes have the same structure as Ray's, because other packages inspect them."""
 
 from __future__ import annotations
 
@@ -15,7 +15,8 @@ from mobula._annotations import read_signature
 def seed_from(random_state: object = None) -> int:
     """Returns a seed: the given number, or one drawn from a generator of Python or NumPy.
 
-    Without either it is drawn from NumPy's global generator if the program has loaded that, else from Python's: seeding it repeats a search.
+    By default the seed comes from NumPy's global generator if the program has imported it, and otherwise from Python's. Seed that generator to
+    reproduce a search.
     """
     source: Any = sys.modules.get("numpy.random", random) if random_state is None else random_state
     return int(source.random() * 2**53) if hasattr(source, "random") else int(source)
@@ -37,7 +38,7 @@ class Uniform(Sampler):
 
 
 class LogUniform(Sampler):
-    """Every order of magnitude is as likely as any other, which is the same for any base."""
+    """Every order of magnitude is equally likely. The base has no effect."""
 
     def __init__(self, base: float = 10) -> None:
         self.base = base
@@ -187,7 +188,7 @@ class Float(_Range):
 
 
 class Integer(_Range):
-    """Integers from lower up to, but without, upper."""
+    """Integers from ``lower`` (inclusive) to ``upper`` (exclusive)."""
 
     class _Uniform(Uniform):
         def draw(self, domain: Integer, rng: random.Random) -> int:
@@ -237,7 +238,7 @@ class Categorical(Domain):
 
 
 class Function(Domain):
-    """What a function returns, which takes the rest of the configuration or nothing."""
+    """The result of a function, which takes either the rest of the configuration or no argument."""
 
     def __init__(self, func: Callable[..., object]) -> None:
         if not callable(func):
@@ -254,7 +255,7 @@ class Function(Domain):
 
 
 def grid_search(values: Iterable[object]) -> dict[str, list[object]]:
-    """Tries each of the values, with each value of every other grid."""
+    """Tries each of the values, in combination with each value of every other grid."""
     return {"grid_search": list(values)}
 
 
@@ -289,7 +290,7 @@ def qloguniform(lower: float, upper: float, q: float, base: float = 10) -> Float
 
 
 def randint(lower: int, upper: int) -> Integer:
-    """Draws an integer from lower up to, but without, upper."""
+    """Draws an integer from ``lower`` (inclusive) to ``upper`` (exclusive)."""
     return Integer(lower, upper).uniform()
 
 

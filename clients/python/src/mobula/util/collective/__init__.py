@@ -1,8 +1,8 @@
 """Collective communication between actors and tasks: allreduce, broadcast, allgather, reducescatter, send, recv, barrier.
 
-Arrays are numpy arrays or torch tensors on the CPU, of the same shape and type on all ranks; results are written into the
-arrays that are passed. A call returns when this rank has its result. All ranks of a group make the same calls in the same
-order; a rank that does not come makes the others raise ``TimeoutError``, which names it.
+The arrays are NumPy arrays or torch tensors on the CPU, with the same shape and type on all ranks. Results are written into the arrays that you pass,
+and a call returns when this rank has its result. All ranks of a group must make the same calls in the same order. If a rank does not make its call in
+time, the other ranks raise a ``TimeoutError`` that names it.
 """
 
 from mobula.util.collective.collective import (

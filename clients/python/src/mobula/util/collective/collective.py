@@ -1,4 +1,4 @@
-"""The functions of the collectives: groups by name, and the checks of arguments. How arrays move is in ``_group``, ``_ring`` and ``_tcp``."""
+"""The collective operations, and the functions that create and destroy groups. ``_group``, ``_ring`` and ``_tcp`` move the arrays."""
 
 from __future__ import annotations
 
@@ -25,12 +25,12 @@ _connectors: dict[str, Connector] = {}  # their TCP connections
 
 
 def gloo_available() -> bool:
-    """Reports whether collectives on the CPU work: always."""
+    """Returns True, because collectives on the CPU are always available."""
     return True
 
 
 def nccl_available() -> bool:
-    """Reports whether collectives on GPUs work: not in this version."""
+    """Returns False, because Mobula has no collectives on GPUs."""
     return False
 
 
@@ -69,12 +69,12 @@ def _check_size(world_size: int) -> None:
 def init_collective_group(
     world_size: int, rank: int, backend: str = Backend.GLOO, group_name: str = "default", gloo_timeout: int = _TIMEOUT_MS, *, encrypt: bool = True
 ) -> None:
-    """Makes the calling process one rank of a group; all ranks call it.
+    """Joins a group as one of its ranks. Every rank must call this function.
 
-    ``gloo_timeout`` is how long a rank waits for the others in an operation, in milliseconds; that of the first rank counts.
-    If all ranks pass ``encrypt=False``, large allreduces and broadcasts use plain TCP between machines, as gloo does, which is faster.
+    ``gloo_timeout`` is how long a rank waits for the other ranks in an operation, in milliseconds. The value of the first rank to join applies. If
+    all ranks pass ``encrypt=False``, large allreduces and broadcasts use plain TCP between machines, as gloo does, which is faster.
 
-    Raises ``ValueError`` for a rank that cannot be, ``RuntimeError`` when the process is in a group of that name.
+    Raises ``ValueError`` if the rank is out of range, and ``RuntimeError`` if this process is already in a group with that name.
     """
     Backend(backend)
     if not group_name:
@@ -104,7 +104,10 @@ def create_collective_group(
     *,
     encrypt: bool = True,
 ) -> None:
-    """Declares a group of actors from outside. Each actor joins it with its first operation. The options are those of ``init_collective_group``."""
+    """Declares a group of actors, for example in the driver.
+
+    Each actor joins with its first operation. See ``init_collective_group`` for the options.
+    """
     Backend(backend)
     _check_size(world_size)
     if len(actors) != len(ranks) or len(actors) != world_size:
@@ -143,14 +146,14 @@ def is_group_initialized(group_name: str = "default") -> bool:
 
 
 def destroy_collective_group(group_name: str = "default") -> None:
-    """Leaves a group, or forgets one that was declared. The hub ends with the last that knows it."""
+    """Leaves a group, or releases a group that this process declared. The group's actor stops when no process uses the group."""
     if _groups.pop(group_name, None) is not None:
         _connectors.pop(group_name).close()
     _declared.pop(group_name, None)
 
 
 def get_rank(group_name: str = "default") -> int:
-    """Returns this process's rank, -1 when it is not in the group."""
+    """Returns this process's rank, or -1 if it is not in the group."""
     try:
         return _group(group_name).rank
     except RuntimeError:
@@ -158,7 +161,7 @@ def get_rank(group_name: str = "default") -> int:
 
 
 def get_collective_group_size(group_name: str = "default") -> int:
-    """Returns the number of ranks, -1 when this process is not in the group."""
+    """Returns the number of ranks, or -1 if this process is not in the group."""
     try:
         return _group(group_name).world_size
     except RuntimeError:
@@ -196,14 +199,14 @@ def _alike(arrays: list[Any], like: Any, group: Group) -> list[Any]:
 
 
 def allreduce(tensor: Any, group_name: str = "default", op: ReduceOp = ReduceOp.SUM) -> None:
-    """Replaces the tensor on every rank by the combination of all, which is the same to the last bit on each."""
+    """Reduces the tensors of all ranks with ``op``, in place. Every rank gets a bitwise identical result."""
     group, array = _group(group_name), _target(tensor)
     group.begin(f"allreduce with {op.name}", array)
     _ring.allreduce(group, _connectors[group_name], array, op)
 
 
 def reduce(tensor: Any, dst_rank: int = 0, group_name: str = "default", op: ReduceOp = ReduceOp.SUM) -> None:
-    """Replaces the tensor on one rank by the combination of all."""
+    """Reduces the tensors of all ranks with ``op``, and writes the result into the tensor of ``dst_rank``."""
     group = _group(group_name)
     group.check_peer(dst_rank, "dst_rank")
     array = _target(tensor) if group.rank == dst_rank else _array(tensor).copy()
@@ -212,7 +215,7 @@ def reduce(tensor: Any, dst_rank: int = 0, group_name: str = "default", op: Redu
 
 
 def broadcast(tensor: Any, src_rank: int = 0, group_name: str = "default") -> None:
-    """Replaces the tensor on every rank by that of one."""
+    """Copies the tensor of ``src_rank`` into the tensor of every other rank."""
     group = _group(group_name)
     group.check_peer(src_rank, "src_rank")
     array = _array(tensor) if group.rank == src_rank else _target(tensor)
@@ -230,7 +233,7 @@ def allgather(tensor_list: list[Any], tensor: Any, group_name: str = "default") 
 
 
 def reducescatter(tensor: Any, tensor_list: list[Any], group_name: str = "default", op: ReduceOp = ReduceOp.SUM) -> None:
-    """Writes to the tensor of rank r the combination of the tensors number r of all ranks' lists."""
+    """Reduces the lists of all ranks element by element with ``op``, and writes element r of the result into the tensor of rank r."""
     group, array = _group(group_name), _target(tensor)
     sources = _alike([_array(t) for t in tensor_list], array, group)
     group.begin(f"reducescatter with {op.name}", array)
@@ -238,14 +241,14 @@ def reducescatter(tensor: Any, tensor_list: list[Any], group_name: str = "defaul
 
 
 def barrier(group_name: str = "default") -> None:
-    """Waits until all ranks have come."""
+    """Waits until all ranks have called it."""
     group = _group(group_name)
     group.begin("barrier", None)
     group.exchange(None, [])
 
 
 def send(tensor: Any, dst_rank: int, group_name: str = "default") -> None:
-    """Sends the tensor to another rank; it may be changed when this returns."""
+    """Sends the tensor to another rank. You may modify the tensor as soon as the call returns."""
     group, array = _group(group_name), _array(tensor)
     group.check_peer(dst_rank, "dst_rank")
     if dst_rank == group.rank:
@@ -254,7 +257,7 @@ def send(tensor: Any, dst_rank: int, group_name: str = "default") -> None:
 
 
 def recv(tensor: Any, src_rank: int, group_name: str = "default") -> None:
-    """Replaces the tensor by the next one that another rank sends."""
+    """Receives the next tensor from ``src_rank`` into this tensor."""
     import numpy as np
 
     group, array = _group(group_name), _array(tensor)

@@ -1,4 +1,4 @@
-"""The words of the collective interface."""
+"""The reduce operations and backend names of the collectives."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ class ReduceOp(Enum):
 
 
 class Backend:
-    """How ranks reach each other. All names mean the same here: the object store of the cluster."""
+    """The names of the backends. In Mobula, all supported names select the same implementation."""
 
     GLOO = "gloo"
     OBJECT_STORE = "object_store"
     NCCL = "nccl"
 
     def __new__(cls, name: str = OBJECT_STORE) -> str:  # type: ignore[misc]
-        """Checks a name. Raises ``ValueError`` for one that is not known, ``RuntimeError`` for NCCL, which needs GPUs."""
+        """Validates a name. Raises ``ValueError`` for an unknown name, and ``RuntimeError`` for NCCL, which is not supported."""
         lowered = name.lower()
         if lowered == cls.NCCL:
             raise RuntimeError("NCCL is not supported: this version of Mobula has collectives on the CPU only; use 'gloo'")

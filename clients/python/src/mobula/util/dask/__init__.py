@@ -1,4 +1,4 @@
-"""The scheduler of :mod:`dask` that runs its graphs as tasks. It needs Dask 2024.12 or newer."""
+"""A :mod:`dask` scheduler that runs graphs as tasks. It needs Dask 2024.12 or newer."""
 
 try:
     from mobula.util.dask.scheduler import dask_get, dask_persist, disable_dask, enable_dask

@@ -1,7 +1,7 @@
-"""A scheduler that runs the graphs of Dask's collections as tasks: ``x.compute(scheduler=dask_get)``, or `enable_dask` for all.
+"""A scheduler that runs Dask's graphs as tasks. Use ``x.compute(scheduler=dask_get)``, or call `enable_dask` to make it the default.
 
-Every node of a graph becomes one task, submitted at once with the refs of what it needs: the node manager does the waiting and the
-moving, and one `get` brings what was asked for.
+Each node of a graph becomes one task. All tasks are submitted immediately, with the refs of their dependencies as arguments. The node manager waits
+for the dependencies and transfers them, and one `get` fetches the results.
 """
 
 from __future__ import annotations
@@ -36,19 +36,19 @@ def _run(node: Any, keys: tuple[Any, ...], *values: Any) -> Any:
 
 
 def dask_get(dsk: Any, keys: Any, *, ray_persist: bool = False, ray_remote_args: Mapping[str, Any] | None = None, **_: Any) -> Any:
-    """Computes keys of a graph, as every scheduler of Dask does.
+    """Computes keys of a graph, like any Dask scheduler.
 
     Args:
-        dsk: a graph or an expression of Dask.
+        dsk: a Dask graph or expression.
         keys: a key, or a list of keys and lists.
-        ray_persist: to return refs instead of values.
-        ray_remote_args: options for all tasks; those of ``dask.annotate`` come before them.
+        ray_persist: whether to return refs instead of values.
+        ray_remote_args: options for all tasks. Options from ``dask.annotate`` take precedence.
 
     Returns:
         The values, in the shape of keys.
 
     Raises:
-        Exception: that of the first task that failed, a RayTaskError as well.
+        Exception: the exception of the first failed task, which is also a RayTaskError.
     """
     annotated = _annotated(dsk)
     graph = convert_legacy_graph(dsk if isinstance(dsk, Mapping) else dsk.__dask_graph__())
@@ -79,7 +79,7 @@ def dask_get(dsk: Any, keys: Any, *, ray_persist: bool = False, ray_remote_args:
 
 
 def dask_persist(*collections: Any, **options: Any) -> Any:
-    """Starts the computation of collections and returns them at once, with their data in the object store. For ``dask.persist``."""
+    """Implements ``dask.persist``: starts to compute collections, and immediately returns them backed by the object store."""
     return _persist(*collections, **{"scheduler": _keep, **options})
 
 
@@ -95,9 +95,10 @@ def _kept(ref: Any) -> Any:
 
 
 def enable_dask(shuffle: str | None = "tasks", use_shuffle_optimization: bool = True) -> Any:
-    """Makes this Dask's scheduler, and persist keep data in the object store. The result ends it when used in a with statement.
+    """Makes Mobula Dask's default scheduler, and makes ``persist`` keep data in the object store.
 
-    ``shuffle`` is Dask's setting of that name. ``use_shuffle_optimization`` changes nothing: Dask's own optimizer does that now.
+    If you use the result in a ``with`` statement, the previous settings are restored on exit. ``shuffle`` is Dask's setting of that name.
+    ``use_shuffle_optimization`` has no effect, because Dask's own optimizer handles shuffles.
     """
 
     def persist(self: Any, **options: Any) -> Any:
@@ -109,7 +110,7 @@ def enable_dask(shuffle: str | None = "tasks", use_shuffle_optimization: bool = 
 
 
 def disable_dask() -> Any:
-    """Gives Dask its own schedulers back."""
+    """Restores Dask's default schedulers."""
     dask.persist, DaskMethodsMixin.persist = _persist, _persist_mixin
     return dask.config.set({"scheduler": None, _SHUFFLE: None})
 

@@ -1,4 +1,4 @@
-"""The backend of :mod:`joblib` that runs scikit-learn and other users of it on a cluster."""
+"""A :mod:`joblib` backend that runs scikit-learn and other joblib users on a cluster."""
 
 from __future__ import annotations
 

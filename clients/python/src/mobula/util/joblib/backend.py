@@ -1,4 +1,4 @@
-"""joblib's batches as calls of a pool."""
+"""Runs joblib's batches in a process pool."""
 
 from __future__ import annotations
 
@@ -17,9 +17,8 @@ __all__ = ["MobulaBackend"]
 class MobulaBackend(MultiprocessingBackend):  # type: ignore[misc]  # joblib has no types
     """Runs batches in the processes of a :class:`mobula.util.multiprocessing.Pool`.
 
-    As on joblib's own backends a function gets copies of its own of the arrays that it is given, and may change them, up to the size that
-    ``max_nbytes`` names. Larger ones are shared and read-only, unless ``mmap_mode`` is None or "c".
-    ``ray_remote_args`` of ``parallel_backend`` are the options of its actors.
+    As with joblib's own backends, a function gets writable copies of its array arguments, up to the size ``max_nbytes``. Larger arrays are shared and
+    read-only, unless ``mmap_mode`` is None or "c". ``ray_remote_args`` in ``parallel_backend`` sets the options of the pool's actors.
     """
 
     supports_sharedmem = False
@@ -30,7 +29,7 @@ class MobulaBackend(MultiprocessingBackend):  # type: ignore[misc]  # joblib has
         self._remote_args = ray_remote_args
 
     def effective_n_jobs(self, n_jobs: int | None) -> int:
-        """Returns how many processes ``n_jobs`` means: all CPUs of the cluster for -1."""
+        """Returns the number of processes for ``n_jobs``. -1 means all CPUs of the cluster."""
         if n_jobs == 0:
             raise ValueError("n_jobs == 0 in Parallel has no meaning")
         if not mobula.is_initialized():
@@ -50,7 +49,7 @@ class MobulaBackend(MultiprocessingBackend):  # type: ignore[misc]  # joblib has
         mmap_mode: str | None = "r",
         **_: Any,
     ) -> int:
-        """Makes the pool for one use of ``Parallel``."""
+        """Creates the pool for one use of ``Parallel``."""
         del prefer, require
         n_jobs = self.effective_n_jobs(n_jobs)
         self._pool: Pool | None = Pool(processes=n_jobs, ray_remote_args=self._remote_args)
@@ -62,7 +61,7 @@ class MobulaBackend(MultiprocessingBackend):  # type: ignore[misc]  # joblib has
         return n_jobs
 
     def terminate(self) -> None:
-        """Ends the pool."""
+        """Stops the pool."""
         if self._pool is not None:
             self._pool.close()
             self._pool.terminate()

@@ -91,7 +91,7 @@ class AsyncResult:
         self._wait(timeout)
 
     def get(self, timeout: float | None = None) -> Any:
-        """Returns the result or raises what the call raised; ``multiprocessing.TimeoutError`` after ``timeout`` seconds."""
+        """Returns the result, or raises the call's exception. Raises ``multiprocessing.TimeoutError`` after ``timeout`` seconds."""
         if not self._wait(timeout):
             raise TimeoutError
         outcomes = self._outcomes()
@@ -105,7 +105,7 @@ class AsyncResult:
         return self._wait(0)
 
     def successful(self) -> bool:
-        """Reports whether nothing was raised. Raises ``ValueError`` while the outcome is not known."""
+        """Reports whether the call succeeded. Raises ``ValueError`` if it has not finished."""
         if not self.ready():
             raise ValueError(f"{self!r} not ready")
         return not any(isinstance(outcome, Failure) for outcome in self._outcomes())
@@ -204,11 +204,11 @@ class Pool:
     """A pool of worker processes, each an actor, with the interface of :class:`multiprocessing.pool.Pool`.
 
     Args:
-        processes: number of processes; default all CPUs of the cluster.
+        processes: the number of processes. The default is the number of CPUs in the cluster.
         initializer: called with ``initargs`` in each process before it does anything else.
         initargs: arguments of the initializer.
-        maxtasksperchild: batches after which a process is replaced; default never.
-        context: accepted for compatibility; it has no meaning here.
+        maxtasksperchild: the number of batches after which a process is replaced. By default it is never replaced.
+        context: has no effect.
         ray_address: address of the cluster, as for ``init``.
         ray_remote_args: options of the actors.
     """
@@ -345,7 +345,7 @@ class Pool:
         return self._map(func, [(tuple(values), {}) for values in iterable], chunksize, callback, error_callback)
 
     def imap(self, func: Callable[[Any], Any], iterable: Iterable[Any], chunksize: int | None = 1) -> IMapIterator:
-        """Yields ``func(x)`` for each x, or the exception that it raised, in order, taking values as processes need them."""
+        """Yields ``func(x)`` for each x in order, or the exception that the call raised. It reads the iterable as the processes need more work."""
         self._check_running()
         return IMapIterator(self, func, iterable, chunksize or 1, ordered=True)
 

@@ -1,4 +1,4 @@
-"""What a cluster is doing: lists and summaries of actors, tasks, objects, nodes, workers, jobs and placement groups; its events and its logs.
+"""The state API: lists and summaries of actors, tasks, objects, nodes, workers, jobs and placement groups, and a cluster's events and logs.
 
 The rows are those that ``mobula list`` prints. Filters are triples ``(column, "=" or "!=", value)`` and are applied before ``limit``.
 """

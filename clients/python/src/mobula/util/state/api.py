@@ -71,7 +71,7 @@ def list_actors(
     raise_on_missing_output: bool = True,
     _explain: bool = False,
 ) -> list[ActorState]:
-    """Lists actors, also those that ended not long ago."""
+    """Lists actors, including recently dead ones."""
     listing = Listing(address, filters, limit, timeout, raise_on_missing_output)
     found = listing.ask("ListActors", "actors", ("actor_id", "job_id"), ("status", ACTOR_STATES))
     return listing.keep([actor_row(a) for a in found], ActorState)
@@ -86,7 +86,7 @@ def list_tasks(
     raise_on_missing_output: bool = True,
     _explain: bool = False,
 ) -> list[TaskState]:
-    """Lists tasks that have not ended, and the last 10,000 of each node that have. All columns are there, also without ``detail``."""
+    """Lists unfinished tasks, and the last 10,000 finished tasks of each node. The rows have all columns, even without ``detail``."""
     listing = Listing(address, filters, limit, timeout, raise_on_missing_output)
     found = listing.ask("ListTasks", "tasks", ("task_id", "job_id"), ("state", TASK_STATES))
     return listing.keep([task_row(t) for t in found], TaskState)
@@ -127,7 +127,7 @@ def list_nodes(
     raise_on_missing_output: bool = True,
     _explain: bool = False,
 ) -> list[NodeState]:
-    """Lists nodes, also those that have ended."""
+    """Lists nodes, including dead ones."""
     listing = Listing(address, filters, limit, timeout, raise_on_missing_output)
     rows = []
     for n in listing.ask("ListNodes", "nodes"):
@@ -151,7 +151,7 @@ def list_workers(
     raise_on_missing_output: bool = True,
     _explain: bool = False,
 ) -> list[WorkerState]:
-    """Lists worker processes, also those that ended not long ago."""
+    """Lists worker processes, including recently exited ones."""
     listing = Listing(address, filters, limit, timeout, raise_on_missing_output)
     addresses = Addresses()
     rows = [
@@ -176,7 +176,7 @@ def list_jobs(
     raise_on_missing_output: bool = True,
     _explain: bool = False,
 ) -> list[JobState]:
-    """Lists jobs, also those that have ended."""
+    """Lists jobs, including finished ones."""
     listing = Listing(address, filters, limit, timeout, raise_on_missing_output)
     addresses = Addresses()
     rows = [
@@ -201,7 +201,7 @@ def list_placement_groups(
     raise_on_missing_output: bool = True,
     _explain: bool = False,
 ) -> list[PlacementGroupState]:
-    """Lists placement groups, removed ones too while their jobs have not ended."""
+    """Lists placement groups. A removed group is listed until its job finishes."""
     from mobula._calls.placement_group import Info
 
     listing = Listing(address, filters, limit, timeout, raise_on_missing_output)
@@ -224,7 +224,7 @@ def list_runtime_envs(
     raise_on_missing_output: bool = True,
     _explain: bool = False,
 ) -> list[RuntimeEnvState]:
-    """Lists the runtime environments of jobs that have not ended: whether they could be set up, or why not, and how many workers have them."""
+    """Lists the runtime environments of running jobs, with the result of their setup and the number of workers that use them."""
     listing = Listing(address, filters, limit, timeout, raise_on_missing_output)
     found = call("ListRuntimeEnvs", state_pb2.ListRuntimeEnvsRequest(limit=LIMIT_MAX, scope=state_pb2.SCOPE_CLUSTER), timeout)
     listing.covers(found.coverage)
@@ -248,7 +248,7 @@ def list_cluster_events(
     raise_on_missing_output: bool = True,
     _explain: bool = False,
 ) -> list[ClusterEventState]:
-    """Lists what has happened, newest first: beginnings and ends of nodes and jobs, ends of workers and actors (the last thousand of each)."""
+    """Lists events, newest first: the starts and exits of nodes and jobs, and the exits of workers and actors (the last 1,000 of each)."""
     from datetime import datetime
 
     listing = Listing(address, filters, limit, timeout, raise_on_missing_output)
@@ -280,7 +280,7 @@ def get_actor(id: str, address: str | None = None, timeout: float = 30, _explain
 
 
 def get_task(id: Any, address: str | None = None, timeout: float = 30, _explain: bool = False) -> TaskState | None:
-    """Returns the task of that id, or that makes the object of a ref; or None."""
+    """Returns the task with that id, or the task that produces a ref's object. Returns None if there is no such task."""
     text = id if isinstance(id, str) else id.task_id().hex()
     return _one(list_tasks, "task_id", text, address, timeout)
 
@@ -311,7 +311,7 @@ def get_objects(id: str, address: str | None = None, timeout: float = 30, _expla
 
 
 def summarize_tasks(address: str | None = None, timeout: float = 30, raise_on_missing_output: bool = True, _explain: bool = False) -> dict[str, Any]:
-    """Counts tasks by function and state: all that have not ended, and the last 10,000 of each node that have."""
+    """Counts tasks by function and state. It covers unfinished tasks, and the last 10,000 finished tasks of each node."""
     listing = Listing(address, None, LIMIT, timeout, raise_on_missing_output)
     found = call("SummarizeTasks", state_pb2.SummarizeTasksRequest(scope=state_pb2.SCOPE_CLUSTER), timeout)
     listing.covers(found.coverage)
@@ -340,7 +340,7 @@ def summarize_actors(address: str | None = None, timeout: float = 30, raise_on_m
 def summarize_objects(
     address: str | None = None, timeout: float = 30, raise_on_missing_output: bool = True, _explain: bool = False
 ) -> dict[str, Any]:
-    """Counts objects and their bytes by the place in the source that made them."""
+    """Counts objects and their bytes by the call site that created them."""
     rows = _all(list_objects, address, timeout, raise_on_missing_output)
     by_site: dict[str, list[ObjectState]] = defaultdict(list)
     for row in rows:

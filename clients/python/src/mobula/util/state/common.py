@@ -1,4 +1,4 @@
-"""The rows of the state interface."""
+"""The row types of the state API."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ __all__ = [
 
 @dataclass
 class _Row:
-    """A row: its columns are attributes and items. What is not known is None."""
+    """A row, whose columns are available both as attributes and as items. An unknown value is None."""
 
     def __getitem__(self, column: str) -> Any:
         try:
@@ -50,7 +50,7 @@ class _Row:
 class ActorState(_Row):
     """An actor. ``state`` is PENDING_CREATION, ALIVE, RESTARTING or DEAD.
 
-    ``death_cause`` says in ``["actor_died_error_context"]["error_message"]`` why it is dead.
+    ``death_cause["actor_died_error_context"]["error_message"]`` says why a dead actor died.
     """
 
     actor_id: str
@@ -82,7 +82,7 @@ class ActorState(_Row):
 class TaskState(_Row):
     """A task. ``state`` is PENDING_ARGS_AVAIL, PENDING_NODE_ASSIGNMENT, RUNNING, RUNNING_IN_RAY_GET, FINISHED or FAILED.
 
-    ``events`` are the states that it has been in, each with when that began: ``{"state": …, "created_ms": …}``.
+    ``events`` lists the task's states so far, each with its start time: ``{"state": …, "created_ms": …}``.
     """
 
     task_id: str
@@ -118,7 +118,7 @@ class TaskState(_Row):
 
 @dataclass
 class ObjectState(_Row):
-    """An object. ``object_size`` is in bytes, -1 before it is known. ``task_status`` of its task is PENDING, FINISHED or FAILED."""
+    """An object. ``object_size`` is in bytes, or -1 if it is not known yet. ``task_status`` is PENDING, FINISHED or FAILED."""
 
     object_id: str
     object_size: int
@@ -153,7 +153,7 @@ class NodeState(_Row):
 
 @dataclass
 class WorkerState(_Row):
-    """A worker process. ``exit_detail`` says how it ended.
+    """A worker process. ``exit_detail`` says why it exited.
 
     ``exit_type`` is INTENDED_SYSTEM_EXIT, INTENDED_USER_EXIT, USER_ERROR, SYSTEM_ERROR or NODE_OUT_OF_MEMORY.
     """
@@ -226,9 +226,9 @@ class PlacementGroupState(_Row):
 
 @dataclass
 class RuntimeEnvState(_Row):
-    """A runtime environment of a job that has not ended. ``state`` is IDLE (nothing needed it yet), BUILDING, READY or FAILED.
+    """A runtime environment of a running job. ``state`` is IDLE (not needed yet), BUILDING, READY or FAILED.
 
-    ``creation_time_ms`` is how long it took to set it up, None when there was nothing to do; ``ref_cnt`` is how many workers have it.
+    ``creation_time_ms`` is the duration of its setup, or None if it needed none. ``ref_cnt`` is the number of workers that use it.
     """
 
     runtime_env: dict[str, Any]
@@ -243,7 +243,7 @@ class RuntimeEnvState(_Row):
 
 @dataclass
 class ClusterEventState(_Row):
-    """Something that has happened. ``severity`` is INFO, WARNING or ERROR, ``source_type`` NODE, JOB, WORKER or ACTOR; ``time`` is local."""
+    """An event. ``severity`` is INFO, WARNING or ERROR. ``source_type`` is NODE, JOB, WORKER or ACTOR. ``time`` is in local time."""
 
     severity: str
     time: str

@@ -1,4 +1,4 @@
-"""Errors of the state interface."""
+"""The errors of the state API."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The logs that a node keeps: what its workers print, and what it says itself."""
+"""Reads a node's logs: worker output, and the node's own log."""
 
 from __future__ import annotations
 
@@ -43,16 +43,16 @@ def list_logs(
     glob_filter: str | None = None,
     timeout: float = 30,
 ) -> dict[str, list[str]]:
-    """Returns the names of a node's log files by what they are of: ``worker_out``, ``worker_err``, ``runtime_env_setup``, ``node``.
+    """Returns the names of a node's log files by category: ``worker_out``, ``worker_err``, ``runtime_env_setup``, ``node``.
 
-    The files of workers are named ``worker-ID-PID.out`` and ``.err``; those of workers that have ended stay for as long as there is room.
+    A worker's files are named ``worker-ID-PID.out`` and ``.err``. They are kept after the worker exits, until the node needs the space.
 
     Args:
-        address: of no use: the logs are those of the cluster to which this program is connected.
-        node_id: the node; by default this program's.
-        node_ip: the address of its machine.
+        address: has no effect. The logs come from the cluster to which this program is connected.
+        node_id: the node. The default is this program's node.
+        node_ip: the address of the node's machine.
         glob_filter: only files whose names match, such as ``"worker-*.err"``.
-        timeout: of the question, in seconds.
+        timeout: the timeout of the request, in seconds.
 
     Raises:
         StateApiException: there is no such node, or the pattern is malformed.
@@ -83,28 +83,29 @@ def get_log(
     _interval: float | None = None,
     filter_ansi_code: bool = False,
 ) -> Generator[Any, None, None]:
-    """Yields a log in chunks of whole lines: a file's, or what the process of an actor, a task or a process has printed.
+    """Yields a log in chunks of whole lines: a file, or the output of an actor, a task or a worker process.
 
-    What a task has printed is that of its latest attempt, without what other tasks of its process print; threads of an actor that print at the same
-    moment may get each other's lines. Of an actor it is that of its latest process. What is gone because newer lines took its place is left out.
+    For a task, it yields the output of the latest attempt, without the lines of other tasks in the same process. If threads of an actor print at the
+    same moment, a line may be attributed to the wrong task. For an actor, it yields the output of the latest process. Lines that log rotation has
+    dropped are left out.
 
     Args:
-        address: of no use: the logs are those of the cluster to which this program is connected.
-        node_id: the node; by default this program's or, when that has no such log, the one that has.
-        node_ip: the address of its machine.
-        filename: a file that list_logs has.
+        address: has no effect. The logs come from the cluster to which this program is connected.
+        node_id: the node. The default is this program's node or, if that has no such log, the node that has it.
+        node_ip: the address of the node's machine.
+        filename: a name from `list_logs`.
         actor_id: an actor's id, in hexadecimal.
         task_id: a task's id, in hexadecimal.
-        pid: a worker's process.
-        follow: go on with what comes, until the process has ended.
-        tail: only so many lines from the end; -1 is all.
-        timeout: of each question to the node, in seconds.
-        suffix: "out" or "err": which output, if not by filename.
-        encoding: of the text; None yields bytes.
-        errors: what to do about what cannot be decoded, as for bytes.decode.
-        submission_id: is refused: there are no submitted jobs.
-        attempt_number: of a task: only the latest attempt is known.
-        filter_ansi_code: leave colours and other escape sequences out.
+        pid: a worker's process id.
+        follow: whether to keep yielding new output until the process exits.
+        tail: the number of lines from the end. -1 means all lines.
+        timeout: the timeout of each request to the node, in seconds.
+        suffix: the stream, "out" or "err", unless ``filename`` is given.
+        encoding: the encoding of the text. With None, it yields bytes.
+        errors: how to handle decoding errors, as in ``bytes.decode``.
+        submission_id: not supported, because there are no submitted jobs.
+        attempt_number: the attempt of a task. Only the latest attempt is available.
+        filter_ansi_code: whether to remove colours and other escape sequences.
 
     Raises:
         StateApiException: there is no such log, or none yet.

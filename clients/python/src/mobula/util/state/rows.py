@@ -1,4 +1,4 @@
-"""How what a node says becomes rows: names of states, units, and the rows of actors and tasks."""
+"""Converts a node's responses to rows, with Ray's state names and units."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def _short(name: str) -> str:
 
 
 def task_name(t: state_pb2.TaskInfo | state_pb2.TaskSummary) -> str:
-    """Returns ``f`` of a function, ``C.__init__`` of the creation of an actor, ``C.m`` of a call of a method."""
+    """Returns ``f`` for a function, ``C.__init__`` for the creation of an actor, and ``C.m`` for a method call."""
     if t.kind == task_pb2.TEMPLATE_KIND_ACTOR:
         return f"{_short(t.function)}.__init__"
     if t.kind == task_pb2.TEMPLATE_KIND_METHOD:

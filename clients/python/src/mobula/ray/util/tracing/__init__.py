@@ -1,1 +1,1 @@
-"""Ray's ``ray.util.tracing``: the hook that its documentation begins with. Mobula's own way is ``mobula[otel]`` and the ``OTEL_*`` variables."""
+"""Ray's ``ray.util.tracing``, with its example hook. To trace without a hook, install ``mobula[otel]`` and set the ``OTEL_*`` variables."""

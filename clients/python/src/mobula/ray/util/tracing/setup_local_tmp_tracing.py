@@ -10,7 +10,7 @@ _DIRECTORY = "/tmp/spans"
 
 
 def setup_tracing() -> None:
-    """Has this process write its spans to a file named after it, each as JSON on a line."""
+    """Makes this process write its spans to its own file, as one JSON object per line."""
     from opentelemetry import trace
     from opentelemetry.sdk.trace import TracerProvider
     from opentelemetry.sdk.trace.export import ConsoleSpanExporter, SimpleSpanProcessor
