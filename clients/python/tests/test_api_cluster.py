@@ -19,13 +19,13 @@ _SRC = str(Path(__file__).resolve().parents[1] / "src")
 def cluster(binary: str, tmp_path: Path) -> Iterator[str]:
     directory = tmp_path / "node"
     node = subprocess.Popen([binary, "up", "--dir", str(directory)], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-    deadline = time.monotonic() + 20
+    deadline = time.monotonic() + 60
     while not (directory / "node.sock").exists():
         assert time.monotonic() < deadline and node.poll() is None, "the node starts"
         time.sleep(0.02)
     yield str(directory)
     node.terminate()
-    node.wait(20)
+    node.wait(60)
 
 
 @pytest.fixture

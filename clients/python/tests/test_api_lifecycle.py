@@ -141,7 +141,7 @@ def test_ctrl_c_interrupts_a_get_and_leaves_nothing_behind(run) -> None:  # type
             break
     node, worker = int(lines[0].split()[1]), int(lines[1].split()[-1])
     process.send_signal(signal.SIGINT)
-    out, err = process.communicate(timeout=20)
+    out, err = process.communicate(timeout=60)
     assert out == "interrupted\n"
     assert err == ""
     assert not os.path.exists(f"/proc/{node}") and not os.path.exists(f"/proc/{worker}")
@@ -157,7 +157,7 @@ def test_a_program_that_is_killed_leaves_nothing_behind(run) -> None:  # type: i
         def pid(): return os.getpid()
 
         print(mobula._session.process.process.session.node_pid, mobula.get(pid.remote()), flush=True)
-        time.sleep(60)
+        time.sleep(3600)
         """
     )
     pids = [int(p) for p in process.stdout.readline().split()]

@@ -41,7 +41,7 @@ class Far:
         return os.getpid()
 
     def sleep(self) -> None:
-        time.sleep(60)
+        time.sleep(3600)
 
 
 def test_lists_have_the_rows_of_all_nodes_once(nodes: tuple[ClusterNode, ClusterNode]) -> None:
@@ -91,7 +91,7 @@ def test_logs_and_the_timeline_have_what_ran_elsewhere(nodes: tuple[ClusterNode,
 
 def test_a_group_that_lies_at_two_nodes_is_listed_once(nodes: tuple[ClusterNode, ClusterNode]) -> None:
     group = placement_group([{"CPU": 1}, {"CPU": 1, "far": 1}], name="wide")
-    assert group.wait(20)
+    assert group.wait(60)
     (row,) = state.list_placement_groups()
     assert (row.name, row.state, row.bundles, row.is_detached) == ("wide", "CREATED", [{"CPU": 1.0}, {"CPU": 1.0, "far": 1.0}], False)
     for node in nodes:

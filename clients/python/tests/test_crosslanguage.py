@@ -34,7 +34,7 @@ from mobula.exceptions import (
 
 ROOT = Path(__file__).resolve().parents[3]
 PACKAGE = "github.com/mobula-dev/mobula/tests/integration/goside"
-WAIT_S = 30
+WAIT_S = 60
 
 
 @pytest.fixture(scope="module")

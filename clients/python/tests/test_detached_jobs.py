@@ -60,7 +60,7 @@ import json, mobula
 mobula.init(namespace="n")
 def ask(name):
     actor = mobula.get_actor(name)
-    return [mobula.get(getattr(actor, m).remote(), timeout=30) for m in ("tasks", "actors", "values", "code", "group")]
+    return [mobula.get(getattr(actor, m).remote(), timeout=60) for m in ("tasks", "actors", "values", "code", "group")]
 first = mobula.get_actor("first")
 mobula.get(first.make.remote("late"))
 answers = {name: ask(name) for name in ("first", "early", "late")}

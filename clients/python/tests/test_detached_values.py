@@ -110,7 +110,7 @@ def cluster(binary: str, tmp_path: Path) -> Iterator[Cluster]:
         yield c
     finally:
         c.node.terminate()
-        c.node.wait(20)
+        c.node.wait(60)
 
 
 def test_values_and_refs_cross_in_both_directions(cluster: Cluster) -> None:
@@ -126,7 +126,7 @@ def test_values_and_refs_cross_in_both_directions(cluster: Cluster) -> None:
         print(mobula.get(keeper.make.remote(n)).sum())
         print([float(mobula.get(r).sum()) for r in keeper.items.options(num_returns="streaming").remote(2, n)])
         made = mobula.get(keeper.put.remote(n))
-        ready, _ = mobula.wait(list(made.values()), num_returns=3, timeout=20)
+        ready, _ = mobula.wait(list(made.values()), num_returns=3, timeout=60)
         print(len(ready), {k: float(np.sum(mobula.get(r))) for k, r in made.items()})
         print(mobula.get(keeper.total.remote(made["put"])), mobula.get(keeper.inside.remote([made["task"]])))
 
@@ -182,7 +182,7 @@ def test_what_was_not_there_when_its_program_ended_is_an_error(cluster: Cluster)
         _FIND,
         """
         @mobula.remote(num_cpus=0)
-        def endless(): time.sleep(100)
+        def endless(): time.sleep(3600)
         mobula.get(keeper.keep.remote([endless.remote()]))
         """,
     )
@@ -190,7 +190,7 @@ def test_what_was_not_there_when_its_program_ended_is_an_error(cluster: Cluster)
         _FIND,
         """
         [ref] = mobula.get(keeper.refs.remote())
-        try: mobula.get(ref, timeout=20)
+        try: mobula.get(ref, timeout=60)
         except mobula.exceptions.RayError as e: print(type(e).__name__, "driver" in str(e))
         """,
     )
@@ -207,7 +207,7 @@ def test_an_actor_waits_for_room_that_another_program_has(cluster: Cluster) -> N
         result = keeper.make.remote(10 << 20)
         print(mobula.wait([result], timeout=0.3)[0])
         del held
-        print(mobula.get(result, timeout=30).sum() == 10 << 20)
+        print(mobula.get(result, timeout=60).sum() == 10 << 20)
         """,
     )
     assert out == "[]\nTrue\n"

@@ -107,7 +107,7 @@ def test_a_crash_leaves_it_open() -> None:
 
 def test_what_was_cancelled_before_it_began_has_not_run() -> None:
     first = run.remote(int)
-    blocker, waits = run.remote(lambda: time.sleep(60)), run.remote(int)
+    blocker, waits = run.remote(lambda: time.sleep(3600)), run.remote(int)
     mobula.get(first)
     mobula.cancel(waits)
     with pytest.raises(mobula.exceptions.TaskCancelledError) as cancelled:

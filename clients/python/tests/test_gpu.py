@@ -52,17 +52,17 @@ class See:
 @pytest.mark.usefixtures("node")
 def test_a_task_sees_its_own_gpu(tmp_path: object) -> None:
     one = see.options(num_gpus=1)
-    got = mobula.get([one.remote(f"{tmp_path}/whole"), one.remote(f"{tmp_path}/whole")], timeout=30)
+    got = mobula.get([one.remote(f"{tmp_path}/whole"), one.remote(f"{tmp_path}/whole")], timeout=60)
     assert sorted(visible for visible, _, _ in got) == ["0", "1"]
     assert all([visible] == [str(i) for i in ids] for visible, ids, _ in got)
-    visible, ids, _ = mobula.get(see.options(num_gpus=2).remote(), timeout=30)
+    visible, ids, _ = mobula.get(see.options(num_gpus=2).remote(), timeout=60)
     assert (visible, ids) == ("0,1", [0, 1])
 
 
 @pytest.mark.usefixtures("node")
 def test_tasks_with_parts_of_a_gpu_share_it(tmp_path: object) -> None:
     half = see.options(num_gpus=0.5)
-    got = mobula.get([half.remote(f"{tmp_path}/half"), half.remote(f"{tmp_path}/half")], timeout=30)
+    got = mobula.get([half.remote(f"{tmp_path}/half"), half.remote(f"{tmp_path}/half")], timeout=60)
     assert len({visible for visible, _, _ in got}) == 1 and len({pid for _, _, pid in got}) == 2
 
 
@@ -73,8 +73,8 @@ def test_a_task_without_gpus_sees_nobody_elses() -> None:
         return os.environ.get("CUDA_VISIBLE_DEVICES")
 
     for _ in range(4):
-        assert mobula.get(use.remote(), timeout=30) in ("0", "1")
-        assert mobula.get(see.remote(), timeout=30)[:2] == (None, [])
+        assert mobula.get(use.remote(), timeout=60) in ("0", "1")
+        assert mobula.get(see.remote(), timeout=60)[:2] == (None, [])
 
 
 @pytest.mark.usefixtures("node")
@@ -89,21 +89,21 @@ def test_a_program_may_choose_among_all_gpus_itself(tmp_path: object) -> None:
 def test_actors_keep_their_gpus_and_give_them_back() -> None:
     for _ in range(2):
         actors = [See.options(num_gpus=1).remote() for _ in range(2)]
-        got = mobula.get([a.see.remote() for a in actors], timeout=30)
+        got = mobula.get([a.see.remote() for a in actors], timeout=60)
         assert sorted(visible for _, visible, _ in got) == ["0", "1"]
         assert all(first == visible == str(ids[0]) for first, visible, ids in got)
         assert mobula.available_resources().get("GPU", 0) == 0
         for a in actors:
             mobula.kill(a)
     plain = See.remote()
-    assert mobula.get(plain.see.remote(), timeout=30) == (None, None, [])
+    assert mobula.get(plain.see.remote(), timeout=60) == (None, None, [])
 
 
 @pytest.mark.usefixtures("node")
 def test_labels_of_the_node_are_those_it_was_given() -> None:
     labels = mobula.get_runtime_context().get_node_labels()
     assert labels["disk"] == "fast" and labels["ray.io/node-id"] == mobula.get_runtime_context().get_node_id()
-    assert mobula.get(see.options(label_selector={"disk": "fast"}).remote(), timeout=30)[1] == []
+    assert mobula.get(see.options(label_selector={"disk": "fast"}).remote(), timeout=60)[1] == []
     elsewhere = see.options(label_selector={"disk": "slow"}).remote()
     assert mobula.wait([elsewhere], timeout=0.2) == ([], [elsewhere])
     mobula.cancel(elsewhere)

@@ -44,7 +44,7 @@ class Scene:
         self.items = three.remote()
         self.taken: list[object] = []
         self.got: list[object] = []
-        self.thread = threading.Thread(target=lambda: self.got.append(mobula.get(self.other, timeout=20)))
+        self.thread = threading.Thread(target=lambda: self.got.append(mobula.get(self.other, timeout=60)))
 
     def begin_thread(self) -> None:
         self.thread.start()
@@ -57,7 +57,7 @@ class Scene:
 
 _OPERATIONS: dict[str, Callable[[Scene], object]] = {
     "get": lambda scene: mobula.get(scene.ref),
-    "get with a timeout": lambda scene: mobula.get(scene.ref, timeout=20),
+    "get with a timeout": lambda scene: mobula.get(scene.ref, timeout=60),
     "get of several": lambda scene: mobula.get([scene.ref, scene.other]),
     "get beside a thread that waits": Scene.begin_thread,
     "wait": lambda scene: mobula.wait([scene.ref, scene.other], num_returns=2),
@@ -85,11 +85,11 @@ def test_whatever_is_raised_in_the_middle_leaves_the_session_whole(name: str) ->
     while where is not None:
         scene = Scene(actor)
         where = inject_interrupt(partial(operation, scene), number)
-        assert mobula.get([scene.ref, same.remote(number)], timeout=20) == [7, number], where
-        assert mobula.get(actor.same.remote(number), timeout=20) == number, where
+        assert mobula.get([scene.ref, same.remote(number)], timeout=60) == [7, number], where
+        assert mobula.get(actor.same.remote(number), timeout=60) == number, where
         assert [mobula.get(ref) for ref in [*scene.taken, *scene.items]] == [0, 1, 2], where
         if scene.thread.ident is not None:
-            scene.thread.join(20)
+            scene.thread.join(60)
             assert scene.got == [8], where
         number += 1
     assert number > 5

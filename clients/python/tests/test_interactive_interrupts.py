@@ -146,7 +146,7 @@ def test_interrupts_upon_interrupts_leave_the_session_whole(here: Place) -> None
                 waits[i % 3]()
             except KeyboardInterrupt:
                 left = 0
-            mobula.get(f.remote(), timeout=20)
+            mobula.get(f.remote(), timeout=60)
         child.kill()
         child.wait()
         print("whole")

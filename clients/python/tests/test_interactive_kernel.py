@@ -107,7 +107,7 @@ def test_cells_define_call_redefine_and_await(notebook: Notebook) -> None:
     assert run("@mobula.remote\ndef f(x):\n    return x * 100\nmobula.get(f.remote(3))").value == "300"
     assert run("await f.remote(4)").value == "400"
     assert run("await asyncio.gather(*[f.remote(i) for i in range(3)])").value == "[0, 100, 200]"
-    assert run("await asyncio.wait_for(f.remote(1), 20)").value == "100"
+    assert run("await asyncio.wait_for(f.remote(1), 60)").value == "100"
     assert run("@mobula.remote\nclass A:\n    async def v(self):\n        return 'old'\na = A.remote()\nawait a.v.remote()").value == "'old'"
     again = run("@mobula.remote\nclass A:\n    async def v(self):\n        return 'new'\nb = A.remote()\nawait a.v.remote(), await b.v.remote()")
     assert again.value == "('old', 'new')"

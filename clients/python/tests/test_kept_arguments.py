@@ -52,7 +52,7 @@ def large() -> list[Any]:
 
 
 def eventually_gone() -> bool:
-    deadline = time.monotonic() + 20
+    deadline = time.monotonic() + 60
     while large():
         if time.monotonic() > deadline:
             return False

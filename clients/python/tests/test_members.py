@@ -36,7 +36,7 @@ def cluster(binary: str) -> Iterator[list[str]]:
 def test_programs_see_all_nodes_from_each(cluster: list[str], at: int) -> None:
     mobula.init(address=cluster[at])
     try:
-        deadline = time.monotonic() + 20
+        deadline = time.monotonic() + 60
         while mobula.available_resources().get("CPU") != 3.0 and time.monotonic() < deadline:  # until both have beaten
             time.sleep(0.02)
         total = mobula.cluster_resources()

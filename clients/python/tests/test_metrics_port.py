@@ -31,7 +31,7 @@ def port(binary: str) -> Iterator[int]:
 
 def samples(port: int) -> dict[str, list[Any]]:
     """Returns what is served, as Prometheus reads it: by the name of the sample."""
-    with urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics", timeout=20) as answer:
+    with urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics", timeout=60) as answer:
         text = answer.read().decode()
     out: dict[str, list[Any]] = {}
     for family in parser.text_string_to_metric_families(text):
@@ -99,9 +99,9 @@ def test_what_was_counted_before_there_was_a_node_is_told(port: int) -> None:
 def test_pages_that_a_browser_shows_cannot_read_it(port: int) -> None:
     request = urllib.request.Request(f"http://127.0.0.1:{port}/metrics", headers={"Host": f"example.com:{port}"})
     with pytest.raises(urllib.error.HTTPError, match="403"):
-        urllib.request.urlopen(request, timeout=20)
+        urllib.request.urlopen(request, timeout=60)
     with pytest.raises(urllib.error.HTTPError, match="404"):
-        urllib.request.urlopen(f"http://127.0.0.1:{port}/other", timeout=20)
+        urllib.request.urlopen(f"http://127.0.0.1:{port}/other", timeout=60)
 
 
 def test_a_port_that_is_taken_is_refused(port: int) -> None:

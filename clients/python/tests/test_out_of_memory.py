@@ -23,7 +23,7 @@ def node(binary: str) -> Iterator[None]:
 
 def hog() -> int:
     rubbish = bytearray(64 << 20)
-    time.sleep(60)
+    time.sleep(3600)
     return len(rubbish)
 
 
@@ -31,7 +31,7 @@ def hog() -> int:
 def test_a_task_that_is_ended_for_lack_of_memory_says_who_used_how_much() -> None:
     words = r"hog did not finish: the machine or the container ran short of memory: .* GiB of .* that ran .*hog and had 0\.\d\d GiB"
     with pytest.raises(OutOfMemoryError, match=words):
-        mobula.get(mobula.remote(max_retries=0)(hog).remote(), timeout=30)
+        mobula.get(mobula.remote(max_retries=0)(hog).remote(), timeout=60)
 
 
 @pytest.mark.usefixtures("node")
@@ -43,6 +43,6 @@ def test_an_actor_that_is_ended_for_lack_of_memory_says_so_too() -> None:
 
     a = Hog.remote()
     with pytest.raises(OutOfMemoryError, match="short of memory"):
-        mobula.get(a.hog.remote(), timeout=30)
+        mobula.get(a.hog.remote(), timeout=60)
     with pytest.raises(OutOfMemoryError, match="short of memory"):
-        mobula.get(a.hog.remote(), timeout=30)
+        mobula.get(a.hog.remote(), timeout=60)

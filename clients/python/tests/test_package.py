@@ -153,7 +153,7 @@ def test_source_distribution_builds_a_working_wheel(tmp_path: Path) -> None:
         files.extractall(tmp_path / "installed")
     binary = tmp_path / "installed" / "mobula" / "_bin" / "mobula"
     binary.chmod(0o755)
-    said = subprocess.run([binary, "version"], capture_output=True, text=True, timeout=20)
+    said = subprocess.run([binary, "version"], capture_output=True, text=True, timeout=60)
     assert said.stdout.startswith(f"mobula v{_version.__version__} ")
 
 

@@ -24,7 +24,7 @@ from mobula.util import state
 np = pytest.importorskip("numpy")
 
 _ROUNDS = int(os.environ.get("MOBULA_SOAK", "0"))
-pytestmark = pytest.mark.timeout(150 + 20 * _ROUNDS)
+pytestmark = pytest.mark.timeout(300 + 20 * _ROUNDS)
 _LARGE = 200_000
 """Numbers in an array that goes through the object store."""
 

@@ -72,7 +72,7 @@ def items_bytes() -> int:
 def settled() -> int:
     """Returns what the node's objects occupy when that has grown, and then not for a while."""
     most, since = 0, time.monotonic()
-    while time.monotonic() - since < (1 if most > _LARGE else 20):
+    while time.monotonic() - since < (1 if most > _LARGE else 60):
         now = items_bytes()
         if now > most:
             most, since = now, time.monotonic()
@@ -87,7 +87,7 @@ def test_a_producer_waits_for_its_slow_reader(kind: str) -> None:
     ahead = settled()
     assert _LARGE < ahead <= _MOST, "items that nobody has read leave room for others"
     if kind in ("threads", "async"):
-        assert mobula.get(actor.ping.remote(), timeout=20) == "pong"
+        assert mobula.get(actor.ping.remote(), timeout=60) == "pong"
     assert mobula.get(mobula.put(np.ones(8 << 20))).size == 8 << 20
     assert [int(mobula.get(ref)[0]) for ref in stream] == list(range(count))
 
@@ -109,7 +109,7 @@ def test_a_stream_that_waits_can_be_cancelled(kind: str) -> None:
     del first
     with pytest.raises((mobula.exceptions.TaskCancelledError, mobula.exceptions.RayTaskError)):
         while True:
-            mobula.get(next(stream), timeout=30)
+            mobula.get(next(stream), timeout=60)
 
 
 def test_two_streams_whose_readers_take_turns_do_not_wait_for_each_other() -> None:
@@ -134,5 +134,5 @@ def test_an_async_reader_paces_a_producer() -> None:
 
 def test_who_waits_for_the_end_need_not_read() -> None:
     stream, _ = start("task", 25, _LARGE)
-    mobula.get(stream.completed(), timeout=30)
+    mobula.get(stream.completed(), timeout=60)
     assert len(list(stream)) == 25

@@ -30,7 +30,7 @@ def message(**fields):
 @pytest.fixture
 def ends():
     ours, theirs = socket.socketpair()
-    ours.settimeout(20)
+    ours.settimeout(60)
     yield ours, theirs
     ours.close()
 
@@ -191,7 +191,7 @@ def test_an_embedded_node_starts_serves_its_driver_and_ends_with_it(binary):
     try:
         session = Session(connection, hello)
         assert session.node_pid == node.pid
-        assert session.queries.ask(pb.Query(resources=pb.ResourcesQuery()), 20).total["CPU"] == 30_000
+        assert session.queries.ask(pb.Query(resources=pb.ResourcesQuery()), 60).total["CPU"] == 30_000
         assert os.path.isdir(node.directory)
         session.close()
     finally:

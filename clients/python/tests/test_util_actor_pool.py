@@ -24,7 +24,7 @@ def test_calls_may_have_several_results() -> None:
     assert list(pool.map(lambda actor, v: actor.both.remote(v), range(6))) == [[v, 2 * v] for v in range(6)]
     assert sorted(pool.map_unordered(lambda actor, v: actor.both.remote(v), range(6))) == [[v, 2 * v] for v in range(6)]
     pool.submit(lambda actor, v: actor.both.remote(v), 1)
-    assert pool.get_next(timeout=20) == [1, 2]
+    assert pool.get_next(timeout=60) == [1, 2]
 
 
 @mobula.remote(num_cpus=0)
@@ -40,7 +40,7 @@ def outcomes_of(pool: ActorPool, ordered: bool) -> list[int | None]:
     outcomes: list[int | None] = []
     while pool.has_next():
         try:
-            outcomes.append(pool.get_next(timeout=20) if ordered else pool.get_next_unordered(timeout=20))
+            outcomes.append(pool.get_next(timeout=60) if ordered else pool.get_next_unordered(timeout=60))
         except mobula.exceptions.ActorDiedError:
             outcomes.append(None)
     return outcomes

@@ -28,10 +28,10 @@ Within = PlacementGroupSchedulingStrategy
 def group() -> Any:
     """A group with bundles of one and two of the node's four CPUs."""
     made = placement_group([{"CPU": 1}, {"CPU": 2}])
-    assert made.wait(20)
+    assert made.wait(60)
     yield made
     remove_placement_group(made)
-    deadline = time.monotonic() + 20
+    deadline = time.monotonic() + 60
     while mobula.available_resources().get("CPU", 0) < 4 and time.monotonic() < deadline:
         time.sleep(0.01)
 
@@ -113,11 +113,11 @@ def test_removing_a_group_ends_what_is_inside() -> None:
     waiting = where.options(num_cpus=2, scheduling_strategy=Within(group)).remote()
     remove_placement_group(group)
     with pytest.raises((mobula.exceptions.RayActorError, mobula.exceptions.ActorPlacementGroupRemoved)):
-        mobula.get(actor.where.remote(), timeout=20)
+        mobula.get(actor.where.remote(), timeout=60)
     with pytest.raises(mobula.exceptions.TaskPlacementGroupRemoved):
-        mobula.get(waiting, timeout=20)
+        mobula.get(waiting, timeout=60)
     for call in (where.options(num_cpus=2, scheduling_strategy=Within(group)).remote, group.ready):
         with pytest.raises(mobula.exceptions.TaskPlacementGroupRemoved):
-            mobula.get(call(), timeout=20)
+            mobula.get(call(), timeout=60)
     with pytest.raises(mobula.exceptions.TaskPlacementGroupRemoved):
-        group.wait(20)
+        group.wait(60)

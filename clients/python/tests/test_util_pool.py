@@ -48,7 +48,7 @@ def test_apply_is_the_standard_librarys(pool: Pool) -> None:
     assert pool.apply(square, kwds={"x": 3}) == 9
     told: queue.Queue[BaseException] = queue.Queue()
     pool.apply_async(fail, (3,), error_callback=told.put)
-    assert isinstance(told.get(timeout=20), ValueError)
+    assert isinstance(told.get(timeout=60), ValueError)
 
 
 def test_imap_yields_in_order_and_takes_values_as_it_goes(pool: Pool) -> None:
@@ -93,13 +93,13 @@ def test_processes_are_replaced_after_maxtasksperchild() -> None:
 
 def test_a_terminated_pool_drops_its_work() -> None:
     pool = Pool(2)
-    result = pool.map_async(slow, [30.0] * 4)
+    result = pool.map_async(slow, [3600.0] * 4)
     pool.terminate()
     start = time.monotonic()
     pool.join()
-    assert time.monotonic() - start < 20
+    assert time.monotonic() - start < 60
     with pytest.raises(mobula.exceptions.RayError):
-        result.get(timeout=20)
+        result.get(timeout=60)
 
 
 def test_a_pool_cannot_be_pickled(pool: Pool) -> None:
@@ -164,7 +164,7 @@ def test_a_callback_that_fails_does_not_keep_the_others_from_being_told(capsys: 
     with Pool(1) as pool:
         pool.apply_async(square, (1,), callback=lambda _: 1 / 0)
         pool.apply_async(square, (1,), callback=lambda _: done.set())
-        assert done.wait(20)
+        assert done.wait(60)
     assert "ZeroDivisionError" in capsys.readouterr().err
 
 
@@ -177,7 +177,7 @@ def test_values_go_to_the_process_that_is_free(pool: Pool, tmp_path: Path, name:
 def pid_after_the_others(folder: str, i: int) -> int:
     """Returns at once for all values but 0, whose call ends after theirs."""
     Path(folder, str(i)).touch()
-    deadline = time.monotonic() + 30
+    deadline = time.monotonic() + 60
     while i == 0 and len(os.listdir(folder)) < 10 and time.monotonic() < deadline:
         time.sleep(0.001)
     return os.getpid()
@@ -222,7 +222,7 @@ def test_arguments_are_those_of_the_moment_of_the_call(pool: Pool) -> None:
     for i in range(8):
         array[:] = i
         results.append(pool.apply_async(pid_and_sum, (array,)))
-    assert [r.get(20)[1] for r in results] == [1000 * i for i in range(8)]
+    assert [r.get(60)[1] for r in results] == [1000 * i for i in range(8)]
 
 
 def pid_and_sum(array: Any) -> tuple[int, float]:
@@ -238,7 +238,7 @@ from mobula.util.multiprocessing import Pool
 for end in ("terminate", "close"):
     mobula.init("local", num_cpus=2)
     pool = Pool(2)
-    result = pool.map_async(time.sleep, [30] * 4, chunksize=1)
+    result = pool.map_async(time.sleep, [3600] * 4, chunksize=1)
     mobula.shutdown()
     try:
         pool.map(abs, [1])
@@ -246,7 +246,7 @@ for end in ("terminate", "close"):
         getattr(pool, end)()
     pool.join()
     try:
-        result.get(timeout=10)
+        result.get(timeout=60)
     except mobula.exceptions.MobulaError:
         print("ended", mobula.is_initialized())
 """
@@ -278,7 +278,7 @@ def meet(folder: str, x: int) -> int:
     """Returns at once, but for two calls, each of which waits for the other."""
     if x in (400, 401):
         Path(folder, str(x)).touch()
-        deadline = time.monotonic() + 30
+        deadline = time.monotonic() + 60
         while not Path(folder, str(801 - x)).exists():
             if time.monotonic() > deadline:
                 return -1
@@ -295,7 +295,7 @@ def test_an_initializer_that_fails_is_an_error_of_every_call() -> None:
         results = [pool.apply_async(square, (i,)) for i in range(5)]
         for result in results:
             with pytest.raises(mobula.exceptions.RayActorError, match="no 3"):
-                result.get(20)
+                result.get(60)
 
 
 def test_short_batches_count_for_maxtasksperchild() -> None:

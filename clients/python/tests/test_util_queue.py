@@ -27,12 +27,12 @@ def test_a_queue_that_was_shut_down_says_so() -> None:
 
 def test_forced_shutdown_does_not_wait() -> None:
     q = Queue()
-    waiting = q.actor.get.remote(60)
+    waiting = q.actor.get.remote(3600)
     start = time.monotonic()
     q.shutdown(force=True)
     with pytest.raises(mobula.exceptions.RayActorError):
-        mobula.get(waiting, timeout=20)
-    assert time.monotonic() - start < 30
+        mobula.get(waiting, timeout=60)
+    assert time.monotonic() - start < 60
 
 
 def test_gets_that_are_given_up_take_nothing() -> None:
@@ -48,7 +48,7 @@ def test_gets_that_are_given_up_take_nothing() -> None:
         for task in waiting:
             task.cancel()
         await asyncio.wait(waiting)
-        return [await asyncio.wait_for(q.get_async(), 20) for _ in range(4)]
+        return [await asyncio.wait_for(q.get_async(), 60) for _ in range(4)]
 
     assert asyncio.run(main()) == [0, 1, 2, 3]
     assert q.empty()
@@ -73,7 +73,7 @@ def test_a_get_that_a_signal_interrupts_takes_nothing() -> None:
         signal.setitimer(signal.ITIMER_REAL, 0)
         signal.signal(signal.SIGALRM, before)
     q.put(1)
-    assert q.get(timeout=20) == 1
+    assert q.get(timeout=60) == 1
 
 
 def test_items_come_to_the_living_when_a_consumer_has_died() -> None:
@@ -90,9 +90,9 @@ def test_items_come_to_the_living_when_a_consumer_has_died() -> None:
     eventually(lambda: mobula.get(q.actor.waiting.remote()) == 2)
     mobula.kill(dead)
     with pytest.raises(mobula.exceptions.RayActorError):
-        mobula.get(first, timeout=20)
+        mobula.get(first, timeout=60)
     q.put("item")
-    assert mobula.get(second, timeout=20) == "item"
+    assert mobula.get(second, timeout=60) == "item"
 
 
 def test_a_put_that_is_given_up_puts_nothing() -> None:

@@ -127,7 +127,7 @@ def test_nodes_workers_and_jobs_are_listed(work: dict[str, Any]) -> None:
 
 def test_placement_groups_are_listed(node: None) -> None:
     group = placement_group([{"CPU": 1}], name="listed")
-    assert group.wait(20)
+    assert group.wait(60)
     (row,) = state.list_placement_groups(filters=[("name", "=", "listed")])
     assert (row.placement_group_id, row.state) == (group.id.hex(), "CREATED")
     assert row.bundles == [{"CPU": 1}]

@@ -47,7 +47,7 @@ def text(**which: Any) -> str:
 
 def lines_of(want: str, **which: Any) -> str:
     """Reads a log until it is what is wanted: what a worker prints comes a moment after its result."""
-    deadline = time.monotonic() + 20
+    deadline = time.monotonic() + 60
     while (have := text(**which)) != want and time.monotonic() < deadline:
         time.sleep(0.01)
     return have
@@ -117,7 +117,7 @@ def test_a_follower_sees_what_comes_until_the_end(node: None) -> None:
         eventually(lambda i=i: "".join(seen) == "".join(f"{n}\n" for n in range(i)))
         mobula.get(actor.say.remote(str(i)))
     mobula.kill(actor)
-    follower.join(20)
+    follower.join(60)
     assert not follower.is_alive()
     assert "".join(seen) == "0\n1\n2\n3\n"
 
@@ -295,7 +295,7 @@ mobula.get(talk.remote("before", 1))
 node = session().node_pid
 _, hard = resource.prlimit(node, resource.RLIMIT_FSIZE)
 resource.prlimit(node, resource.RLIMIT_FSIZE, (0, hard))  # as a full disk: nothing can be written
-assert mobula.get(talk.remote("during", 20_000), timeout=30) == 20_000
+assert mobula.get(talk.remote("during", 20_000), timeout=60) == 20_000
 resource.prlimit(node, resource.RLIMIT_FSIZE, (hard, hard))
 ref = talk.remote("after", 1)
 mobula.get(ref)

@@ -38,7 +38,7 @@ def leave(path: str, how: str) -> None:
 def test_a_task_that_ends_its_process_is_tried_again_and_then_a_crash(how: str, tmp_path: Any) -> None:
     path = tmp_path / how
     with pytest.raises(exceptions.WorkerCrashedError):
-        mobula.get(leave.remote(str(path), how), timeout=30)
+        mobula.get(leave.remote(str(path), how), timeout=60)
     assert runs(path) == 2
 
 
@@ -53,13 +53,13 @@ def test_an_actor_that_exits_with_0_is_not_restarted_and_one_that_fails_is() -> 
 
     e = Exits.remote()
     with pytest.raises(exceptions.ActorDiedError):
-        mobula.get(e.leave.remote(0), timeout=30)
+        mobula.get(e.leave.remote(0), timeout=60)
     with pytest.raises(exceptions.ActorDiedError):
-        mobula.get(e.m.remote(), timeout=30)
+        mobula.get(e.m.remote(), timeout=60)
     e = Exits.remote()
     with pytest.raises(exceptions.RayActorError):
-        mobula.get(e.leave.remote(1), timeout=30)
-    assert mobula.get(e.m.remote(), timeout=30) == 1
+        mobula.get(e.leave.remote(1), timeout=60)
+    assert mobula.get(e.m.remote(), timeout=60) == 1
 
 
 def test_a_task_may_fork() -> None:
@@ -71,8 +71,8 @@ def test_a_task_may_fork() -> None:
         os.waitpid(pid, 0)
         return pid
 
-    assert mobula.get(fork.remote(), timeout=30) > 0
-    assert mobula.get(fork.remote(), timeout=30) > 0
+    assert mobula.get(fork.remote(), timeout=60) > 0
+    assert mobula.get(fork.remote(), timeout=60) > 0
 
 
 def test_a_task_may_close_its_standard_streams() -> None:
@@ -82,7 +82,7 @@ def test_a_task_may_close_its_standard_streams() -> None:
         sys.stderr.close()
         return 1
 
-    assert mobula.get(close.remote(), timeout=30) == 1
+    assert mobula.get(close.remote(), timeout=60) == 1
 
 
 def test_workers_have_random_numbers_of_their_own() -> None:
@@ -91,7 +91,7 @@ def test_workers_have_random_numbers_of_their_own() -> None:
         time.sleep(0.3)
         return os.getpid(), random.random()
 
-    drawn = dict(mobula.get([draw.remote() for _ in range(8)], timeout=30))
+    drawn = dict(mobula.get([draw.remote() for _ in range(8)], timeout=60))
     assert len(set(drawn.values())) == len(drawn)
     numpy = pytest.importorskip("numpy")
 
@@ -112,7 +112,7 @@ def test_the_role_is_not_inherited_by_subprocesses() -> None:
         out = subprocess.run([sys.executable, "-c", "import os; print(*os.environ)"], capture_output=True, text=True, check=True)
         return [n for n in out.stdout.split() if n.startswith("MOBULA_ROLE")]
 
-    assert mobula.get(names.remote(), timeout=30) == []
+    assert mobula.get(names.remote(), timeout=60) == []
 
 
 def test_init_in_a_worker_is_refused_unless_it_may_be_repeated() -> None:
@@ -121,8 +121,8 @@ def test_init_in_a_worker_is_refused_unless_it_may_be_repeated() -> None:
         return str(mobula.init(**options).address_info["node_id"])
 
     with pytest.raises(RuntimeError, match="init twice"):
-        mobula.get(again.remote(), timeout=30)
-    assert mobula.get(again.remote(ignore_reinit_error=True), timeout=30) == mobula.get_runtime_context().get_node_id()
+        mobula.get(again.remote(), timeout=60)
+    assert mobula.get(again.remote(ignore_reinit_error=True), timeout=60) == mobula.get_runtime_context().get_node_id()
 
 
 def test_what_a_forked_child_is_sent_waits_until_it_has_handlers_of_its_own() -> None:

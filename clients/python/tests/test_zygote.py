@@ -27,7 +27,7 @@ class Node:
 
     def __init__(self) -> None:
         self.sock, theirs = socket.socketpair()
-        self.sock.settimeout(20)
+        self.sock.settimeout(60)
         self.files: list[Any] = []
         secret = secrets.token_bytes(32)
         self.send({"version": 1, "kind": "zygote", "secret": secret.hex()})
@@ -61,7 +61,7 @@ class Node:
     def fork(self, secret: bytes, proof: str | None = None) -> tuple[dict[str, Any], socket.socket, BinaryIO]:
         """Asks for a worker; returns the answer, the worker's connection and its output."""
         ours, theirs = socket.socketpair()
-        ours.settimeout(20)
+        ours.settimeout(60)
         body = json.dumps({"version": 1, "kind": "worker", "secret": secret.hex(), "worker": "0" * 32}).encode()
         ours.sendall(len(body).to_bytes(4, "big") + body)
         read, write = os.pipe()
@@ -75,7 +75,7 @@ class Node:
 
     def close(self) -> None:
         self.sock.close()
-        self.process.wait(20)
+        self.process.wait(60)
         for f in self.files:
             f.close()
 
@@ -127,7 +127,7 @@ def test_workers_end_with_their_zygote(node: Node) -> None:
 
 def test_the_zygote_ends_with_its_node(node: Node) -> None:
     node.sock.close()
-    assert node.process.wait(20) == 0
+    assert node.process.wait(60) == 0
 
 
 def test_without_a_role_it_says_what_it_is() -> None:

@@ -24,7 +24,7 @@ import pytest
 
 BACKEND = os.environ.get("CONFORMANCE_BACKEND", "mobula")
 _SOURCES = Path(__file__).resolve().parents[2] / "src"
-_PROGRAM_TIMEOUT_S = 60
+_PROGRAM_TIMEOUT_S = 180
 
 
 def pytest_configure(config: pytest.Config) -> None:

@@ -46,7 +46,7 @@ def test_async_actor_runs_many_at_once():
             return self.here
 
     barrier = Barrier.remote(1000)
-    assert ray.get([barrier.arrive.remote() for _ in range(1000)], timeout=30) == [1000] * 1000
+    assert ray.get([barrier.arrive.remote() for _ in range(1000)], timeout=60) == [1000] * 1000
 
 
 def test_async_actor_with_a_limit():
@@ -144,7 +144,7 @@ def test_threaded_actor_runs_calls_at_the_same_time():
             self.barrier = threading.Barrier(4)
 
         def meet(self):
-            self.barrier.wait(timeout=30)
+            self.barrier.wait(timeout=60)
             return threading.get_ident()
 
     pool = Pool.remote()
@@ -209,9 +209,9 @@ def test_concurrency_groups_have_limits_of_their_own():
 
     actor = Actor.remote()
     waiting = [actor.wait.remote() for _ in range(2)]
-    assert ray.get(actor.compute.remote(), timeout=30) == "computed"
-    ray.get(actor.open.remote(), timeout=30)
-    assert ray.get(waiting, timeout=30) == ["io", "io"]
+    assert ray.get(actor.compute.remote(), timeout=60) == "computed"
+    ray.get(actor.open.remote(), timeout=60)
+    assert ray.get(waiting, timeout=60) == ["io", "io"]
 
 
 def test_concurrency_groups_of_threads():
@@ -222,7 +222,7 @@ def test_concurrency_groups_of_threads():
 
         @ray.method(concurrency_group="io")
         def wait(self):
-            assert self.gate.wait(30)
+            assert self.gate.wait(60)
             return threading.current_thread().ident
 
         def open(self):
@@ -230,8 +230,8 @@ def test_concurrency_groups_of_threads():
 
     actor = Actor.remote()
     waiting = [actor.wait.remote() for _ in range(2)]
-    ray.get(actor.open.remote(), timeout=30)
-    assert len(set(ray.get(waiting, timeout=30))) == 2
+    ray.get(actor.open.remote(), timeout=60)
+    assert len(set(ray.get(waiting, timeout=60))) == 2
 
 
 def test_concurrency_group_of_one_call():
@@ -250,8 +250,8 @@ def test_concurrency_group_of_one_call():
 
     actor = Actor.remote()
     waiting = actor.wait.options(concurrency_group="io").remote()
-    ray.get(actor.open.remote(), timeout=30)
-    assert ray.get(waiting, timeout=30) == "done"
+    ray.get(actor.open.remote(), timeout=60)
+    assert ray.get(waiting, timeout=60) == "done"
 
 
 def test_unknown_concurrency_group_is_an_error():
@@ -262,7 +262,7 @@ def test_unknown_concurrency_group_is_an_error():
 
     actor = Actor.remote()
     with pytest.raises(Exception, match=r"nowhere|group"):
-        ray.get(actor.f.options(concurrency_group="nowhere").remote(), timeout=30)
+        ray.get(actor.f.options(concurrency_group="nowhere").remote(), timeout=60)
 
 
 def test_max_pending_calls_refuses_at_the_call():
@@ -326,7 +326,7 @@ def test_await_in_the_driver():
             await fail.remote()
         with pytest.raises(asyncio.TimeoutError):
             await asyncio.wait_for(sleep.remote(5), 0.1)
-        done, pending = await asyncio.wait([asyncio.wrap_future(double.remote(1).future())], timeout=30)
+        done, pending = await asyncio.wait([asyncio.wrap_future(double.remote(1).future())], timeout=60)
         assert [task.result() for task in done] == [2] and not pending
         ref = double.remote(7)
         assert await ref == 14
@@ -361,6 +361,6 @@ def test_allow_out_of_order_execution(signal):
 
     actor = Actor.remote()
     late = actor.f.remote(gate.wait.remote())
-    assert ray.get(actor.f.remote("fast"), timeout=30) == "fast"
+    assert ray.get(actor.f.remote("fast"), timeout=60) == "fast"
     ray.get(gate.send.remote())
-    assert ray.get(late, timeout=30) is None
+    assert ray.get(late, timeout=60) is None

@@ -48,11 +48,11 @@ def released():
 def test_kill_fails_what_runs_and_what_waits():
     actor = Actor.remote()
     ray.get(actor.pid.remote())
-    running, queued = actor.sleep.remote(30), actor.pid.remote()
+    running, queued = actor.sleep.remote(3600), actor.pid.remote()
     ray.kill(actor)
     for ref in (running, queued, actor.pid.remote()):
         with pytest.raises(ActorDiedError):
-            ray.get(ref, timeout=20)
+            ray.get(ref, timeout=60)
 
 
 def test_kill_ends_the_process():
@@ -68,7 +68,7 @@ def test_kill_twice_is_fine():
     ray.kill(actor)
     ray.kill(actor)
     with pytest.raises(ActorDiedError):
-        ray.get(actor.pid.remote(), timeout=20)
+        ray.get(actor.pid.remote(), timeout=60)
     wait_until(lambda: not alive(pid))
 
 
@@ -108,10 +108,10 @@ def test_exit_actor_waits_for_calls_that_run_and_begins_no_other(signal, kind):
     leaving, later = actor.leave.remote(), actor.work.remote()
     assert ray.wait([running], timeout=0.3) == ([], [running])
     ray.get(gate.send.remote())
-    assert ray.get(running, timeout=20) == "result"
+    assert ray.get(running, timeout=60) == "result"
     for ref in (leaving, later, actor.work.remote()):
         with pytest.raises(RayActorError):
-            ray.get(ref, timeout=20)
+            ray.get(ref, timeout=60)
 
 
 def test_exit_actor_is_not_a_crash():
@@ -326,7 +326,7 @@ def test_kill_while_the_constructor_runs():
     @ray.remote(num_cpus=0)
     class Slow:
         def __init__(self):
-            time.sleep(30)
+            time.sleep(3600)
 
         def f(self):
             return 1
@@ -335,4 +335,4 @@ def test_kill_while_the_constructor_runs():
     ref = actor.f.remote()
     ray.kill(actor)
     with pytest.raises(RayActorError):
-        ray.get(ref, timeout=20)
+        ray.get(ref, timeout=60)

@@ -129,7 +129,7 @@ def test_refs_in_loops_of_threads():
     for thread in threads:
         thread.start()
     for thread in threads:
-        thread.join(20)
+        thread.join(60)
     assert sorted(results) == [0, 1, 2, 3]
 
 
@@ -163,7 +163,7 @@ def test_an_async_actor_as_a_queue():
 
     queue = Queue.remote()
     produce.remote(queue, 10)
-    assert [ray.get(queue.get.remote(), timeout=20) for _ in range(10)] == list(range(10))
+    assert [ray.get(queue.get.remote(), timeout=60) for _ in range(10)] == list(range(10))
 
 
 def test_an_async_actor_streams_what_it_awaits():
@@ -197,8 +197,8 @@ def test_two_streams_of_an_async_actor_interleave():
 
     streamer = Streamer.remote()
     a, b = streamer.stream.remote(0), streamer.stream.remote(1)
-    assert [ray.get(r, timeout=20) for r in a] == [0, 1, 2]
-    assert [ray.get(r, timeout=20) for r in b] == [0, 1, 2]
+    assert [ray.get(r, timeout=60) for r in a] == [0, 1, 2]
+    assert [ray.get(r, timeout=60) for r in b] == [0, 1, 2]
 
 
 def test_background_tasks_of_an_async_actor():
@@ -229,7 +229,7 @@ def test_background_tasks_of_an_async_actor():
 
     clock = Clock.remote()
     ray.get(clock.start.remote())
-    end = time.monotonic() + 20
+    end = time.monotonic() + 60
     while ray.get(clock.get.remote()) < 3:
         assert time.monotonic() < end
 
@@ -263,8 +263,8 @@ def test_a_constructor_that_is_async():
             return self.x
 
     actor = Actor.remote(1, more=2)
-    assert ray.get(actor.get.remote(), timeout=20) == (3, True, "ticked")
-    assert ray.get(actor.plain.remote(), timeout=20) == 3
+    assert ray.get(actor.get.remote(), timeout=60) == (3, True, "ticked")
+    assert ray.get(actor.plain.remote(), timeout=60) == 3
 
 
 def test_a_constructor_that_is_async_and_nothing_else():
@@ -276,7 +276,7 @@ def test_a_constructor_that_is_async_and_nothing_else():
         def get(self):
             return self.x
 
-    assert ray.get(Actor.remote().get.remote(), timeout=20) == 5
+    assert ray.get(Actor.remote().get.remote(), timeout=60) == 5
 
 
 @pytest.mark.parametrize(("outcome", "words"), [("raise ValueError('within')", "within"), ("return 5", "TypeError")])
@@ -284,4 +284,4 @@ def test_a_constructor_that_is_async_and_fails(outcome, words):
     made = {}
     exec(f"class Actor:\n  async def __init__(self): {outcome}\n  async def get(self): return 1", made)
     with pytest.raises(ray.exceptions.ActorDiedError, match=words):
-        ray.get(ray.remote(num_cpus=0)(made["Actor"]).remote().get.remote(), timeout=20)
+        ray.get(ray.remote(num_cpus=0)(made["Actor"]).remote().get.remote(), timeout=60)

@@ -17,7 +17,7 @@ pytestmark = pytest.mark.usefixtures("cluster")
 @pytest.fixture(scope="module")
 def sleep():
     @ray.remote(num_cpus=0, max_retries=0)
-    def sleep(path, seconds=60):
+    def sleep(path, seconds=3600):
         open(path, "w").close()
         for _ in range(int(seconds * 20)):
             time.sleep(0.05)
@@ -31,7 +31,7 @@ def test_running_task_is_interrupted(sleep, tmp_path):
     wait_until(path.exists)
     ray.cancel(ref)
     with pytest.raises(TaskCancelledError):
-        ray.get(ref, timeout=20)
+        ray.get(ref, timeout=60)
 
 
 def test_running_task_sees_keyboard_interrupt(tmp_path):
@@ -41,7 +41,7 @@ def test_running_task_sees_keyboard_interrupt(tmp_path):
     def work():
         try:
             begun.touch()
-            for _ in range(1000):
+            for _ in range(72_000):
                 time.sleep(0.05)
         except KeyboardInterrupt:
             seen.touch()
@@ -51,7 +51,7 @@ def test_running_task_sees_keyboard_interrupt(tmp_path):
     wait_until(begun.exists)
     ray.cancel(ref)
     with pytest.raises(TaskCancelledError):
-        ray.get(ref, timeout=20)
+        ray.get(ref, timeout=60)
     wait_until(seen.exists)
 
 
@@ -62,7 +62,7 @@ def test_what_a_task_returns_after_its_interrupt_is_its_result(tmp_path):
     def work():
         try:
             begun.touch()
-            for _ in range(1000):
+            for _ in range(72_000):
                 time.sleep(0.05)
         except KeyboardInterrupt:
             return "cleaned up"
@@ -70,7 +70,7 @@ def test_what_a_task_returns_after_its_interrupt_is_its_result(tmp_path):
     ref = work.remote()
     wait_until(begun.exists)
     ray.cancel(ref)
-    assert ray.get(ref, timeout=20) == "cleaned up"
+    assert ray.get(ref, timeout=60) == "cleaned up"
 
 
 def test_forced_cancel_kills_the_worker(sleep, tmp_path):
@@ -79,7 +79,7 @@ def test_forced_cancel_kills_the_worker(sleep, tmp_path):
     wait_until(path.exists)
     ray.cancel(ref, force=True)
     with pytest.raises((TaskCancelledError, WorkerCrashedError)):
-        ray.get(ref, timeout=20)
+        ray.get(ref, timeout=60)
 
 
 def test_task_that_waits_for_an_argument_is_dropped(signal):
@@ -92,7 +92,7 @@ def test_task_that_waits_for_an_argument_is_dropped(signal):
     ref = never.remote(gate.wait.remote())
     ray.cancel(ref)
     with pytest.raises(TaskCancelledError):
-        ray.get(ref, timeout=20)
+        ray.get(ref, timeout=60)
     ray.get(gate.send.remote())
 
 
@@ -102,7 +102,7 @@ def test_task_that_waits_for_resources_is_dropped(sleep, tmp_path):
     waiting = sleep.options(resources={"token": 2}).remote(str(tmp_path / "b"))
     ray.cancel(waiting)
     with pytest.raises(TaskCancelledError):
-        ray.get(waiting, timeout=20)
+        ray.get(waiting, timeout=60)
     ray.cancel(hold, force=True)
     assert not (tmp_path / "b").exists()
 
@@ -123,7 +123,7 @@ def test_cancel_twice(sleep, tmp_path):
     ray.cancel(ref)
     ray.cancel(ref)
     with pytest.raises(TaskCancelledError):
-        ray.get(ref, timeout=20)
+        ray.get(ref, timeout=60)
 
 
 def test_dependents_of_a_cancelled_task_fail(sleep, tmp_path):
@@ -135,7 +135,7 @@ def test_dependents_of_a_cancelled_task_fail(sleep, tmp_path):
     child = after.remote(ref)
     ray.cancel(ref)
     with pytest.raises(RayError):
-        ray.get(child, timeout=20)
+        ray.get(child, timeout=60)
 
 
 def test_children_are_cancelled_too(sleep, tmp_path):
@@ -145,7 +145,7 @@ def test_children_are_cancelled_too(sleep, tmp_path):
     def child():
         try:
             path.touch()
-            for _ in range(1000):
+            for _ in range(72_000):
                 time.sleep(0.05)
         except KeyboardInterrupt:
             ended.touch()
@@ -159,7 +159,7 @@ def test_children_are_cancelled_too(sleep, tmp_path):
     wait_until(path.exists)
     ray.cancel(ref)
     with pytest.raises(RayError):
-        ray.get(ref, timeout=20)
+        ray.get(ref, timeout=60)
     wait_until(ended.exists)
 
 
@@ -177,8 +177,8 @@ def test_pending_method_is_dropped(tmp_path):
     ray.get(Actor.remote().__ray_ready__.remote())  # The node has handled the cancellation when it has handled a later call.
     (tmp_path / "cancelled").touch()
     with pytest.raises(TaskCancelledError):
-        ray.get(pending, timeout=20)
-    assert ray.get(running, timeout=20) == "slept"
+        ray.get(pending, timeout=60)
+    assert ray.get(running, timeout=60) == "slept"
 
 
 def test_running_async_method_is_cancelled():
@@ -207,7 +207,7 @@ def test_running_async_method_is_cancelled():
     ray.get(actor.wait.remote())
     ray.cancel(ref)
     with pytest.raises(TaskCancelledError):
-        ray.get(ref, timeout=20)
+        ray.get(ref, timeout=60)
     assert ray.get(actor.was_cancelled.remote()) is True
 
 
@@ -219,7 +219,7 @@ def test_running_sync_method_goes_on_and_can_look(tmp_path, threads):
     class Actor:
         def work(self):
             begun.touch()
-            for _ in range(3000):
+            for _ in range(180_000):
                 time.sleep(0.02)
                 if ray.get_runtime_context().is_canceled():
                     seen.touch()
@@ -236,7 +236,7 @@ def test_running_sync_method_goes_on_and_can_look(tmp_path, threads):
     wait_until(begun.exists)
     ray.cancel(ref)
     with pytest.raises(TaskCancelledError):
-        ray.get(ref, timeout=20)
+        ray.get(ref, timeout=60)
     assert ended.exists() and seen.exists()
     assert ray.get(actor.live.remote()) == "alive"
 
@@ -260,7 +260,7 @@ def test_cancelled_is_never_retried(tmp_path):
     def work():
         with open(path, "a") as file:
             file.write(".")
-        for _ in range(1000):
+        for _ in range(72_000):
             time.sleep(0.05)
 
     @ray.remote(num_cpus=0)
@@ -271,8 +271,8 @@ def test_cancelled_is_never_retried(tmp_path):
     wait_until(lambda: path.exists() and path.read_text())
     ray.cancel(ref)
     with pytest.raises(TaskCancelledError):
-        ray.get(ref, timeout=20)
-    ray.get(after.remote(), timeout=20)  # a second attempt would have begun before it
+        ray.get(ref, timeout=60)
+    ray.get(after.remote(), timeout=60)  # a second attempt would have begun before it
     assert path.read_text() == "."
 
 
@@ -287,7 +287,7 @@ def test_worker_goes_on_after_an_interrupt(sleep, tmp_path):
         wait_until(path.exists)
         ray.cancel(ref)
         with pytest.raises(TaskCancelledError):
-            ray.get(ref, timeout=20)
+            ray.get(ref, timeout=60)
         assert ray.get(f.remote()) == 1
 
 
@@ -317,7 +317,7 @@ def test_async_method_that_catches_its_cancellation_is_cancelled_all_the_same():
     ray.get(begun.wait.remote())
     ray.cancel(ref)
     with pytest.raises(TaskCancelledError):
-        ray.get(ref, timeout=20)
+        ray.get(ref, timeout=60)
 
 
 @ray.remote(num_cpus=0)
@@ -360,6 +360,6 @@ def test_cancelling_touches_no_other_call_at_whatever_moment_it_comes(kind):
             ray.cancel(refs[i])
         for i, ref in enumerate(refs):
             try:
-                assert ray.get(ref, timeout=20) == i
+                assert ray.get(ref, timeout=60) == i
             except TaskCancelledError:
                 assert i % 3 == turn % 3

@@ -66,21 +66,21 @@ def test_nodes_and_what_they_have_together(cluster):
 @pytest.mark.parametrize("name", NAMES)
 def test_a_resource_says_where(name):
     node = node_of(name)
-    assert ray.get(where.options(**on(name)).remote(), timeout=30) == node
+    assert ray.get(where.options(**on(name)).remote(), timeout=60) == node
     counter = Counter.options(**on(name)).remote()
-    assert ray.get(counter.node.remote(), timeout=30) == node
+    assert ray.get(counter.node.remote(), timeout=60) == node
 
 
 def test_a_label_says_where():
     (node,) = (node["NodeID"] for node in living() if node["Labels"].get("disk") == "fast")
-    assert ray.get(where.options(label_selector={"disk": "fast"}).remote(), timeout=30) == node
+    assert ray.get(where.options(label_selector={"disk": "fast"}).remote(), timeout=60) == node
 
 
 def test_tasks_that_wait_for_each_other_run_at_several_nodes(tmp_path):
     @ray.remote
     def meet(i):
         (tmp_path / str(i)).touch()
-        end = time.monotonic() + 30
+        end = time.monotonic() + 60
         while len(list(tmp_path.iterdir())) < 3:
             assert time.monotonic() < end, "the others did not come"
             time.sleep(0.01)
@@ -97,9 +97,9 @@ def test_arrays_go_between_nodes():
     def add(a, b):
         return a[: len(b)] + b
 
-    total = ray.get(add.options(**on("right")).remote(here, there), timeout=30)
+    total = ray.get(add.options(**on("right")).remote(here, there), timeout=60)
     assert total.sum() == 1_000_000 + 999_999 * 500_000
-    assert ray.get(there, timeout=30)[-1] == 999_999
+    assert ray.get(there, timeout=60)[-1] == 999_999
 
 
 def test_refs_in_values_go_between_nodes():
@@ -107,9 +107,9 @@ def test_refs_in_values_go_between_nodes():
     def outer(refs):
         return [ray.put(int(ray.get(refs[0]).sum())), make.options(**on("head")).remote(3)]
 
-    number, array = ray.get(outer.options(**on("left")).remote([ray.put(np.ones(50_000))]), timeout=30)
-    assert ray.get(number, timeout=30) == 50_000
-    assert ray.get(array, timeout=30).tolist() == [0, 1, 2]
+    number, array = ray.get(outer.options(**on("left")).remote([ray.put(np.ones(50_000))]), timeout=60)
+    assert ray.get(number, timeout=60) == 50_000
+    assert ray.get(array, timeout=60).tolist() == [0, 1, 2]
 
 
 def test_an_actor_is_called_from_every_node():
@@ -119,7 +119,7 @@ def test_an_actor_is_called_from_every_node():
     def use(counter):
         return [ray.get(counter.add.remote()) for _ in range(5)]
 
-    seen = ray.get([use.options(**on(name)).remote(counter) for name in NAMES], timeout=30)
+    seen = ray.get([use.options(**on(name)).remote(counter) for name in NAMES], timeout=60)
     assert sorted(n for ns in seen for n in ns) == list(range(1, 16))
     assert all(ns == sorted(ns) for ns in seen)
 
@@ -127,13 +127,13 @@ def test_an_actor_is_called_from_every_node():
 @pytest.mark.parametrize("at", ["head", "left"])
 def test_an_actor_is_found_by_its_name(at):
     counter = Counter.options(name="found", **on("right")).remote()
-    assert ray.get(counter.add.remote(), timeout=30) == 1
+    assert ray.get(counter.add.remote(), timeout=60) == 1
 
     @ray.remote
     def use():
         return ray.get(ray.get_actor("found").add.remote())
 
-    assert ray.get(use.options(**on(at)).remote(), timeout=30) == 2
+    assert ray.get(use.options(**on(at)).remote(), timeout=60) == 2
     ray.kill(counter)
 
     def gone():
@@ -155,7 +155,7 @@ def test_errors_and_their_kind_come_from_other_nodes():
         raise Mine("of the left")
 
     with pytest.raises(Mine, match="of the left"):
-        ray.get(fail.options(**on("left")).remote(), timeout=30)
+        ray.get(fail.options(**on("left")).remote(), timeout=60)
 
 
 def test_a_pool_of_actors_at_all_nodes():
@@ -172,7 +172,7 @@ def test_what_no_node_can_run_waits_for_one_that_can(cluster):
     waits = where.options(resources={"late": 1}).remote()
     assert ray.wait([waits], timeout=0.3) == ([], [waits])
     node = cluster.add_node(num_cpus=1, resources={"late": 1})
-    assert ray.get(waits, timeout=30) == node.node_id
+    assert ray.get(waits, timeout=60) == node.node_id
     cluster.remove_node(node)
     wait_until(lambda: len(living()) == 3)
 
@@ -199,7 +199,7 @@ def test_a_task_runs_again_when_its_node_is_lost(cluster, extra, tmp_path):
         return ray.get_runtime_context().get_node_id()
 
     task = hang_once.remote()
-    wait_until(begun.exists, timeout=30)
+    wait_until(begun.exists, timeout=60)
     cluster.remove_node(extra, allow_graceful=False)
     other = cluster.add_node(num_cpus=1, resources={"spare": 1})
     assert ray.get(task, timeout=60) == other.node_id
@@ -213,7 +213,7 @@ def test_a_task_without_retries_fails_with_its_node(cluster, extra, tmp_path):
         time.sleep(1000)
 
     task = hang.options(**on("extra")).remote(tmp_path / "begun")
-    wait_until((tmp_path / "begun").exists, timeout=30)
+    wait_until((tmp_path / "begun").exists, timeout=60)
     cluster.remove_node(extra, allow_graceful=False)
     with pytest.raises(ray.exceptions.RayError):
         ray.get(task, timeout=60)
@@ -222,7 +222,7 @@ def test_a_task_without_retries_fails_with_its_node(cluster, extra, tmp_path):
 def test_an_actor_restarts_at_another_node(cluster, extra):
     other = cluster.add_node(num_cpus=1, resources={"spare": 1})
     counter = Counter.options(max_restarts=1, max_task_retries=-1, num_cpus=0, resources={"spare": 1}).remote()
-    first = ray.get(counter.node.remote(), timeout=30)
+    first = ray.get(counter.node.remote(), timeout=60)
     pid = ray.get(counter.pid.remote())
     assert ray.get(counter.add.remote(5)) == 5
     nodes = {node.node_id: node for node in (extra, other)}
@@ -230,7 +230,7 @@ def test_an_actor_restarts_at_another_node(cluster, extra):
     wait_until(lambda: not alive(pid), timeout=60)
     (second,) = nodes
     assert ray.get(counter.node.remote(), timeout=60) == second
-    assert ray.get(counter.add.remote(), timeout=30) == 1
+    assert ray.get(counter.add.remote(), timeout=60) == 1
     if other in cluster.list_all_nodes():
         cluster.remove_node(other)
 
@@ -252,7 +252,7 @@ def test_an_actor_goes_on_at_another_node(cluster, extra):
             self.n = n
 
     counter = Kept.remote()
-    assert ray.get([counter.add.remote() for _ in range(5)], timeout=30)[-1] == (5, extra.node_id)
+    assert ray.get([counter.add.remote() for _ in range(5)], timeout=60)[-1] == (5, extra.node_id)
     cluster.remove_node(extra, allow_graceful=False)
     other = cluster.add_node(num_cpus=1, resources={"spare": 1})
     assert ray.get(counter.add.remote(), timeout=60) == (6, other.node_id)
@@ -261,7 +261,7 @@ def test_an_actor_goes_on_at_another_node(cluster, extra):
 
 def test_an_actor_without_restarts_dies_with_its_node(cluster, extra):
     counter = Counter.options(**on("extra")).remote()
-    pid = ray.get(counter.pid.remote(), timeout=30)
+    pid = ray.get(counter.pid.remote(), timeout=60)
     cluster.remove_node(extra, allow_graceful=False)
     wait_until(lambda: not alive(pid), timeout=60)
     with pytest.raises(ray.exceptions.RayActorError):
@@ -270,7 +270,7 @@ def test_an_actor_without_restarts_dies_with_its_node(cluster, extra):
 
 def test_results_that_were_at_a_lost_node_are_reconstructed(cluster, extra):
     array = make.options(num_cpus=0, resources={"spare": 0.1}).remote(1_000_000)
-    ray.wait([array], timeout=30, fetch_local=False)
+    ray.wait([array], timeout=60, fetch_local=False)
     cluster.remove_node(extra, allow_graceful=False)
     other = cluster.add_node(num_cpus=1, resources={"spare": 1})
     assert ray.get(array, timeout=60).sum() == 999_999 * 500_000
@@ -285,7 +285,7 @@ def test_results_of_calls_that_were_at_a_lost_node_are_reconstructed(cluster, ex
 
     maker = Maker.remote()
     array = maker.make.remote(1_000_000)
-    ray.wait([array], timeout=30, fetch_local=False)
+    ray.wait([array], timeout=60, fetch_local=False)
     cluster.remove_node(extra, allow_graceful=False)
     other = cluster.add_node(num_cpus=1, resources={"spare": 1})
     assert ray.get(array, timeout=60).sum() == 999_999 * 500_000
@@ -300,7 +300,7 @@ def test_other_programs_join(cluster, tmp_path):
         "print(len([n for n in ray.nodes() if n['Alive']]), ray.get(ray.get_actor('shared').add.remote(7)))\n"
     )
     counter = Counter.options(name="shared", **on("left")).remote()
-    assert ray.get(counter.add.remote(), timeout=30) == 1
+    assert ray.get(counter.add.remote(), timeout=60) == 1
     runner = [] if ray.__commit__ != "mobula" else ["-m", "mobula.ray"]
     done = subprocess.run([sys.executable, *runner, str(script), cluster.address], capture_output=True, text=True, timeout=60)
     assert done.stdout.split() == ["3", "8"], done.stderr

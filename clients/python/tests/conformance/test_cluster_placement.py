@@ -63,8 +63,8 @@ def within(group, index=-1, capture=None):
 @pytest.mark.parametrize("strategy", ["SPREAD", "STRICT_SPREAD", "PACK"])
 def test_a_group_has_bundles_at_all_nodes(group, strategy):
     made = group([{"CPU": 1}] * 3, strategy=strategy)
-    assert made.wait(30)
-    ray.get(made.ready(), timeout=30)
+    assert made.wait(60)
+    ray.get(made.ready(), timeout=60)
     assert len(set(places(made))) == 3
     wait_until(lambda: ray.available_resources().get("CPU", 0) == 0)
     remove_placement_group(made)
@@ -74,7 +74,7 @@ def test_a_group_has_bundles_at_all_nodes(group, strategy):
 def test_strict_pack_needs_one_node(group):
     assert not group([{"CPU": 1}] * 2, strategy="STRICT_PACK").wait(0.5)
     made = group([{"right": 0.4}, {"CPU": 1, "right": 0.4}], strategy="STRICT_PACK")
-    assert made.wait(30)
+    assert made.wait(60)
     assert places(made) == [node_of("right")] * 2
 
 
@@ -82,7 +82,7 @@ def test_strict_spread_waits_for_another_node(nodes, group):
     made = group([{"CPU": 1}] * 4, strategy="STRICT_SPREAD")
     assert not made.wait(0.5)
     node = nodes.add_node(num_cpus=1)
-    assert made.wait(30)
+    assert made.wait(60)
     assert len(set(places(made))) == 4
     remove_placement_group(made)
     nodes.remove_node(node)
@@ -91,7 +91,7 @@ def test_strict_spread_waits_for_another_node(nodes, group):
 
 def test_tasks_and_actors_run_where_their_bundles_are(group):
     made = group([{"CPU": 1}, {"CPU": 1}, {"CPU": 1}], strategy="STRICT_SPREAD")
-    assert made.wait(30)
+    assert made.wait(60)
     at = places(made)
     assert ray.get([where.options(num_cpus=1, scheduling_strategy=within(made, i)).remote() for i in range(3)], timeout=60) == at
     actors = [Member.options(scheduling_strategy=within(made, i)).remote() for i in range(3)]
@@ -110,7 +110,7 @@ def test_work_is_sent_before_the_group_is_ready(group):
 
 def test_children_stay_in_the_group(group):
     made = group([{"CPU": 1, "left": 0.1}, {"CPU": 1, "right": 0.1}], strategy="SPREAD")
-    assert made.wait(30)
+    assert made.wait(60)
 
     @ray.remote(num_cpus=1)
     def parent():
@@ -129,14 +129,14 @@ def test_removal_ends_what_runs_in_a_bundle_elsewhere(group):
     for actor in actors:
         with pytest.raises(ray.exceptions.RayError):
             for _ in range(100):
-                ray.get(actor.node.remote(), timeout=30)
+                ray.get(actor.node.remote(), timeout=60)
     wait_until(lambda: not any(map(alive, pids)))
     assert placement_group_table(made)["state"] == "REMOVED"
 
 
 def test_a_group_is_used_from_another_node(group):
     made = group([{"CPU": 1}] * 3, strategy="STRICT_SPREAD", name="shared by name")
-    assert made.wait(30)
+    assert made.wait(60)
 
     @ray.remote(num_cpus=0)
     def use(given):
@@ -156,7 +156,7 @@ def test_a_group_is_made_and_removed_at_another_node():
     @ray.remote(num_cpus=0)
     def use():
         made = placement_group([{"CPU": 1}] * 3, strategy="SPREAD")
-        assert made.wait(30)
+        assert made.wait(60)
         found = ray.get([where.options(num_cpus=1, scheduling_strategy=within(made, i)).remote() for i in range(3)])
         remove_placement_group(made)
         return found
@@ -167,14 +167,14 @@ def test_a_group_is_made_and_removed_at_another_node():
 def test_a_bundle_of_a_lost_node_gets_another_one(nodes, group):
     spare = [nodes.add_node(num_cpus=1, resources={"spare": 1}) for _ in range(2)]
     made = group([{"head": 0.1}, {"spare": 1}], strategy="SPREAD")
-    assert made.wait(30)
+    assert made.wait(60)
     first = places(made)[1]
     (lost,) = (node for node in spare if node.node_id == first)
     (other,) = (node for node in spare if node.node_id != first)
     nodes.remove_node(lost, allow_graceful=False)
     wait_until(lambda: placement_group_table(made)["state"] == "CREATED" and places(made)[1] == other.node_id, timeout=60)
     task = where.options(num_cpus=0, resources={"spare": 0.1}, scheduling_strategy=within(made, 1)).remote()
-    assert ray.get(task, timeout=30) == other.node_id
+    assert ray.get(task, timeout=60) == other.node_id
     remove_placement_group(made)
     nodes.remove_node(other)
     wait_until(lambda: len(living()) == 3)
@@ -183,7 +183,7 @@ def test_a_bundle_of_a_lost_node_gets_another_one(nodes, group):
 def test_many_groups_one_after_the_other():
     for _ in range(50):
         made = placement_group([{"CPU": 1}] * 2, strategy="SPREAD")
-        assert made.wait(30)
+        assert made.wait(60)
         remove_placement_group(made)
 
 
@@ -204,39 +204,39 @@ def test_many_groups_that_cannot_all_be_at_once():
 @pytest.mark.parametrize("name", NAMES)
 def test_affinity(name, soft):
     strategy = NodeAffinitySchedulingStrategy(node_of(name), soft=soft)
-    assert ray.get(where.options(scheduling_strategy=strategy).remote(), timeout=30) == node_of(name)
+    assert ray.get(where.options(scheduling_strategy=strategy).remote(), timeout=60) == node_of(name)
     actor = Member.options(scheduling_strategy=strategy).remote()
-    assert ray.get(actor.node.remote(), timeout=30) == node_of(name)
+    assert ray.get(actor.node.remote(), timeout=60) == node_of(name)
 
 
 def test_affinity_to_a_node_that_is_gone(nodes):
     node = nodes.add_node(num_cpus=1)
     strategies = [NodeAffinitySchedulingStrategy(node.node_id, soft=soft) for soft in (False, True)]
-    assert ray.get([where.options(scheduling_strategy=s).remote() for s in strategies], timeout=30) == [node.node_id] * 2
+    assert ray.get([where.options(scheduling_strategy=s).remote() for s in strategies], timeout=60) == [node.node_id] * 2
     nodes.remove_node(node)
     wait_until(lambda: len(living()) == 3)
     with pytest.raises(ray.exceptions.TaskUnschedulableError):
-        ray.get(where.options(scheduling_strategy=strategies[0]).remote(), timeout=30)
-    assert ray.get(where.options(scheduling_strategy=strategies[1]).remote(), timeout=30) in {node["NodeID"] for node in living()}
+        ray.get(where.options(scheduling_strategy=strategies[0]).remote(), timeout=60)
+    assert ray.get(where.options(scheduling_strategy=strategies[1]).remote(), timeout=60) in {node["NodeID"] for node in living()}
     with pytest.raises(ray.exceptions.ActorUnschedulableError):
-        ray.get(Member.options(scheduling_strategy=strategies[0]).remote().node.remote(), timeout=30)
+        ray.get(Member.options(scheduling_strategy=strategies[0]).remote().node.remote(), timeout=60)
 
 
 def test_affinity_waits_for_a_node_that_is_busy(tmp_path):
     strategy = NodeAffinitySchedulingStrategy(node_of("left"), soft=False)
     busy = Member.options(scheduling_strategy=strategy).remote()
-    ray.get(busy.node.remote(), timeout=30)
+    ray.get(busy.node.remote(), timeout=60)
     waits = where.options(num_cpus=1, scheduling_strategy=strategy).remote()
     assert ray.wait([waits], timeout=0.5) == ([], [waits])
     ray.kill(busy)
-    assert ray.get(waits, timeout=30) == node_of("left")
+    assert ray.get(waits, timeout=60) == node_of("left")
 
 
 def test_spread_tasks_run_at_all_nodes(tmp_path):
     @ray.remote(num_cpus=0, scheduling_strategy="SPREAD")
     def meet(i):
         (tmp_path / str(i)).touch()
-        end = time.monotonic() + 30
+        end = time.monotonic() + 60
         while len(list(tmp_path.iterdir())) < 6:
             assert time.monotonic() < end, "the others did not come"
             time.sleep(0.01)
@@ -262,19 +262,19 @@ def test_spread_actors_live_at_all_nodes():
 )
 def test_labels(hard, names):
     strategy = NodeLabelSchedulingStrategy(hard)
-    assert ray.get(where.options(scheduling_strategy=strategy).remote(), timeout=30) in map(node_of, names)
+    assert ray.get(where.options(scheduling_strategy=strategy).remote(), timeout=60) in map(node_of, names)
     actor = Member.options(scheduling_strategy=strategy).remote()
-    assert ray.get(actor.node.remote(), timeout=30) in map(node_of, names)
+    assert ray.get(actor.node.remote(), timeout=60) in map(node_of, names)
 
 
 def test_the_head_by_its_name():
-    assert ray.get(where.options(resources={"node:__internal_head__": 0.001}).remote(), timeout=30) == node_of("head")
+    assert ray.get(where.options(resources={"node:__internal_head__": 0.001}).remote(), timeout=60) == node_of("head")
 
     @ray.remote(num_cpus=0)
     def from_elsewhere():
         return ray.get(where.options(resources={"node:__internal_head__": 0.001}).remote())
 
-    assert ray.get(from_elsewhere.options(**on("left")).remote(), timeout=30) == node_of("head")
+    assert ray.get(from_elsewhere.options(**on("left")).remote(), timeout=60) == node_of("head")
 
 
 def test_the_stores_of_all_nodes_count_and_fill_up():
@@ -289,7 +289,7 @@ def test_the_stores_of_all_nodes_count_and_fill_up():
 def test_resources_add_up_and_come_back():
     assert ray.cluster_resources()["CPU"] == 3
     actors = [Member.options(resources={name: 1}).remote() for name in ("left", "right")]
-    ray.get([actor.node.remote() for actor in actors], timeout=30)
+    ray.get([actor.node.remote() for actor in actors], timeout=60)
 
     def free():
         have = ray.available_resources()

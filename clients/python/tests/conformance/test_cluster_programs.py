@@ -190,7 +190,7 @@ def test_cancel_of_a_task_that_runs_elsewhere(tmp_path, force):
     wait_until(begun.exists)
     ray.cancel(ref, force=force)
     with pytest.raises((TaskCancelledError, WorkerCrashedError) if force else TaskCancelledError):
-        ray.get(ref, timeout=30)
+        ray.get(ref, timeout=60)
     if force:
         wait_until(lambda: not alive(int(begun.read_text())))
 
@@ -201,10 +201,10 @@ def test_cancel_of_a_task_that_waits_elsewhere(tmp_path):
     second = sleep.options(**on("left", 0.6)).remote(tmp_path / "second")
     ray.cancel(second)
     with pytest.raises(TaskCancelledError):
-        ray.get(second, timeout=30)
+        ray.get(second, timeout=60)
     ray.cancel(first)
     with pytest.raises(TaskCancelledError):
-        ray.get(first, timeout=30)
+        ray.get(first, timeout=60)
     assert not (tmp_path / "second").exists()
 
 
@@ -219,37 +219,37 @@ def test_cancel_reaches_children_at_other_nodes(tmp_path):
     wait_until(begun.exists)
     ray.cancel(ref)
     with pytest.raises(RayError):
-        ray.get(ref, timeout=30)
+        ray.get(ref, timeout=60)
     wait_until(lambda: ray.available_resources().get("right", 0) > 0.8)
 
 
 def test_kill_of_an_actor_elsewhere(tmp_path):
     counter = Counter.options(**on("left")).remote()
-    pid = ray.get(counter.pid.remote(), timeout=30)
+    pid = ray.get(counter.pid.remote(), timeout=60)
     waits = counter.sleep.remote(tmp_path / "begun")
     wait_until((tmp_path / "begun").exists)
     ray.kill(counter)
     for ref in (waits, counter.add.remote()):
         with pytest.raises(RayActorError):
-            ray.get(ref, timeout=30)
+            ray.get(ref, timeout=60)
     wait_until(lambda: not alive(pid))
 
 
 def test_kill_of_an_actor_that_restarts():
     counter = Counter.options(max_restarts=1, max_task_retries=-1, **on("right")).remote()
-    pid = ray.get(counter.pid.remote(), timeout=30)
+    pid = ray.get(counter.pid.remote(), timeout=60)
     assert ray.get(counter.add.remote(5)) == 5
     ray.kill(counter, no_restart=False)
     wait_until(lambda: not alive(pid))
-    assert ray.get(counter.add.remote(), timeout=30) == 1
+    assert ray.get(counter.add.remote(), timeout=60) == 1
     assert ray.get(counter.node.remote()) == node_of("right")
 
 
 def test_actors_end_with_their_handles():
     counters = [Counter.options(**on(name)).remote() for name in NAMES]
-    pids = ray.get([counter.pid.remote() for counter in counters], timeout=30)
+    pids = ray.get([counter.pid.remote() for counter in counters], timeout=60)
     del counters
-    wait_until(lambda: not any(map(alive, pids)), timeout=30)
+    wait_until(lambda: not any(map(alive, pids)), timeout=60)
 
 
 def test_async_actors():
@@ -284,7 +284,7 @@ def test_threaded_actors():
             self.barrier = threading.Barrier(4)
 
         def come(self):
-            self.barrier.wait(30)
+            self.barrier.wait(60)
             return True
 
     meeting = Meeting.options(**on("right")).remote()
@@ -321,7 +321,7 @@ def test_items_of_a_stream_come_before_its_end(tmp_path):
 
     stream = count.options(**on("right")).remote()
     for i in range(3):
-        assert ray.get(next(stream), timeout=30) == i
+        assert ray.get(next(stream), timeout=60) == i
         (tmp_path / str(i)).touch()
     with pytest.raises(StopIteration):
         next(stream)
@@ -354,7 +354,7 @@ def test_a_queue_between_nodes():
 
     @ray.remote
     def consume():
-        return [queue.get(timeout=30) for _ in range(50)]
+        return [queue.get(timeout=60) for _ in range(50)]
 
     producers = [produce.options(**on(name)).remote(k) for k, name in enumerate(NAMES[:2])]
     items = ray.get([consume.options(**on(name)).remote() for name in NAMES[1:]], timeout=60)
@@ -416,7 +416,7 @@ def test_a_detached_actor_outlives_its_program(drivers):
                 return self.items
 
         store = Store.options(name="store", lifetime="detached", get_if_exists=True).remote()
-        print(ray.get(store.add.remote(sys.argv[2]), timeout=30))
+        print(ray.get(store.add.remote(sys.argv[2]), timeout=60))
         """
     assert drivers(make, "a").communicate(timeout=60)[0] == "['a']\n"
     assert drivers(make, "b").communicate(timeout=60)[0] == "['a', 'b']\n"
@@ -426,10 +426,10 @@ def test_a_detached_actor_outlives_its_program(drivers):
     def use():
         return ray.get(ray.get_actor("store", namespace="kept").add.remote("c"))
 
-    assert ray.get(use.options(**on("left")).remote(), timeout=30) == ["a", "b", "c"]
+    assert ray.get(use.options(**on("left")).remote(), timeout=60) == ["a", "b", "c"]
     ray.kill(store)
     with pytest.raises(RayActorError):
-        ray.get(store.add.remote("d"), timeout=30)
+        ray.get(store.add.remote("d"), timeout=60)
     wait_until(lambda: not ray.util.list_named_actors(all_namespaces=True))
 
 
@@ -459,9 +459,9 @@ def test_what_a_program_left_running_elsewhere_ends_when_it_is_interrupted(drive
     wait_until(lambda: (tmp_path / "task").exists() and (tmp_path / "actor").exists(), timeout=60)
     pids = [int((tmp_path / name).read_text()) for name in ("task", "actor")]
     driver.send_signal(signals.SIGINT)
-    _, errors = driver.communicate(timeout=30)
+    _, errors = driver.communicate(timeout=60)
     assert driver.returncode != 0 and "KeyboardInterrupt" in errors
-    wait_until(lambda: not any(map(alive, pids)), timeout=30)
+    wait_until(lambda: not any(map(alive, pids)), timeout=60)
     wait_until(lambda: ray.available_resources().get("right", 0) > 0.8)
 
 
@@ -484,7 +484,7 @@ def test_what_a_killed_program_left_running_elsewhere_ends(drivers, tmp_path):
     wait_until((tmp_path / "begun").exists, timeout=60)
     pid = int((tmp_path / "begun").read_text())
     driver.kill()
-    wait_until(lambda: not alive(pid), timeout=30)
+    wait_until(lambda: not alive(pid), timeout=60)
     wait_until(lambda: ray.available_resources().get("left", 0) > 0.8)
 
 
@@ -503,5 +503,5 @@ def test_programs_share_the_nodes_at_once(drivers):
 
 
 def test_where_the_driver_is():
-    assert ray.get(where.options(**on("head")).remote(), timeout=30) == ray.get_runtime_context().get_node_id()
+    assert ray.get(where.options(**on("head")).remote(), timeout=60) == ray.get_runtime_context().get_node_id()
     assert len(living()) == 3

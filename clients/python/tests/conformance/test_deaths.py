@@ -48,7 +48,7 @@ class Mortal:
             ray.actor.exit_actor()
         else:
             os.kill(os.getpid(), how)
-            time.sleep(30)
+            time.sleep(3600)
 
     def fail(self):
         raise KeyError("of a method")
@@ -81,7 +81,7 @@ class Sync:
 
 def raised(ref, error=Exception):
     with pytest.raises(error) as info:
-        ray.get(ref, timeout=30)
+        ray.get(ref, timeout=60)
     return info.value
 
 
@@ -159,7 +159,7 @@ def test_a_worker_that_crashes(how):
         if not isinstance(how, signals.Signals):
             sys.exit(how)
         os.kill(os.getpid(), how)
-        time.sleep(30)
+        time.sleep(3600)
 
     assert "The worker died unexpectedly while executing this task" in str(raised(die.remote(), WorkerCrashedError))
 

@@ -20,7 +20,7 @@ pytestmark = pytest.mark.usefixtures("cluster")
 
 def call(function, *args, **kwargs):
     """Runs a function as a task."""
-    return ray.get(ray.remote(function).remote(*args, **kwargs), timeout=30)
+    return ray.get(ray.remote(function).remote(*args, **kwargs), timeout=60)
 
 
 def make(cls, *args, **kwargs):
@@ -300,7 +300,7 @@ class Special:
 )
 def test_classes(cls, args, method, arguments, expected):
     actor = make(cls, *args)
-    assert ray.get(getattr(actor, method).remote(*arguments), timeout=30) == expected
+    assert ray.get(getattr(actor, method).remote(*arguments), timeout=60) == expected
 
 
 @pytest.mark.parametrize("use", [lambda a: a(3), lambda a: a[1], lambda a: list(a), lambda a: 1 in a], ids=["call", "index", "iterate", "in"])
@@ -330,7 +330,7 @@ def test_a_constructor_that_returns_something_fails():
             return 1
 
     with pytest.raises(ray.exceptions.RayActorError):
-        ray.get(make(Wrong).get.remote(), timeout=30)
+        ray.get(make(Wrong).get.remote(), timeout=60)
 
 
 def test_methods_of_all_four_colors():

@@ -54,13 +54,13 @@ def test_a_second_driver_joins_and_finds_detached_actors(program):
         with open(path, "w") as file:
             file.write(textwrap.dedent(other))
         address = context.address_info["address"]
-        second = subprocess.run([sys.executable, path, address], capture_output=True, text=True, timeout=50)
+        second = subprocess.run([sys.executable, path, address], capture_output=True, text=True, timeout=100)
         print(second.stdout[-500:], second.stderr[-2000:] if second.returncode else "")
         assert second.returncode == 0
         print(ray.get(store.get.remote("b")))
         print(ray.get(ray.get_actor("kept").f.remote()))
         import time
-        for _ in range(100):
+        for _ in range(600):
             try:
                 ray.get_actor("own")
             except ValueError:

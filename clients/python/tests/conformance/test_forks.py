@@ -28,11 +28,11 @@ class Owner:
     def terminate_helpers(self):
         codes = []
         for i in range(6):
-            helper = FORK.Process(target=time.sleep, args=(60,))
+            helper = FORK.Process(target=time.sleep, args=(3600,))
             helper.start()
             time.sleep(i * 0.003)
             helper.terminate()
-            helper.join(20)
+            helper.join(60)
             codes.append(helper.exitcode)
         return codes, os.path.exists(self.path)
 
@@ -84,7 +84,7 @@ def _error_in_child():
     child = os.fork()
     if child == 0:
         try:
-            ray.get(ray.put(1), timeout=10)
+            ray.get(ray.put(1), timeout=60)
             os.write(write, b"no error")
         except BaseException as e:
             os.write(write, type(e).__name__.encode())

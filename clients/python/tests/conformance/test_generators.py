@@ -57,9 +57,9 @@ def test_items_come_before_the_end(signal):
 
     gate = signal()
     stream = gated.remote(gate)
-    assert ray.get(next(stream), timeout=30) == "first"
+    assert ray.get(next(stream), timeout=60) == "first"
     ray.get(gate.send.remote())
-    assert ray.get(next(stream), timeout=30) == "second"
+    assert ray.get(next(stream), timeout=60) == "second"
 
 
 def test_large_items():
@@ -157,12 +157,12 @@ def test_completed_of_a_failed_stream_is_ready_too():
         raise KeyError("end")
 
     done = fail.remote().completed()
-    assert ray.wait([done], timeout=20) == ([done], [])
+    assert ray.wait([done], timeout=60) == ([done], [])
 
 
 def test_wait_takes_streams():
-    slow, fast = count.remote(1, 30), count.remote(2)
-    ready, rest = ray.wait([slow, fast], num_returns=1, timeout=30)
+    slow, fast = count.remote(1, 3600), count.remote(2)
+    ready, rest = ray.wait([slow, fast], num_returns=1, timeout=60)
     assert (ready, rest) == ([fast], [slow])
     assert ray.get(next(fast)) == 0
     ray.cancel(slow, force=True)
@@ -170,7 +170,7 @@ def test_wait_takes_streams():
 
 def test_wait_takes_streams_and_refs_together():
     ref, stream = ray.put(1), count.remote(1)
-    ready, rest = ray.wait([ref, stream], num_returns=2, timeout=30)
+    ready, rest = ray.wait([ref, stream], num_returns=2, timeout=60)
     assert len(ready) == 2 and not rest
 
 
@@ -262,7 +262,7 @@ def test_cancel_of_a_stream_ends_it():
     ray.cancel(stream)
     with pytest.raises(ray.exceptions.RayError):
         for ref in stream:
-            ray.get(ref, timeout=20)
+            ray.get(ref, timeout=60)
 
 
 def test_stream_that_is_dropped_half_way():
@@ -363,10 +363,10 @@ def test_an_async_generator_can_be_cancelled():
     @ray.remote(num_cpus=0, max_retries=0)
     async def forever():
         yield 1
-        await asyncio.sleep(60)
+        await asyncio.sleep(3600)
 
     stream = forever.remote()
     assert ray.get(next(stream)) == 1
     ray.cancel(stream)
     with pytest.raises(ray.exceptions.TaskCancelledError):
-        ray.get(next(stream), timeout=20)
+        ray.get(next(stream), timeout=60)

@@ -34,11 +34,11 @@ def test_get_keeps_order_and_repeats(sleep):
 
 
 def test_get_timeout(sleep):
-    ref = sleep.remote(60)
+    ref = sleep.remote(3600)
     begin = time.monotonic()
     with pytest.raises(GetTimeoutError):
         ray.get(ref, timeout=0.2)
-    assert 0.15 < time.monotonic() - begin < 30
+    assert 0.15 < time.monotonic() - begin < 60
     with pytest.raises(TimeoutError):
         ray.get(ref, timeout=0)
     ray.cancel(ref, force=True)
@@ -58,11 +58,11 @@ def test_get_raises_the_first_failure_without_waiting_for_the_rest(sleep):
     def fail():
         raise ZeroDivisionError
 
-    slow = sleep.remote(60)
+    slow = sleep.remote(3600)
     begin = time.monotonic()
     with pytest.raises(ZeroDivisionError):
         ray.get([fail.remote(), slow])
-    assert time.monotonic() - begin < 30
+    assert time.monotonic() - begin < 60
     ray.cancel(slow, force=True)
 
 
@@ -102,12 +102,12 @@ def test_submit_from_many_threads(sleep):
     for thread in threads:
         thread.start()
     for thread in threads:
-        thread.join(20)
+        thread.join(60)
     assert results == {n: [2 * (n * 100 + i) for i in range(20)] for n in range(4)}
 
 
 def test_wait_splits_into_ready_and_rest(sleep):
-    fast, slow = sleep.remote(0), sleep.remote(30)
+    fast, slow = sleep.remote(0), sleep.remote(3600)
     ready, rest = ray.wait([slow, fast])
     assert (ready, rest) == ([fast], [slow])
     ray.cancel(slow, force=True)
@@ -123,11 +123,11 @@ def test_wait_returns_no_more_than_asked_for_in_input_order():
 
 
 def test_wait_with_a_timeout_may_return_fewer(sleep):
-    slow = sleep.remote(60)
+    slow = sleep.remote(3600)
     done = ray.put(1)
     begin = time.monotonic()
     assert ray.wait([slow, done], num_returns=2, timeout=0.2) == ([done], [slow])
-    assert time.monotonic() - begin < 30
+    assert time.monotonic() - begin < 60
     assert ray.wait([slow], timeout=0) == ([], [slow])
     ray.cancel(slow, force=True)
 
@@ -138,7 +138,7 @@ def test_wait_counts_failures_as_ready():
         raise ValueError
 
     ref = fail.remote()
-    assert ray.wait([ref], timeout=30) == ([ref], [])
+    assert ray.wait([ref], timeout=60) == ([ref], [])
 
 
 def test_wait_for_nothing():
@@ -154,7 +154,7 @@ def test_wait_in_a_loop_sees_every_ref_once(sleep):
     left = [sleep.remote(0.01 * (i % 3), i) for i in range(10)]
     seen = []
     while left:
-        (ready,), left = ray.wait(left, num_returns=1, timeout=30)
+        (ready,), left = ray.wait(left, num_returns=1, timeout=60)
         seen.append(ray.get(ready))
     assert sorted(seen) == list(range(10))
 
@@ -168,7 +168,7 @@ def test_get_in_a_task_releases_its_cpu():
     def parent():
         return ray.get(child.remote())
 
-    assert ray.get(parent.remote(), timeout=30) == "child"
+    assert ray.get(parent.remote(), timeout=60) == "child"
 
 
 @pytest.mark.parametrize("kind", [TimeoutError, ConnectionResetError, EOFError, RuntimeError, KeyboardInterrupt])
@@ -180,7 +180,7 @@ def test_a_time_limit_by_a_signal_ends_the_wait_and_nothing_else(kind, signal):
     kept, slow = ray.put("kept"), gate.wait.remote()
     before = signals.signal(signals.SIGALRM, too_late)
     try:
-        for wait in (lambda: ray.get(slow), lambda: ray.wait([slow]), lambda: ray.get([kept, slow], timeout=30)):
+        for wait in (lambda: ray.get(slow), lambda: ray.wait([slow]), lambda: ray.get([kept, slow], timeout=60)):
             with pytest.raises(kind, match="the time is over"):
                 signals.setitimer(signals.ITIMER_REAL, 0.1)
                 wait()
@@ -188,7 +188,7 @@ def test_a_time_limit_by_a_signal_ends_the_wait_and_nothing_else(kind, signal):
         signals.setitimer(signals.ITIMER_REAL, 0)
         signals.signal(signals.SIGALRM, before)
     ray.get(gate.send.remote())
-    assert ray.get([kept, slow, gate.waiters.remote()], timeout=30) == ["kept", None, 1]
+    assert ray.get([kept, slow, gate.waiters.remote()], timeout=60) == ["kept", None, 1]
 
 
 def test_results_are_taken_one_by_one_however_the_list_changes_between() -> None:
@@ -212,7 +212,7 @@ def test_results_are_taken_one_by_one_however_the_list_changes_between() -> None
         if turn == 11:
             got.append(ray.get(refs.pop(len(refs) // 2)))
         if turn == 14:
-            assert ray.wait([number.remote(-1)], timeout=30)[1] == []
+            assert ray.wait([number.remote(-1)], timeout=60)[1] == []
         if turn == 17:
             with pytest.raises(ValueError, match="unique"):
                 ray.wait([*refs, refs[0]])

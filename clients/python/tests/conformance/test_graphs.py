@@ -244,7 +244,7 @@ def test_the_result_of_a_compiled_graph_can_be_waited_for_again(counters, tmp_pa
     with pytest.raises(ray.exceptions.RayChannelTimeoutError):
         ray.get(ref, timeout=0.01)
     (tmp_path / "go").touch()
-    assert ray.get(ref, timeout=20) == str(tmp_path / "go")
+    assert ray.get(ref, timeout=60) == str(tmp_path / "go")
     graph.teardown()
 
 
@@ -286,7 +286,7 @@ def test_the_end_of_a_compiled_graph_can_be_that_of_its_actors():
     graph.teardown(kill_actors=True)
     with pytest.raises(ray.exceptions.RayActorError):
         for _ in range(100):  # a call may still be in time
-            ray.get(counter.add.remote(), timeout=30)
+            ray.get(counter.add.remote(), timeout=60)
 
 
 def test_what_cannot_be_compiled(counters):

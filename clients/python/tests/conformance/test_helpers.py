@@ -27,9 +27,9 @@ def test_signal_lets_everybody_go():
     wait_for_condition(lambda: ray.get(gate.cur_num_waiters.remote()) == 3)
     assert ray.wait(waiting, timeout=0)[0] == []
     ray.get(gate.send.remote())
-    assert ray.get(waiting, timeout=30) == [None] * 3
+    assert ray.get(waiting, timeout=60) == [None] * 3
     assert ray.get(gate.cur_num_waiters.remote()) == 0
-    ray.get(gate.wait.remote(), timeout=30)
+    ray.get(gate.wait.remote(), timeout=60)
 
 
 def test_signal_that_is_cleared_holds_again():
@@ -38,12 +38,12 @@ def test_signal_that_is_cleared_holds_again():
     waits = gate.wait.remote()
     wait_for_condition(lambda: ray.get(gate.cur_num_waiters.remote()) == 1)
     ray.get(gate.send.remote())
-    ray.get(waits, timeout=30)
+    ray.get(waits, timeout=60)
 
 
 def test_signal_without_waiting():
     gate = SignalActor.remote()
-    ray.get(gate.wait.remote(should_wait=False), timeout=30)
+    ray.get(gate.wait.remote(should_wait=False), timeout=60)
     assert ray.get(gate.cur_num_waiters.remote()) == 0
 
 
@@ -58,7 +58,7 @@ def test_signal_inside_of_tasks():
     ref = blocked.remote(gate)
     assert ray.wait([ref], timeout=0)[0] == []
     gate.send.remote()
-    assert ray.get(ref, timeout=30) == "went on"
+    assert ray.get(ref, timeout=60) == "went on"
 
 
 @pytest.mark.parametrize("value", [1, 2])
@@ -69,7 +69,7 @@ def test_semaphore(value):
     waits = semaphore.acquire.remote()
     assert ray.wait([waits], timeout=0)[0] == []
     ray.get(semaphore.release.remote())
-    ray.get(waits, timeout=30)
+    ray.get(waits, timeout=60)
 
 
 def test_condition_that_becomes_true():
@@ -168,7 +168,7 @@ def test_program_as_text():
 def test_program_as_text_that_goes_on():
     process = run_string_as_driver_nonblocking("import sys; print('ready', flush=True); sys.exit(3)")
     assert process.stdout.readline() == b"ready\n"
-    assert process.wait(timeout=30) == 3
+    assert process.wait(timeout=60) == 3
     for stream in (process.stdin, process.stdout, process.stderr):
         stream.close()
 

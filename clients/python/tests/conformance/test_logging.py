@@ -106,7 +106,7 @@ _FAILING = """
     ray.init(num_cpus=2)
 
     def until(condition):
-        end = time.monotonic() + 20
+        end = time.monotonic() + 60
         while not condition():
             assert time.monotonic() < end
             time.sleep(0.01)

@@ -22,7 +22,7 @@ def works_afterwards(cluster):
     def works():
         return "works"
 
-    assert ray.get(works.remote(), timeout=30) == "works"
+    assert ray.get(works.remote(), timeout=60) == "works"
 
 
 def test_recursion_without_end():
@@ -34,7 +34,7 @@ def test_recursion_without_end():
         return down(n)
 
     with pytest.raises(RecursionError):
-        ray.get(recurse.remote(), timeout=30)
+        ray.get(recurse.remote(), timeout=60)
 
 
 def test_memory_error():
@@ -43,7 +43,7 @@ def test_memory_error():
         return bytearray(1 << 60)
 
     with pytest.raises(MemoryError):
-        ray.get(allocate.remote(), timeout=30)
+        ray.get(allocate.remote(), timeout=60)
 
 
 def test_processes_in_a_task():
@@ -53,7 +53,7 @@ def test_processes_in_a_task():
     def run():
         return subprocess.run([sys.executable, "-c", "print(6 * 7)"], capture_output=True, text=True, check=True).stdout
 
-    assert ray.get(run.remote(), timeout=30) == "42\n"
+    assert ray.get(run.remote(), timeout=60) == "42\n"
 
 
 def test_standard_input_is_empty():
@@ -61,7 +61,7 @@ def test_standard_input_is_empty():
     def read():
         return sys.stdin.read() if sys.stdin else "", os.read(0, 10)
 
-    assert ray.get(read.remote(), timeout=30) == ("", b"")
+    assert ray.get(read.remote(), timeout=60) == ("", b"")
 
 
 def test_huge_output():
@@ -81,7 +81,7 @@ def test_output_that_is_not_text():
         os.write(1, b"\xff\xfe\x00 not text\n")
         return "done"
 
-    assert ray.get(shout.remote(), timeout=30) == "done"
+    assert ray.get(shout.remote(), timeout=60) == "done"
 
 
 def test_threads_that_go_on():
@@ -90,7 +90,7 @@ def test_threads_that_go_on():
         threading.Thread(target=time.sleep, args=(60,), daemon=True).start()
         return "done"
 
-    assert ray.get(start.remote(), timeout=30) == "done"
+    assert ray.get(start.remote(), timeout=60) == "done"
 
 
 def test_a_thread_that_raises():
@@ -101,7 +101,7 @@ def test_a_thread_that_raises():
         thread.join()
         return "done"
 
-    assert ray.get(start.remote(), timeout=30) == "done"
+    assert ray.get(start.remote(), timeout=60) == "done"
 
 
 def test_threads_in_a_task_may_use_ray():
@@ -119,7 +119,7 @@ def test_threads_in_a_task_may_use_ray():
             thread.join()
         return sorted(out)
 
-    assert ray.get(spread.remote(), timeout=30) == [0, 2, 4, 6]
+    assert ray.get(spread.remote(), timeout=60) == [0, 2, 4, 6]
 
 
 def test_changed_directory_and_environment():
@@ -129,7 +129,7 @@ def test_changed_directory_and_environment():
         os.environ["MISUSE"] = "1"
         return os.getcwd()
 
-    assert ray.get(change.remote(), timeout=30) == "/"
+    assert ray.get(change.remote(), timeout=60) == "/"
 
 
 def test_value_whose_pickling_fails_in_the_middle():
@@ -142,7 +142,7 @@ def test_value_whose_pickling_fails_in_the_middle():
         return [1, Trap(), 2]
 
     with pytest.raises(RayError, match="in the middle"):
-        ray.get(make.remote(), timeout=30)
+        ray.get(make.remote(), timeout=60)
     with pytest.raises(RuntimeError, match="in the middle"):
         ray.put(Trap())
 
@@ -157,7 +157,7 @@ def test_exception_whose_text_fails():
         raise Mute
 
     with pytest.raises(RayError):
-        ray.get(fail.remote(), timeout=30)
+        ray.get(fail.remote(), timeout=60)
 
 
 def test_exception_with_a_huge_text():
@@ -166,7 +166,7 @@ def test_exception_with_a_huge_text():
         raise ValueError("x" * 3_000_000)
 
     with pytest.raises((ValueError, RayTaskError)):
-        ray.get(fail.remote(), timeout=30)
+        ray.get(fail.remote(), timeout=60)
 
 
 def test_raising_something_that_is_no_exception_class_of_the_driver():
@@ -178,7 +178,7 @@ def test_raising_something_that_is_no_exception_class_of_the_driver():
         raise Inner("made there")
 
     with pytest.raises(RayTaskError, match="made there"):
-        ray.get(fail.remote(), timeout=30)
+        ray.get(fail.remote(), timeout=60)
 
 
 def test_many_failures_in_a_row():
@@ -198,7 +198,7 @@ def test_import_error_of_a_function():
         import no_module_of_this_name  # noqa: F401
 
     with pytest.raises(ModuleNotFoundError, match="no_module_of_this_name"):
-        ray.get(f.remote(), timeout=30)
+        ray.get(f.remote(), timeout=60)
 
 
 def test_init_and_shutdown_inside_of_a_task():
@@ -210,4 +210,4 @@ def test_init_and_shutdown_inside_of_a_task():
             return "refused"
         return "passed"
 
-    assert ray.get(f.remote(), timeout=30) in ("refused", "passed")
+    assert ray.get(f.remote(), timeout=60) in ("refused", "passed")

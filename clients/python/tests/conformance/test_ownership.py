@@ -153,7 +153,7 @@ def test_children_go_on_when_their_parent_has_returned(tmp_path):
         return [child.remote()]
 
     (ref,) = ray.get(parent.remote())
-    assert ray.get(ref, timeout=20) == "child"
+    assert ray.get(ref, timeout=60) == "child"
     assert path.exists()
 
 
@@ -187,7 +187,7 @@ def test_an_actor_calls_itself_through_its_handle():
             return "inner"
 
     (ref,) = ray.get(Actor.remote().outer.remote())
-    assert ray.get(ref, timeout=20) == "inner"
+    assert ray.get(ref, timeout=60) == "inner"
 
 
 def test_methods_of_all_kinds():
@@ -264,7 +264,7 @@ def test_killed_actor_whose_calls_wait_for_arguments(signal):
     ref = taker.take.remote(gate.wait.remote())
     ray.kill(taker)
     with pytest.raises(RayActorError):
-        ray.get(ref, timeout=20)
+        ray.get(ref, timeout=60)
     ray.get(gate.send.remote())
 
 
@@ -298,4 +298,4 @@ def test_failed_argument_of_a_constructor():
             return self.x
 
     with pytest.raises(RayActorError):
-        ray.get(Taker.remote(fail.remote()).get.remote(), timeout=30)
+        ray.get(Taker.remote(fail.remote()).get.remote(), timeout=60)

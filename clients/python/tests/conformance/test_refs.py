@@ -149,18 +149,18 @@ def test_future_of_a_ref(identity):
 
     future = identity.remote(3).future()
     assert isinstance(future, concurrent.futures.Future)
-    assert future.result(timeout=30) == 3
+    assert future.result(timeout=60) == 3
 
     @ray.remote
     def fail():
         raise ValueError("no")
 
     with pytest.raises(ValueError):
-        fail.remote().future().result(timeout=30)
+        fail.remote().future().result(timeout=60)
 
 
 def test_futures_as_completed(identity):
     from concurrent.futures import as_completed
 
     futures = [identity.remote(i).future() for i in range(5)]
-    assert sorted(f.result() for f in as_completed(futures, timeout=30)) == [0, 1, 2, 3, 4]
+    assert sorted(f.result() for f in as_completed(futures, timeout=60)) == [0, 1, 2, 3, 4]

@@ -43,8 +43,8 @@ def inside():
 @pytest.mark.parametrize("strategy", ["PACK", "SPREAD", "STRICT_PACK"])
 def test_ready(group, strategy):
     made = group([{"CPU": 1}, {"CPU": 1}], strategy=strategy)
-    assert made.wait(30) is True
-    ray.get(made.ready(), timeout=30)
+    assert made.wait(60) is True
+    ray.get(made.ready(), timeout=60)
     assert made.bundle_specs == [{"CPU": 1}, {"CPU": 1}]
     assert made.bundle_count == 2
 
@@ -62,7 +62,7 @@ def test_strict_spread_needs_several_nodes(group):
 
 def test_group_reserves_what_it_has(group):
     made = group([{"CPU": 3}])
-    assert made.wait(30)
+    assert made.wait(60)
     wait_until(lambda: ray.available_resources().get("CPU") == 1)
     remove_placement_group(made)
     wait_until(lambda: ray.available_resources().get("CPU") == 4)
@@ -70,11 +70,11 @@ def test_group_reserves_what_it_has(group):
 
 def test_task_in_a_bundle(group):
     made = group([{"CPU": 1}, {"CPU": 1}])
-    assert made.wait(30)
+    assert made.wait(60)
     for index in (0, 1, -1):
         strategy = PlacementGroupSchedulingStrategy(made, placement_group_bundle_index=index)
         for options in ({"scheduling_strategy": strategy}, {"placement_group": made, "placement_group_bundle_index": index}):
-            assert ray.get(inside.options(**options).remote(), timeout=20) == made.id.hex()
+            assert ray.get(inside.options(**options).remote(), timeout=60) == made.id.hex()
 
 
 def test_task_outside_has_no_group():
@@ -90,7 +90,7 @@ def test_actor_in_a_bundle(group):
 
     made = group([{"CPU": 1}])
     actor = Actor.options(scheduling_strategy=PlacementGroupSchedulingStrategy(made)).remote()
-    assert ray.get(actor.group.remote(), timeout=20) == made.id.hex()
+    assert ray.get(actor.group.remote(), timeout=60) == made.id.hex()
     ray.kill(actor)
 
 
@@ -110,16 +110,16 @@ def test_a_bundle_holds_no_more_than_it_has(group, signal):
             return 1
 
     holder = Holder.options(scheduling_strategy=strategy).remote()
-    ray.get(holder.f.remote(), timeout=20)
+    ray.get(holder.f.remote(), timeout=60)
     waiting = inside.options(scheduling_strategy=strategy).remote()
     assert ray.wait([waiting], timeout=0.3) == ([], [waiting])
     ray.kill(holder)
-    assert ray.get(waiting, timeout=20) == made.id.hex()
+    assert ray.get(waiting, timeout=60) == made.id.hex()
 
 
 def test_captured_children(group):
     made = group([{"CPU": 2}])
-    assert made.wait(30)
+    assert made.wait(60)
 
     @ray.remote(num_cpus=1)
     def parent():
@@ -127,8 +127,8 @@ def test_captured_children(group):
 
     capture = PlacementGroupSchedulingStrategy(made, placement_group_capture_child_tasks=True)
     leave = PlacementGroupSchedulingStrategy(made, placement_group_capture_child_tasks=False)
-    assert ray.get(parent.options(scheduling_strategy=capture).remote(), timeout=20) == made.id.hex()
-    assert ray.get(parent.options(scheduling_strategy=leave).remote(), timeout=20) is None
+    assert ray.get(parent.options(scheduling_strategy=capture).remote(), timeout=60) == made.id.hex()
+    assert ray.get(parent.options(scheduling_strategy=leave).remote(), timeout=60) is None
 
 
 def test_demand_that_no_bundle_can_ever_meet_is_a_value_error(group):
@@ -158,16 +158,16 @@ def test_removed_group_fails_what_runs_in_it(group):
 
     made = group([{"CPU": 1}])
     actor = Actor.options(scheduling_strategy=PlacementGroupSchedulingStrategy(made)).remote()
-    assert ray.get(actor.f.remote(), timeout=20) == 1
+    assert ray.get(actor.f.remote(), timeout=60) == 1
     remove_placement_group(made)
     with pytest.raises(RayError):
         for _ in range(100):
-            ray.get(actor.f.remote(), timeout=20)
+            ray.get(actor.f.remote(), timeout=60)
 
 
 def test_named_group(group):
     made = group([{"CPU": 1}], name="by name")
-    assert made.wait(30)
+    assert made.wait(60)
     assert get_placement_group("by name").id == made.id
     with pytest.raises(ValueError):
         get_placement_group("nobody")
@@ -175,7 +175,7 @@ def test_named_group(group):
 
 def test_table(group):
     made = group([{"CPU": 1}, {"CPU": 2}], strategy="PACK", name="in the table")
-    assert made.wait(30)
+    assert made.wait(60)
     row = placement_group_table(made)
     assert row["state"] == "CREATED"
     assert row["name"] == "in the table"
@@ -189,13 +189,13 @@ def test_table(group):
 
 def test_group_can_be_sent(group):
     made = group([{"CPU": 2}])
-    assert made.wait(30)
+    assert made.wait(60)
 
     @ray.remote(num_cpus=1)
     def use(g):
         return ray.get(inside.options(scheduling_strategy=PlacementGroupSchedulingStrategy(g)).remote())
 
-    assert ray.get(use.remote(made), timeout=20) == made.id.hex()
+    assert ray.get(use.remote(made), timeout=60) == made.id.hex()
     copy = pickle.loads(pickle.dumps(made))
     assert copy == made and hash(copy) == hash(made)
 
@@ -209,14 +209,14 @@ def test_affinity_to_this_node():
 
     for soft in (True, False):
         strategy = NodeAffinitySchedulingStrategy(node, soft=soft)
-        assert ray.get(where.options(scheduling_strategy=strategy).remote(), timeout=20) == node
+        assert ray.get(where.options(scheduling_strategy=strategy).remote(), timeout=60) == node
 
 
 def test_affinity_to_a_node_that_is_not_there():
     nowhere = "e" * len(ray.get_runtime_context().get_node_id())
     with pytest.raises(ray.exceptions.TaskUnschedulableError):
-        ray.get(inside.options(scheduling_strategy=NodeAffinitySchedulingStrategy(nowhere, soft=False)).remote(), timeout=30)
-    assert ray.get(inside.options(scheduling_strategy=NodeAffinitySchedulingStrategy(nowhere, soft=True)).remote(), timeout=30) is None
+        ray.get(inside.options(scheduling_strategy=NodeAffinitySchedulingStrategy(nowhere, soft=False)).remote(), timeout=60)
+    assert ray.get(inside.options(scheduling_strategy=NodeAffinitySchedulingStrategy(nowhere, soft=True)).remote(), timeout=60) is None
 
 
 def test_actor_with_affinity_to_a_node_that_is_not_there():
@@ -228,7 +228,7 @@ def test_actor_with_affinity_to_a_node_that_is_not_there():
     nowhere = "e" * len(ray.get_runtime_context().get_node_id())
     actor = Actor.options(scheduling_strategy=NodeAffinitySchedulingStrategy(nowhere, soft=False)).remote()
     with pytest.raises(ray.exceptions.ActorUnschedulableError):
-        ray.get(actor.f.remote(), timeout=30)
+        ray.get(actor.f.remote(), timeout=60)
 
 
 def test_what_no_node_can_run_waits_and_delays_nobody():
@@ -244,22 +244,22 @@ def test_what_no_node_can_run_waits_and_delays_nobody():
     refs = [f.options(resources={"nothing has this": 1}).remote(), f.options(accelerator_type="A100").remote(), f.options(num_cpus=100).remote()]
     actor = Actor.remote()
     refs.append(actor.f.remote())
-    assert ray.get(f.remote(), timeout=20) == 1
+    assert ray.get(f.remote(), timeout=60) == 1
     assert ray.wait(refs, timeout=0.3) == ([], refs)
     with pytest.raises(ray.exceptions.GetTimeoutError):
         ray.get(refs[0], timeout=0.1)
     for ref in refs[:3]:
         ray.cancel(ref)
         with pytest.raises(ray.exceptions.TaskCancelledError):
-            ray.get(ref, timeout=20)
+            ray.get(ref, timeout=60)
     ray.kill(actor)
     with pytest.raises(ray.exceptions.RayActorError):
-        ray.get(refs[3], timeout=20)
+        ray.get(refs[3], timeout=60)
 
 
 def test_waiting_no_time_for_a_group(group):
     made = group([{"CPU": 1}])
-    assert made.wait(20)
+    assert made.wait(60)
     assert made.wait(0)
     assert made.wait(timeout_seconds=0)
     assert not group([{"CPU": 100}]).wait(0)

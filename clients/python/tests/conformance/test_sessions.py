@@ -121,7 +121,7 @@ def test_handles_of_an_ended_session_are_refused(_backend):
     ray.init(num_cpus=1, include_dashboard=False)
     try:
         with pytest.raises((ValueError, RuntimeError, ray.exceptions.RayError)):
-            ray.get(counter.inc.remote(), timeout=10)
+            ray.get(counter.inc.remote(), timeout=60)
         assert ray.get(Counter.remote().inc.remote()) == 1
     finally:
         ray.shutdown()

@@ -34,7 +34,7 @@ def die():
 
 
 def test_a_call_means_the_method_of_the_class():
-    assert ray.get(Counter.remote().value.remote(), timeout=30) == 3
+    assert ray.get(Counter.remote().value.remote(), timeout=60) == 3
 
 
 def test_a_failed_argument_is_a_task_error_of_its_own_class_too():
@@ -43,7 +43,7 @@ def test_a_failed_argument_is_a_task_error_of_its_own_class_too():
     for argument, kind in ((Counter.remote().end.remote(), ActorDiedError), (die.remote(), WorkerCrashedError), (waits, TaskCancelledError)):
         for ref in (same.remote(argument), same.remote(same.remote(argument))):
             with pytest.raises(kind) as raised:
-                ray.get(ref, timeout=30)
+                ray.get(ref, timeout=60)
             assert isinstance(raised.value, RayTaskError)
             assert isinstance(raised.value.cause, kind)
 
@@ -63,7 +63,7 @@ def test_an_invocation_decorator_sees_the_arguments_before_anybody_checks_them()
     add.__ray_invocation_decorator__ = Adder.add.__ray_invocation_decorator__ = _twice
     for call in (ray.remote(add), ray.remote(Adder).remote().add):
         ref, rest = call.remote(3, note=1)
-        assert (ray.get(ref, timeout=30), rest) == (6, {"note": 1})
+        assert (ray.get(ref, timeout=60), rest) == (6, {"note": 1})
 
 
 def test_a_subclass_of_an_actor_class_is_refused_in_rays_words():

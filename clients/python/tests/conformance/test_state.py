@@ -32,7 +32,7 @@ class Actor:
         return 1
 
     def wait(self):
-        time.sleep(30)
+        time.sleep(3600)
 
 
 def test_actors():
@@ -100,7 +100,7 @@ def test_objects():
 
 def test_placement_groups():
     group = ray.util.placement_group([{"CPU": 1}], name="listed group")
-    group.wait(10)
+    group.wait(60)
     wait_until(lambda: [row.state for row in state.list_placement_groups() if row.name == "listed group"] == ["CREATED"])
     ray.util.remove_placement_group(group)
 

@@ -207,11 +207,11 @@ def test_queue_of_asyncio(queue):
 def test_queue_that_waits_is_woken(queue):
     @ray.remote
     def take(queue):
-        return queue.get(timeout=20)
+        return queue.get(timeout=60)
 
     taken = take.remote(queue)
     queue.put("woken")
-    assert ray.get(taken, timeout=30) == "woken"
+    assert ray.get(taken, timeout=60) == "woken"
 
 
 def test_queue_between_tasks():
@@ -220,11 +220,11 @@ def test_queue_between_tasks():
     @ray.remote
     def produce(queue):
         for i in range(6):
-            queue.put(i, timeout=30)
+            queue.put(i, timeout=60)
 
     @ray.remote
     def consume(queue):
-        return [queue.get(timeout=30) for _ in range(6)]
+        return [queue.get(timeout=60) for _ in range(6)]
 
     produce.remote(queue)
     assert ray.get(consume.remote(queue)) == list(range(6))
@@ -247,7 +247,7 @@ def test_queue_after_its_end(cluster, force):
     assert queue.actor is None
     with pytest.raises(ray.exceptions.RayActorError):
         for _ in range(100):  # a call may still be in time
-            ray.get(actor.qsize.remote(), timeout=20)
+            ray.get(actor.qsize.remote(), timeout=60)
     queue.shutdown()
 
 

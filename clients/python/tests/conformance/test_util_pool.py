@@ -49,7 +49,7 @@ def processes(cluster):
         (lambda p: p.apply(add, (1,), {"b": 3}), 4),
         (lambda p: p.apply(add, kwargs={"a": 1}), 1),
         (lambda p: p.apply(math.sqrt, [16]), 4),
-        (lambda p: p.apply_async(square, (3,)).get(timeout=30), 9),
+        (lambda p: p.apply_async(square, (3,)).get(timeout=60), 9),
         (lambda p: list(p.imap(square, range(4))), [0, 1, 4, 9]),
         (lambda p: list(p.imap(square, range(4), chunksize=3)), [0, 1, 4, 9]),
         (lambda p: sorted(p.imap_unordered(square, range(4))), [0, 1, 4, 9]),
@@ -72,10 +72,10 @@ def test_processes_raise_what_the_function_raised(processes, use):
 
 def test_processes_results(processes):
     result = processes.map_async(square, [1, 2])
-    result.wait(30)
+    result.wait(60)
     assert (result.ready(), result.successful(), result.get()) == (True, True, [1, 4])
     result = processes.apply_async(bad, (1,))
-    result.wait(30)
+    result.wait(60)
     assert (result.ready(), result.successful()) == (True, False)
 
 
@@ -96,7 +96,7 @@ def test_processes_results_that_are_not_there(processes, tmp_path):
     result.wait(0.01)
     assert not result.ready()
     open(path, "w").close()
-    assert [result.get(timeout=30), result.get()] == [path, path]
+    assert [result.get(timeout=60), result.get()] == [path, path]
 
 
 @pytest.mark.parametrize("imap", ["imap", "imap_unordered"])
@@ -106,7 +106,7 @@ def test_processes_wait_for_the_next_result_as_long_as_they_are_told(processes, 
     with pytest.raises(multiprocessing.TimeoutError):
         results.next(timeout=0.01)
     open(path, "w").close()
-    assert results.next(timeout=30) == path
+    assert results.next(timeout=60) == path
     with pytest.raises(StopIteration):
         next(results)
 
@@ -121,8 +121,8 @@ def test_processes_give_the_results_that_are_ready(processes, tmp_path):
 
 def test_processes_callbacks(processes):
     seen = []
-    processes.apply_async(square, (2,), callback=seen.append).get(timeout=30)
-    processes.map_async(square, [1, 2], callback=seen.append).get(timeout=30)
+    processes.apply_async(square, (2,), callback=seen.append).get(timeout=60)
+    processes.map_async(square, [1, 2], callback=seen.append).get(timeout=60)
     processes.apply_async(bad, (2,), callback=seen.append, error_callback=seen.append)
     wait_until(lambda: len(seen) == 3)
     assert seen[:2] == [4, [1, 4]]
@@ -153,7 +153,7 @@ def test_processes_that_are_closed_finish_their_work_and_take_no_more(cluster, t
             use()
     open(path, "w").close()
     pool.join()
-    assert result.get(timeout=30) == [path] * 3
+    assert result.get(timeout=60) == [path] * 3
 
 
 def test_processes_initializer(cluster):

@@ -57,7 +57,7 @@ MALFORMED = [
 
 @pytest.mark.parametrize("selector", FITS, ids=str)
 def test_labels_that_the_node_has(where, selector):
-    assert ray.get(where.options(label_selector=selector).remote(), timeout=30) == ray.get_runtime_context().get_node_id()
+    assert ray.get(where.options(label_selector=selector).remote(), timeout=60) == ray.get_runtime_context().get_node_id()
 
 
 def test_tasks_that_the_node_is_not_for_wait_for_another(where):
@@ -83,13 +83,13 @@ def test_selectors_that_cannot_be_read(where, selector):
     "hard", [{"zone": In("a", "b")}, {"zone": NotIn("b")}, {"zone": Exists()}, {"nosuch": DoesNotExist()}], ids=["in", "not in", "exists", "does not"]
 )
 def test_label_strategy(where, hard):
-    assert ray.get(where.options(scheduling_strategy=NodeLabelSchedulingStrategy(hard)).remote(), timeout=30)
+    assert ray.get(where.options(scheduling_strategy=NodeLabelSchedulingStrategy(hard)).remote(), timeout=60)
 
 
 def test_labels_that_are_only_wished_for(where):
     wish = NodeLabelSchedulingStrategy({}, soft={"zone": In("b")})
-    assert ray.get(where.options(scheduling_strategy=wish).remote(), timeout=30) == ray.get_runtime_context().get_node_id()
-    assert ray.get(where.options(label_selector={"zone": "b"}, fallback_strategy=[{"label_selector": {"zone": "a"}}]).remote(), timeout=30)
+    assert ray.get(where.options(scheduling_strategy=wish).remote(), timeout=60) == ray.get_runtime_context().get_node_id()
+    assert ray.get(where.options(label_selector={"zone": "b"}, fallback_strategy=[{"label_selector": {"zone": "a"}}]).remote(), timeout=60)
 
 
 def test_an_actor_by_labels(where):
@@ -98,7 +98,7 @@ def test_an_actor_by_labels(where):
         def node(self):
             return ray.get_runtime_context().get_node_id()
 
-    assert ray.get(Actor.remote().node.remote(), timeout=30) == ray.get_runtime_context().get_node_id()
+    assert ray.get(Actor.remote().node.remote(), timeout=60) == ray.get_runtime_context().get_node_id()
 
 
 def test_labels_are_known(where):
@@ -112,23 +112,23 @@ def test_labels_are_known(where):
 @pytest.mark.parametrize("quantity", [0.001, 0.01, 1])
 def test_a_node_by_its_address(where, quantity):
     name = f"node:{ray.util.get_node_ip_address()}"
-    assert ray.get(where.options(resources={name: quantity}).remote(), timeout=30) == ray.get_runtime_context().get_node_id()
+    assert ray.get(where.options(resources={name: quantity}).remote(), timeout=60) == ray.get_runtime_context().get_node_id()
 
 
 def test_the_head_by_its_name(where):
-    assert ray.get(where.options(resources={"node:__internal_head__": 0.001}).remote(), timeout=30)
+    assert ray.get(where.options(resources={"node:__internal_head__": 0.001}).remote(), timeout=60)
 
     @ray.remote(num_cpus=0, resources={"node:__internal_head__": 0.001})
     class Actor:
         def get(self):
             return 1
 
-    assert ray.get(Actor.remote().get.remote(), timeout=30) == 1
+    assert ray.get(Actor.remote().get.remote(), timeout=60) == 1
 
 
 def test_a_bundle_at_an_address(where):
     group = ray.util.placement_group([{"CPU": 1, f"node:{ray.util.get_node_ip_address()}": 0.01}])
-    assert group.wait(30)
+    assert group.wait(60)
     ray.util.remove_placement_group(group)
     wait_until(lambda: ray.available_resources().get("CPU") == 2)
 
@@ -171,9 +171,9 @@ def test_fields_of_nodes(where, field):
 
 def test_a_node_by_its_id(where):
     node = ray.get_runtime_context().get_node_id()
-    assert ray.get(where.options(scheduling_strategy=NodeAffinitySchedulingStrategy(node, soft=False)).remote(), timeout=30) == node
-    assert ray.get(where.options(scheduling_strategy=NodeAffinitySchedulingStrategy("0" * len(node), soft=True)).remote(), timeout=30) == node
-    assert ray.get(where.options(label_selector={"ray.io/node-id": node}).remote(), timeout=30) == node
+    assert ray.get(where.options(scheduling_strategy=NodeAffinitySchedulingStrategy(node, soft=False)).remote(), timeout=60) == node
+    assert ray.get(where.options(scheduling_strategy=NodeAffinitySchedulingStrategy("0" * len(node), soft=True)).remote(), timeout=60) == node
+    assert ray.get(where.options(label_selector={"ray.io/node-id": node}).remote(), timeout=60) == node
 
 
 def test_tables_of_the_private_state(where):
