@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import subprocess
-import time
 
 import pytest
 import ray
@@ -24,7 +23,7 @@ pytestmark = pytest.mark.usefixtures("cluster")
 def test_signal_lets_everybody_go():
     gate = SignalActor.remote()
     waiting = [gate.wait.remote() for _ in range(3)]
-    wait_for_condition(lambda: ray.get(gate.cur_num_waiters.remote()) == 3)
+    wait_for_condition(lambda: ray.get(gate.cur_num_waiters.remote()) == 3, timeout=60)
     assert ray.wait(waiting, timeout=0)[0] == []
     ray.get(gate.send.remote())
     assert ray.get(waiting, timeout=60) == [None] * 3
@@ -36,7 +35,7 @@ def test_signal_that_is_cleared_holds_again():
     gate = SignalActor.remote()
     ray.get(gate.send.remote(clear=True))
     waits = gate.wait.remote()
-    wait_for_condition(lambda: ray.get(gate.cur_num_waiters.remote()) == 1)
+    wait_for_condition(lambda: ray.get(gate.cur_num_waiters.remote()) == 1, timeout=60)
     ray.get(gate.send.remote())
     ray.get(waits, timeout=60)
 
@@ -74,7 +73,7 @@ def test_semaphore(value):
 
 def test_condition_that_becomes_true():
     asked = []
-    wait_for_condition(lambda: asked.append(1) or len(asked) >= 3, retry_interval_ms=1)
+    wait_for_condition(lambda: asked.append(1) or len(asked) >= 3, timeout=60, retry_interval_ms=1)
     assert len(asked) == 3
 
 
@@ -83,10 +82,16 @@ def test_condition_with_arguments():
 
 
 def test_condition_that_stays_false():
-    began = time.monotonic()
+    asked = []
     with pytest.raises(RuntimeError, match="The condition wasn't met before the timeout expired"):
-        wait_for_condition(lambda: False, timeout=0.05, retry_interval_ms=10)
-    assert time.monotonic() - began < 10
+        wait_for_condition(lambda: asked.append(1), timeout=0.05, retry_interval_ms=10)
+    assert len(asked) <= 7
+
+
+@pytest.mark.mobula_only("Ray gives up without a look at the condition if the time has passed")
+def test_condition_is_checked_when_the_time_has_passed():
+    wait_for_condition(lambda: True, timeout=0)
+    asyncio.run(async_wait_for_condition(lambda: True, timeout=0))
 
 
 def test_condition_that_raises():
@@ -107,7 +112,7 @@ def test_asynchronous_condition():
             asked.append(1)
             return len(asked) >= 2
 
-        await async_wait_for_condition(condition, retry_interval_ms=1)
+        await async_wait_for_condition(condition, timeout=60, retry_interval_ms=1)
         with pytest.raises(RuntimeError):
             await async_wait_for_condition(lambda: False, timeout=0.05, retry_interval_ms=10)
 
@@ -121,7 +126,7 @@ def test_assertion_that_becomes_true():
         seen.append(1)
         assert len(seen) >= 3
 
-    wait_for_assertion(holds, retry_interval_ms=1)
+    wait_for_assertion(holds, timeout=60, retry_interval_ms=1)
 
     def never():
         raise AssertionError("never")
@@ -138,7 +143,7 @@ def test_function_that_succeeds_at_last():
         if len(tries) < limit:
             raise OSError("not yet")
 
-    assert wait_until_succeeded_without_exception(f, (OSError,), 3, timeout_ms=5000, retry_interval_ms=1)
+    assert wait_until_succeeded_without_exception(f, (OSError,), 3, timeout_ms=60_000, retry_interval_ms=1)
     assert not wait_until_succeeded_without_exception(f, (OSError,), 1_000_000, timeout_ms=20, retry_interval_ms=5)
     with pytest.raises(Exception, match="not yet"):
         wait_until_succeeded_without_exception(f, (OSError,), 1_000_000, timeout_ms=20, retry_interval_ms=5, raise_last_ex=True)

@@ -9,7 +9,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from typing import Any
 
 import mobula
@@ -66,6 +66,14 @@ class Semaphore:
         return self._sema.locked()
 
 
+def _attempts(timeout: float) -> Iterator[None]:
+    """Yields until the time has passed, and once more after that, so that a process that was stalled does not give up without a look."""
+    end = time.monotonic() + timeout
+    while time.monotonic() < end:
+        yield
+    yield
+
+
 def wait_for_condition(
     condition_predictor: Callable[..., Any],
     timeout: float = 10,
@@ -74,9 +82,8 @@ def wait_for_condition(
     **kwargs: Any,
 ) -> None:
     """Calls the condition with kwargs until it is true. Raises RuntimeError after timeout seconds, with the last error that it raised."""
-    end = time.monotonic() + timeout
     last: BaseException | None = None
-    while time.monotonic() < end:
+    for _ in _attempts(timeout):
         try:
             if condition_predictor(**kwargs):
                 return
@@ -95,9 +102,8 @@ async def async_wait_for_condition(
     **kwargs: Any,
 ) -> None:
     """Does what wait_for_condition does, without blocking the loop; the condition may be a coroutine function."""
-    end = time.monotonic() + timeout
     last: BaseException | None = None
-    while time.monotonic() < end:
+    for _ in _attempts(timeout):
         try:
             answer = condition_predictor(**kwargs)
             if inspect.isawaitable(answer):
