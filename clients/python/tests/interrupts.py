@@ -1,14 +1,18 @@
-"""Injects an exception at each point of the client's code where a signal handler could raise one, as Ctrl-C or a SIGALRM timeout does."""
+"""Interrupts the client's code as Ctrl-C or a SIGALRM timeout does: with a signal, or at each point where a signal handler could raise."""
 
 from __future__ import annotations
 
 import dis
 import os
+import signal
 import sys
+import threading
 from collections.abc import Callable
 from itertools import pairwise
 from types import CodeType, FrameType
 from typing import Any
+
+from eventually import eventually
 
 import mobula
 
@@ -21,6 +25,19 @@ _FINALISERS = frozenset({"__del__", "_forked"})
 
 class InjectedInterrupt(TimeoutError):
     """The injected exception. It is an OSError, like the exception of a typical timeout handler."""
+
+
+def signal_when(condition: Callable[[], object], number: int = signal.SIGINT) -> threading.Thread:
+    """Starts a thread that sends a signal to the calling thread once the condition is true."""
+    target = threading.get_ident()
+
+    def send() -> None:
+        eventually(condition, "the condition for the signal")
+        signal.pthread_kill(target, number)
+
+    thread = threading.Thread(target=send, daemon=True)
+    thread.start()
+    return thread
 
 
 def _is_finaliser(frame: FrameType | None) -> bool:

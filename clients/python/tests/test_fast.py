@@ -27,6 +27,7 @@ from typing import Any
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from interrupts import signal_when
 
 from mobula._gen import session_pb2 as pb
 from mobula._gen import value_pb2
@@ -365,11 +366,10 @@ def test_a_signal_interrupts_who_reads_and_leaves_the_lead(module: ModuleType, e
     s = leader(module, ends[0])
     before = signal.signal(signal.SIGUSR1, interrupt)
     try:
-        timer = threading.Timer(0.2, signal.pthread_kill, (threading.main_thread().ident, signal.SIGUSR1))
-        timer.start()
+        sender = signal_when(lambda: s._leader is not None, signal.SIGUSR1)
         with pytest.raises(Interrupt):
             s._lead_for(oid(1))
-        timer.join()
+        sender.join()
     finally:
         signal.signal(signal.SIGUSR1, before)
     assert s._leader is None and not s._lock.locked() and s._values[oid(1)] is None

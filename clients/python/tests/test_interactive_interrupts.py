@@ -55,8 +55,11 @@ def test_an_interrupt_while_the_session_opens_leaves_nothing(here: Place, delay:
     program = f"""
 import mobula, os, signal, threading, time
 print("it began", flush=True)
+gate = threading.Lock()  # It keeps the signal from arriving while the thread starts.
+gate.acquire()
+threading.Thread(target=lambda: (gate.acquire(), time.sleep({delay}), os.kill(os.getpid(), signal.SIGINT))).start()
 try:
-    threading.Timer({delay}, os.kill, (os.getpid(), signal.SIGINT)).start()
+    gate.release()
     mobula.init(num_cpus=1)
     time.sleep(60)
 except KeyboardInterrupt:

@@ -8,7 +8,9 @@ import threading
 import time
 
 import pytest
+from eventually import eventually
 from fake_node import SECONDS, Background, FakeNode, encoded, failure, packed
+from interrupts import signal_when
 
 from mobula import _values
 from mobula._gen import session_pb2 as pb
@@ -353,7 +355,7 @@ def test_many_threads_get_what_each_asked_for(node, session):
 
 def test_a_wait_that_is_interrupted_leaves_nothing(node, session):
     oid = submit(session)
-    threading.Timer(0.1, signal.pthread_kill, (threading.main_thread().ident, signal.SIGINT)).start()
+    signal_when(lambda: session._leader is not None)
     with pytest.raises(KeyboardInterrupt):
         session.get([oid], SECONDS)
     assert not session._parked
@@ -404,11 +406,7 @@ def test_a_callback_that_raises_harms_nobody(node, session, monkeypatch):
     node.result(2, encoded(b"v"))
     assert session.get([b], SECONDS)[0].meta == b"v"
     assert session.get([a], SECONDS)
-    for _ in range(1000):
-        if reported:
-            break
-        time.sleep(0.001)
-    assert reported == [ZeroDivisionError]
+    assert eventually(lambda: reported) == [ZeroDivisionError]
 
 
 def test_the_node_may_push_more_when_half_of_the_window_was_read(node, session):
@@ -432,7 +430,7 @@ def test_a_submission_waits_for_credit(node):
     session.submit(1, packed(bytes(50)))
     waiting = Background(lambda: session.submit(1, packed(bytes(50))))
     node.expect(_wire.SUBMIT, pb.Submit)
-    waiting.thread.join(0.05)
+    eventually(lambda: session._starved, "the wait for credit")
     assert waiting.thread.is_alive()
     node.send(_wire.CREDIT, pb.Credit(bytes=1000, count=1000))
     waiting.result()
@@ -746,9 +744,8 @@ def test_an_interrupted_get_leaves_the_session_whole(node, session):
     before = signal.signal(signal.SIGUSR1, interrupt)
     try:
         for _ in range(5):
-            killer = threading.Timer(0.01, signal.pthread_kill, (threading.get_ident(), signal.SIGUSR1))
+            killer = signal_when(lambda: session._leader is not None, signal.SIGUSR1)
             with pytest.raises(KeyboardInterrupt):
-                killer.start()
                 session.get(ids, SECONDS)
             killer.join()
     finally:

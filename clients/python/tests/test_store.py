@@ -3,7 +3,6 @@ from __future__ import annotations
 import gc
 import mmap
 import os
-import signal
 import sys
 import threading
 
@@ -12,6 +11,7 @@ import pytest
 from fake_node import SECONDS, Background, FakeNode, packed
 from hypothesis import given
 from hypothesis import strategies as st
+from interrupts import signal_when
 
 from mobula._gen import session_pb2 as pb
 from mobula._gen import task_pb2, value_pb2
@@ -231,7 +231,7 @@ def test_a_value_with_too_many_refs_is_refused_before_room_is_asked_for(node, se
 def test_a_put_that_is_interrupted_before_it_is_sent_gives_its_place_back(node, session):
     _, first = put(node, session, big())
     session._credit_bytes = session._used_bytes
-    threading.Timer(0.1, signal.pthread_kill, (threading.main_thread().ident, signal.SIGINT)).start()
+    signal_when(lambda: session._starved)
     with pytest.raises(KeyboardInterrupt):
         session.put(big())
     (segment,) = session.payloads.store._writable.values()
