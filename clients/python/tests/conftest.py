@@ -7,6 +7,7 @@ import os
 import shutil
 import signal
 import subprocess
+import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 from types import ModuleType
@@ -65,12 +66,19 @@ def binary(tmp_path_factory: pytest.TempPathFactory) -> str:
 
 
 @pytest.fixture(autouse=True, scope="session")
-def _alone(tmp_path_factory: pytest.TempPathFactory) -> None:
-    """Keeps tests away from nodes that run on this machine, including the nodes of tests in other processes."""
+def _alone(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    """Keeps tests away from the nodes and the temporary files of this machine, including those of tests in other processes.
+
+    The temporary directory is not below pytest's own, where the paths of sockets would be too long.
+    """
     for name in ("MOBULA_ADDRESS", "RAY_ADDRESS"):
         os.environ.pop(name, None)
     os.environ["XDG_RUNTIME_DIR"] = "/nonexistent"
     os.environ["XDG_STATE_HOME"] = str(tmp_path_factory.mktemp("state"))
+    with tempfile.TemporaryDirectory(prefix="mt-", ignore_cleanup_errors=True) as directory, pytest.MonkeyPatch.context() as patch:
+        patch.setenv("TMPDIR", directory)
+        patch.setattr(tempfile, "tempdir", directory)
+        yield
 
 
 @pytest.fixture(autouse=True, scope="module")

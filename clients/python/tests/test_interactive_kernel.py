@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
+from eventually import eventually
 from terminal import SECONDS, Place, place
 
 jupyter_client = pytest.importorskip("jupyter_client", reason="jupyter_client is not installed: pip install jupyter_client ipykernel")
@@ -37,7 +38,7 @@ class Notebook:
     def __init__(self, here: Place) -> None:
         self._manager = jupyter_client.KernelManager(kernel_name="python3", transport="ipc", ip=os.path.join(here.directory, "kernel"))
         self._manager.connection_file = os.path.join(here.directory, "kernel.json")
-        self._manager.start_kernel(env={**here.environ, "IPYTHONDIR": here.directory, "JUPYTER_RUNTIME_DIR": here.directory})
+        self._manager.start_kernel(cwd=here.directory, env={**here.environ, "IPYTHONDIR": here.directory, "JUPYTER_RUNTIME_DIR": here.directory})
         self._client = self._manager.client()
         self._client.start_channels()
         self._client.wait_for_ready(timeout=SECONDS)
@@ -159,7 +160,7 @@ def test_a_kernel_that_is_restarted_or_killed_leaves_nothing(here: Place) -> Non
         notebook.restart()
         assert notebook.run("mobula").error == "NameError"
         assert notebook.run(begin).value == "1"
-        assert len([name for name in here.left() if name.startswith("mobula-node-")]) == 1  # the first one's is gone
+        eventually(lambda: len([name for name in here.left() if name.startswith("mobula-node-")]) == 1, "the removal of the first node")
         notebook.kill()
     finally:
         notebook.close(now=True)

@@ -97,7 +97,8 @@ def run(program: str, tmp_path: Path, binary: str, meanwhile: Callable[[], objec
     script = tmp_path / "program.py"
     script.write_text(program)
     env = {k: v for k, v in os.environ.items() if not k.startswith("OTEL_")}
-    env |= {"MOBULA_BINARY": binary, "OTEL_BSP_SCHEDULE_DELAY": "50", **variables}
+    # An export that timed out would be sent again, and the collector would have its spans twice.
+    env |= {"MOBULA_BINARY": binary, "OTEL_BSP_SCHEDULE_DELAY": "50", "OTEL_EXPORTER_OTLP_TIMEOUT": "3600000", **variables}
     with subprocess.Popen([sys.executable, str(script)], stdin=PIPE, stdout=PIPE, stderr=STDOUT, text=True, env=env) as process:
         try:
             meanwhile()
@@ -394,18 +395,26 @@ mobula.get(hooked.remote())  # The worker has ended its first span before it run
 
 
 def test_the_hook_of_rays_documentation_writes_spans_to_files(tmp_path: Path, binary: str) -> None:
+    (tmp_path / "redirected.py").write_text("""
+import os
+from mobula.ray.util.tracing import setup_local_tmp_tracing as hook
+assert hook._DIRECTORY == "/tmp/spans"
+hook._DIRECTORY = os.environ["SPANS"]
+setup_tracing = hook.setup_tracing
+""")
     program = """
-import glob, json, os
+import json, os
 import mobula
-mobula.init(num_cpus=1, _tracing_startup_hook="mobula.ray.util.tracing.setup_local_tmp_tracing:setup_tracing")
-pid = mobula.get(mobula.remote(lambda: os.getpid()).remote())
+mobula.init(num_cpus=1, _tracing_startup_hook="redirected:setup_tracing")
+getpid = mobula.remote(lambda: os.getpid())
+pid = mobula.get(getpid.remote())
+mobula.get(getpid.remote())  # The worker has ended its first span before it runs this call.
 mobula.shutdown()
 for process, begin in ((os.getpid(), "submit"), (pid, "run")):
-    with open(f"/tmp/spans/{process}.txt") as file:
+    with open(os.path.join(os.environ["SPANS"], f"{process}.txt")) as file:
         print(begin, json.loads(file.readline())["name"].startswith(begin))
-    os.remove(f"/tmp/spans/{process}.txt")
 """
-    output = run(program, tmp_path, binary)
+    output = run(program, tmp_path, binary, SPANS=str(tmp_path / "spans"))
     assert "submit True" in output and "run True" in output
 
 
