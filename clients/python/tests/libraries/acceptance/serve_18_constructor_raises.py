@@ -5,8 +5,11 @@ import socket
 import ray
 from ray import serve
 
-with socket.create_server(("127.0.0.1", 0)) as probe:
-    port = probe.getsockname()[1]
+# While this socket is bound, the system gives its port to no other program. It does not listen, so the proxy can use the port.
+reserved = socket.socket()
+reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+reserved.bind(("127.0.0.1", 0))
+port = reserved.getsockname()[1]
 ray.init(num_cpus=4)
 serve.start(http_options={"port": port})
 

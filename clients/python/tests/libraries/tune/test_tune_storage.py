@@ -41,8 +41,11 @@ def s3_endpoint(tmp_path_factory):
     if not program:
         pytest.skip("there is no S3 server: install conda-forge's minio-server, and put minio on PATH or name it in MOBULA_MINIO")
     directory = tmp_path_factory.mktemp("minio")
-    with socket.create_server(("127.0.0.1", 0)) as probe:  # MinIO does not take port 0
-        address = f"127.0.0.1:{probe.getsockname()[1]}"
+    # MinIO does not take port 0. While this socket is bound, the system gives its port to no other program. It does not listen, so MinIO can.
+    reserved = socket.socket()
+    reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    reserved.bind(("127.0.0.1", 0))
+    address = f"127.0.0.1:{reserved.getsockname()[1]}"
     settings = {f"MINIO_{name}": "off" for name in ("UPDATE", "BROWSER", "CALLHOME_ENABLE")}
     environment = {"HOME": str(directory), "MINIO_ROOT_USER": USER, "MINIO_ROOT_PASSWORD": SECRET, **settings}
     with open(directory / "log", "w") as log:
@@ -54,6 +57,7 @@ def s3_endpoint(tmp_path_factory):
     finally:
         server.kill()
         server.wait()
+        reserved.close()
 
 
 class Storage(NamedTuple):

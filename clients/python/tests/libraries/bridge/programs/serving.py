@@ -53,8 +53,11 @@ def raises(kind, call):
 
 
 assert raises(ValueError, lambda: Divider.options(max_replicas_per_node=1))
-with socket.create_server(("127.0.0.1", 0)) as free:
-    port = free.getsockname()[1]
+# While this socket is bound, the system gives its port to no other program. It does not listen, so the proxy can use the port.
+reserved = socket.socket()
+reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+reserved.bind(("127.0.0.1", 0))
+port = reserved.getsockname()[1]
 ray.init(num_cpus=4)
 serve.start(http_options={"port": port})
 serve.run(Front.bind(Divider.bind()))
