@@ -6,11 +6,11 @@ import os
 import subprocess
 import sys
 import textwrap
-import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
+from eventually import await_node
 
 _SRC = str(Path(__file__).resolve().parents[1] / "src")
 
@@ -19,10 +19,7 @@ _SRC = str(Path(__file__).resolve().parents[1] / "src")
 def cluster(binary: str, tmp_path: Path) -> Iterator[str]:
     directory = tmp_path / "node"
     node = subprocess.Popen([binary, "up", "--dir", str(directory)], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-    deadline = time.monotonic() + 60
-    while not (directory / "node.sock").exists():
-        assert time.monotonic() < deadline and node.poll() is None, "the node starts"
-        time.sleep(0.02)
+    await_node(binary, directory, node)
     yield str(directory)
     node.terminate()
     node.wait(60)

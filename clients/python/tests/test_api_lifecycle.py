@@ -97,6 +97,8 @@ def test_a_session_can_be_ended_and_another_begun(run) -> None:  # type: ignore[
 def test_equal_lines_of_many_workers_are_shown_once(run) -> None:  # type: ignore[no-untyped-def]
     program = """
         import mobula
+        from mobula._program import logs
+        logs._WINDOW_S = 3600  # Only lines within this time of each other are combined.
         mobula.init(num_cpus=4)
 
         @mobula.remote
@@ -104,7 +106,6 @@ def test_equal_lines_of_many_workers_are_shown_once(run) -> None:  # type: ignor
             def say(self): print("the same line")
 
         actors = [A.remote() for _ in range(4)]
-        mobula.get([a.__ray_ready__.remote() for a in actors])  # Lines are equal only within a few seconds of each other.
         mobula.get([a.say.remote() for a in actors])
         """
     out, _ = run(program)

@@ -65,8 +65,13 @@ def test_an_actor_without_restarts_keeps_its_node(cluster: Cluster) -> None:
     node = cluster.add_node(num_cpus=1, resources={"far": 1})
     actor = Far.remote()
     pid = mobula.get(actor.pid.remote())
-    done = drain(cluster, node, "--timeout", "1s")
-    assert done.returncode == 1 and "cannot be restarted on another node" in done.stderr
+
+    def names_the_actor() -> bool:  # The node's reasons reach the head asynchronously.
+        done = drain(cluster, node, "--timeout", "1s")
+        assert done.returncode == 1, done.stdout
+        return "cannot be restarted on another node" in done.stderr
+
+    eventually(names_the_actor)
     assert mobula.get(actor.pid.remote()) == pid
     del actor
     assert drain(cluster, node, "--timeout", "100s").returncode == 0
@@ -79,7 +84,7 @@ def test_no_call_is_lost_when_an_actor_moves(cluster: Cluster) -> None:
     cluster.add_node(num_cpus=1, resources={"far": 1})
     with ThreadPoolExecutor(1) as background:
         drained = background.submit(drain, cluster, first, "--timeout", "100s")
-        answers = []
+        answers = [before]
         while not drained.done() or answers[-1] == before:
             answers += mobula.get([actor.pid.remote() for _ in range(100)])
         assert drained.result().returncode == 0, drained.result().stderr

@@ -74,6 +74,7 @@ def test_an_actor_of_another_node_is_told_of_as_one_of_this(nodes: tuple[Cluster
 
 
 def test_logs_and_the_timeline_have_what_ran_elsewhere(nodes: tuple[ClusterNode, ClusterNode]) -> None:
+    began = time.time()
     ref = where.options(resources={"far": 1}).remote("printed remotely")
     pid = mobula.get(ref)
     task = ref.task_id().hex()
@@ -84,7 +85,7 @@ def test_logs_and_the_timeline_have_what_ran_elsewhere(nodes: tuple[ClusterNode,
     assert bars is not None
     (bar,) = (b for b in bars if b["args"]["task_id"] == task)
     assert bar["args"]["node_id"] == nodes[1].node_id and bar["args"]["worker_pid"] == pid
-    assert abs(bar["ts"] / 1e6 - time.time()) < 60
+    assert began - 1 < bar["ts"] / 1e6 < time.time() + 1
     written = subprocess.run([_binary(), "timeline", "--address", nodes[0].directory], capture_output=True, check=True).stdout
     assert sorted(b["args"]["task_id"] for b in json.loads(written)) == sorted(b["args"]["task_id"] for b in bars)
 

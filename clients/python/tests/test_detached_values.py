@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from eventually import await_node
 
 pytest.importorskip("numpy")
 
@@ -62,10 +63,7 @@ class Cluster:
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
         )
-        deadline = time.monotonic() + 60
-        while not (directory / "node.sock").exists():
-            assert time.monotonic() < deadline and self.node.poll() is None, "the node starts"
-            time.sleep(0.02)
+        await_node(binary, directory, self.node)
 
     def start(self, *program: str) -> subprocess.Popen[str]:
         environ = {**os.environ, "PYTHONPATH": os.pathsep.join([_SRC, os.environ.get("PYTHONPATH", "")]), "MOBULA_ADDRESS": str(self.directory)}

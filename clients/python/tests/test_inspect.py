@@ -45,6 +45,16 @@ class Commands:
     def json(self, *args: str, far: bool = False) -> Any:
         return json.loads(self.text(*args, "--json", far=far))
 
+    def stacks(self, task: str) -> Any:
+        """Returns the stacks of the task's worker. A worker that gets no CPU time can miss a request, so this asks until it answers."""
+
+        def answer() -> Any:
+            done = self.run("stack", task, "--json")
+            (worker,) = json.loads(done.stdout)["workers"] if done.returncode == 0 else [{}]
+            return [stack for stack in worker.get("stacks") or () if stack.get("task_id")]
+
+        return eventually(answer, "an answer of the worker")
+
     def lines(self, *args: str) -> list[str]:
         return [json.loads(line)["text"] for line in self.text("logs", "--json", *args).splitlines()]
 
@@ -136,11 +146,10 @@ def test_a_busy_task_gives_its_stack_and_a_profile_and_can_be_cancelled(cli: Com
     ref = spin.options(**FAR).remote(tmp_path / "started", tmp_path / "never")
     eventually((tmp_path / "started").exists)
     task = ref.task_id().hex()
-    (worker,) = cli.json("stack", task)["workers"]
-    (stack,) = worker["stacks"]
+    (stack,) = cli.stacks(task)
     assert stack["task_id"] == task and stack["frames"][0].startswith(f"spin ({__file__}:")
-    folded = cli.text("stack", "--function", "spin", "--duration", "300ms", "--folded")
-    assert f"spin ({__file__});spin_until ({__file__})" in folded
+    folded = f"spin ({__file__});spin_until ({__file__})"
+    eventually(lambda: folded in cli.run("stack", "--function", "spin", "--duration", "300ms", "--folded").stdout, "a sample of the task")
     cli.text("cancel", task, far=True)
     with pytest.raises(TaskCancelledError, match=r"was cancelled by .*@.* \(mobula cancel\)"):
         mobula.get(ref, timeout=60)
@@ -158,7 +167,7 @@ def test_a_suspended_call_of_an_async_actor_has_a_stack(cli: Commands) -> None:
     actor: Any = mobula.remote(Waiter).options(num_cpus=0).remote()
     ref = actor.wait.remote()
     mobula.get(actor.ping.remote())
-    ((stack,),) = (worker["stacks"] for worker in cli.json("stack", ref.task_id().hex())["workers"])
+    (stack,) = cli.stacks(ref.task_id().hex())
     assert [frame.split(" (")[0].rpartition(".")[2] for frame in stack["frames"]] == ["wait", "sleep"]
     mobula.kill(actor)
 
@@ -233,6 +242,7 @@ def test_the_driver_of_a_stopped_job_learns_who_stopped_it(cli: Commands, doing:
     ) as driver:
         assert driver.stdout is not None
         job_id = driver.stdout.readline().strip()
+        eventually(lambda: job_id in [row["job_id"] for row in cli.json("list", "jobs", far=True)["jobs"]], "the record of the job")
         cli.text("stop", job_id, far=True)
         eventually(lambda: [row["job_id"] for row in cli.json("list", "jobs", "--state", "stopped")["jobs"]].count(job_id) == 1)
         said, _ = driver.communicate("\n", timeout=60)

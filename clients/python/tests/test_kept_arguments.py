@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import gc
-import time
 from typing import Any
 
 import pytest
+from eventually import eventually
 
 np = pytest.importorskip("numpy")
 
@@ -51,13 +51,9 @@ def large() -> list[Any]:
     return [o for o in state.list_objects(limit=1000) if (o.object_size or 0) >= _SIZE // 2]
 
 
-def eventually_gone() -> bool:
-    deadline = time.monotonic() + 60
-    while large():
-        if time.monotonic() > deadline:
-            return False
-        time.sleep(0.02)
-    return True
+def await_large(count: int) -> None:
+    """Waits until the node has that many large objects. Releases reach it asynchronously."""
+    eventually(lambda: len(large()) == count, f"that the node has {count} large objects")
 
 
 def ones() -> Any:
@@ -75,10 +71,10 @@ def test_a_kept_argument_is_no_copy_and_goes_when_it_is_dropped(cls: type[Keeper
     filler = [mobula.put(ones()) for _ in range(2)]  # which would be written over what is free
     assert mobula.get(actor.total.remote()) == 7 * _SIZE / 8
     assert mobula.get(actor.own_bytes.remote()) - before < _SIZE // 2
-    assert len(large()) == 4
+    await_large(4)
     del filler
     mobula.get(actor.drop.remote())
-    assert eventually_gone()
+    await_large(0)
 
 
 def test_an_argument_that_only_a_view_keeps_stays() -> None:
@@ -96,9 +92,9 @@ def test_an_argument_that_only_a_view_keeps_stays() -> None:
     assert mobula.get(actor.total.remote()) == 100
     del again
     mobula.get(actor.keep.remote(ones()))  # the first one goes
-    assert len(large()) == 1
+    await_large(1)
     mobula.kill(actor)
-    assert eventually_gone()
+    await_large(0)
 
 
 def test_an_argument_may_be_kept_by_a_task_that_fails() -> None:
@@ -109,4 +105,4 @@ def test_an_argument_may_be_kept_by_a_task_that_fails() -> None:
     assert mobula.get(actor.total.remote()) == _SIZE / 8
     del again
     mobula.get(actor.drop.remote())
-    assert eventually_gone()
+    await_large(0)

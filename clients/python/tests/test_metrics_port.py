@@ -67,8 +67,8 @@ def test_the_node_tells_what_it_does(port: int) -> None:
     server = Server.remote('a "name"\n')
     mobula.get(server.serve.remote(0.5))
     assert total(port, "ray_resources", Name="CPU") == 2
-    assert total(port, "ray_actors", State="ALIVE") == 1
-    assert total(port, "ray_tasks", State="FINISHED") >= 1
+    eventually(lambda: total(port, "ray_actors", State="ALIVE") == 1)
+    eventually(lambda: total(port, "ray_tasks", State="FINISHED") >= 1)
     assert 0 < total(port, "ray_node_mem_used") < total(port, "ray_node_mem_total")
     assert total(port, "ray_object_store_available_memory") > 0
     assert total(port, "ray_workers") >= 1
@@ -149,6 +149,7 @@ for _ in range(2):
     from mobula._session.process import process
 
     subprocess.run([sys.executable, "-c", program, process.info["address"]], check=True, timeout=60)
+    eventually(lambda: total(port, "ray_connections_total") >= 2)
     assert total(port, "ray_connections_total") == 2
 
 

@@ -15,18 +15,28 @@ def run(script: str) -> subprocess.CompletedProcess[str]:
 def test_the_driver_is_told_once_for_each_demand_that_no_node_can_meet() -> None:
     done = run(
         """
-import mobula
+import io, sys, mobula
+from tests.eventually import eventually
+sys.stderr = told = io.StringIO()
 mobula.init(num_cpus=1, log_to_driver=False)
 @mobula.remote
 def f(): return 1
 refs = [f.options(num_cpus=n).remote() for n in (7, 7, 8)] + [f.options(label_selector={"zone": "b"}).remote()]
-assert mobula.wait(refs, timeout=0.5) == ([], refs)
+def has_been_told():
+    assert mobula.wait(refs, timeout=0.1) == ([], refs)
+    return all(words in told.getvalue() for words in ("CPU 7", "CPU 8", "zone"))
+try:
+    eventually(has_been_told)
+    mobula.shutdown()
+finally:
+    sys.stderr = sys.__stderr__
+    sys.stderr.write(told.getvalue())
 """
     )
     assert done.returncode == 0, done.stderr
     for told in ("it needs CPU 7, and this node has CPU 1", "it needs CPU 8, and this node has CPU 1", "no node has a label zone that is b"):
         assert done.stderr.count(told) == 1, done.stderr
-    assert "submitted at <string>:6" in done.stderr
+    assert "submitted at <string>:8" in done.stderr
 
 
 def test_an_environment_for_each_task_leaves_few_processes_and_two_that_alternate_stay() -> None:

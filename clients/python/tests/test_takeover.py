@@ -3,14 +3,14 @@ from __future__ import annotations
 import hashlib
 import json
 import os
-import pathlib
 import socket
 import subprocess
 import sys
 import textwrap
-import time
 
 import pytest
+from conformance.waiting import alive
+from eventually import eventually
 
 from mobula._gen import session_pb2 as pb
 from mobula._program.node import StartError, find_binary, read_token, start_node
@@ -126,15 +126,7 @@ def test_the_end_of_a_group_leader_is_the_end_of_its_group():
     """)
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, timeout=60, start_new_session=True)
     assert done.returncode == -9
-    stat = pathlib.Path(f"/proc/{int(done.stdout)}/stat")
-    for _ in range(1000):
-        try:
-            if " Z " in stat.read_text():
-                return
-        except OSError:
-            return
-        time.sleep(0.005)
-    raise AssertionError("the child lives on")
+    eventually(lambda: not alive(int(done.stdout)), "the exit of the child")
 
 
 # --- starting -------------------------------------------------------------------------------------------------------------------------

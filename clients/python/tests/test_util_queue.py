@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import itertools
 import signal
 import subprocess
 import sys
@@ -116,17 +115,19 @@ def test_items_that_come_back_keep_their_order() -> None:
 
     async def main() -> list[int]:
         got: list[int] = []
-        for attempt in itertools.count():
-            if len(got) == 100:
-                return got
+        patience = 0.0
+        while len(got) < 100:
             task = asyncio.ensure_future(q.get_async())
-            await asyncio.wait([task], timeout=0.0005 * (attempt % 50))  # sometimes it is there, sometimes on its way
-            if not task.cancel():
+            await asyncio.wait([task], timeout=patience)  # The item has arrived in some attempts, and is on its way in others.
+            if task.cancel():
+                patience = 2 * patience + 0.0001
+            else:
                 got.append(task.result())
+                patience /= 4
             await asyncio.wait([task])
-        raise AssertionError
+        return got
 
-    assert asyncio.run(asyncio.wait_for(main(), 60)) == list(range(100))
+    assert asyncio.run(main()) == list(range(100))
 
 
 def test_more_than_a_thousand_may_wait_for_an_item() -> None:

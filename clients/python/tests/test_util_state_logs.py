@@ -12,10 +12,12 @@ import time
 from pathlib import Path
 from typing import Any
 
+import psutil
 import pytest
 from eventually import eventually
 
 import mobula
+from mobula._session.process import session
 from mobula.util import state
 from mobula.util.state import StateApiException
 
@@ -84,9 +86,9 @@ def test_the_log_of_a_dead_actor_says_why(node: None) -> None:
     actor_id = actor._actor_id.hex()
     assert lines_of("hello\nlast words\n", actor_id=actor_id, tail=2) == "hello\nlast words\n"
     assert state.get_actor(actor_id).death_cause["actor_died_error_context"]["pid"] == pid
-    worker = next(w for w in state.list_workers(limit=1000) if w.pid == pid)
+    (worker,) = eventually(lambda: [w for w in state.list_workers(limit=1000) if w.pid == pid and w.exit_type])
     assert (worker.is_alive, worker.exit_type) == (False, "USER_ERROR")
-    assert any(e.source_type == "WORKER" and e.severity == "ERROR" and e.custom_fields["pid"] == pid for e in state.list_cluster_events())
+    eventually(lambda: any((e.source_type, e.severity) == ("WORKER", "ERROR") and e.custom_fields["pid"] == pid for e in state.list_cluster_events()))
 
 
 def test_a_task_whose_worker_died_has_a_log(node: None) -> None:
@@ -168,6 +170,12 @@ def test_logs_that_cannot_be_are_refused(node: None, which: dict[str, Any], erro
         text(**which)
 
 
+def cpu_seconds() -> float:
+    """Returns the CPU time of this process and its node. Unlike the elapsed time, it does not depend on the machine's load."""
+    node = psutil.Process(session().node_pid).cpu_times()
+    return time.process_time() + float(node.user + node.system)
+
+
 def test_ten_thousand_tasks_are_listed_and_counted(node: None) -> None:
     @mobula.remote(num_cpus=0)
     def one_of_many(x: int) -> int:
@@ -175,17 +183,17 @@ def test_ten_thousand_tasks_are_listed_and_counted(node: None) -> None:
 
     mobula.get([one_of_many.remote(i) for i in range(10_000)])
     eventually(lambda: state.summarize_tasks()["cluster"]["summary"]["one_of_many"]["state_counts"] == {"FINISHED": 10_000})
-    began = time.monotonic()
+    began = cpu_seconds()
     held = [one_of_many.remote(i) for i in range(3_000)]  # beside those that are remembered
     mobula.get(held)
     rows = state.list_tasks(filters=[("name", "=", "one_of_many")], limit=10_000)
     assert len({row.task_id for row in rows}) == 10_000
     assert [row.task_id for row in state.list_tasks(filters=[("task_id", "=", held[0].task_id().hex())])] == [held[0].task_id().hex()]
     assert state.list_tasks(filters=[("state", "=", "FAILED"), ("name", "=", "one_of_many")]) == []
-    assert time.monotonic() - began < 30
-    began = time.monotonic()
+    assert cpu_seconds() - began < 30
+    began = cpu_seconds()
     state.summarize_tasks()
-    assert time.monotonic() - began < 30
+    assert cpu_seconds() - began < 30
 
 
 def test_runtime_envs_are_listed(node: None) -> None:

@@ -58,14 +58,16 @@ def test_async_actor_with_a_limit():
         async def work(self):
             self.now += 1
             self.most = max(self.most, self.now)
-            await asyncio.sleep(0.02)
+            while self.most < 3:
+                await asyncio.sleep(0.001)
+            await asyncio.sleep(0.02)  # A fourth call would begin meanwhile.
             self.now -= 1
 
         async def peak(self):
             return self.most
 
     limited = Limited.remote()
-    ray.get([limited.work.remote() for _ in range(12)])
+    ray.get([limited.work.remote() for _ in range(12)], timeout=60)
     assert ray.get(limited.peak.remote()) == 3
 
 
@@ -162,7 +164,9 @@ def test_threaded_actor_has_a_limit():
             with self.lock:
                 self.now += 1
                 self.most = max(self.most, self.now)
-            time.sleep(0.02)
+            while self.most < 2:
+                time.sleep(0.001)
+            time.sleep(0.02)  # A third call would begin meanwhile.
             with self.lock:
                 self.now -= 1
 
@@ -170,7 +174,7 @@ def test_threaded_actor_has_a_limit():
             return self.most
 
     pool = Pool.remote()
-    ray.get([pool.work.remote() for _ in range(8)])
+    ray.get([pool.work.remote() for _ in range(8)], timeout=60)
     assert ray.get(pool.peak.remote()) == 2
 
 
@@ -310,7 +314,9 @@ def test_context_variables_are_apart():
     assert ray.get([actor.use.remote(str(i)) for i in range(3)]) == [("none", str(i)) for i in range(3)]
 
 
-def test_await_in_the_driver():
+def test_await_in_the_driver(signal):
+    gate = signal()
+
     @ray.remote
     def double(x):
         return 2 * x
@@ -325,17 +331,14 @@ def test_await_in_the_driver():
         with pytest.raises(ValueError, match="awaited"):
             await fail.remote()
         with pytest.raises(asyncio.TimeoutError):
-            await asyncio.wait_for(sleep.remote(5), 0.1)
+            await asyncio.wait_for(gate.wait.remote(), 0.1)
+        await gate.send.remote()
         done, pending = await asyncio.wait([asyncio.wrap_future(double.remote(1).future())], timeout=60)
         assert [task.result() for task in done] == [2] and not pending
         ref = double.remote(7)
         assert await ref == 14
         assert await ref == 14
         return [await c for c in asyncio.as_completed([double.remote(i) for i in range(3)])]
-
-    @ray.remote
-    def sleep(seconds):
-        time.sleep(seconds)
 
     assert sorted(asyncio.run(main())) == [0, 2, 4]
 

@@ -83,8 +83,14 @@ def test_exit_actor_ends_after_the_call():
 
 
 @pytest.mark.parametrize("kind", ["threaded", "asyncio"])
-def test_exit_actor_waits_for_calls_that_run_and_begins_no_other(signal, kind):
-    gate = signal()
+def test_exit_actor_waits_for_calls_that_run_and_begins_no_other(signal, kind, tmp_path):
+    gate, left = signal(), tmp_path / "left"
+
+    def leave():
+        try:
+            ray.actor.exit_actor()
+        finally:
+            left.touch()
 
     @ray.remote(num_cpus=0, max_concurrency=2)
     class Threaded:
@@ -92,7 +98,7 @@ def test_exit_actor_waits_for_calls_that_run_and_begins_no_other(signal, kind):
             return ray.get(gate.wait.remote(), timeout=60) or "result"
 
         def leave(self):
-            ray.actor.exit_actor()
+            leave()
 
     @ray.remote(num_cpus=0, max_concurrency=2)
     class Asyncio:
@@ -100,12 +106,13 @@ def test_exit_actor_waits_for_calls_that_run_and_begins_no_other(signal, kind):
             return await gate.wait.remote() or "result"
 
         async def leave(self):
-            ray.actor.exit_actor()
+            leave()
 
     actor = (Threaded if kind == "threaded" else Asyncio).remote()
     running = actor.work.remote()
     wait_until(lambda: ray.get(gate.waiters.remote()) == 1)
     leaving, later = actor.leave.remote(), actor.work.remote()
+    wait_until(left.exists)
     assert ray.wait([running], timeout=0.3) == ([], [running])
     ray.get(gate.send.remote())
     assert ray.get(running, timeout=60) == "result"

@@ -18,7 +18,7 @@ from ray.util.scheduling_strategies import (
 )
 
 from .nodes import NAMES, living, node_of, on, where
-from .waiting import alive, wait_until
+from .waiting import alive, call_until_it_raises, wait_until
 
 pytestmark = pytest.mark.usefixtures("nodes")
 
@@ -128,8 +128,7 @@ def test_removal_ends_what_runs_in_a_bundle_elsewhere(group):
     remove_placement_group(made)
     for actor in actors:
         with pytest.raises(ray.exceptions.RayError):
-            for _ in range(100):
-                ray.get(actor.node.remote(), timeout=60)
+            call_until_it_raises(lambda actor=actor: ray.get(actor.node.remote(), timeout=60))
     wait_until(lambda: not any(map(alive, pids)))
     assert placement_group_table(made)["state"] == "REMOVED"
 
@@ -283,7 +282,7 @@ def test_the_stores_of_all_nodes_count_and_fill_up():
     assert ray.cluster_resources()["object_store_memory"] == sum(stores)
     block = ray.remote(lambda: bytes(20 << 20)).options(resources={"left": 1}).remote()
     assert len(ray.get(block, timeout=60)) == 20 << 20
-    assert 0 < ray.available_resources()["object_store_memory"] <= sum(stores) - (20 << 20)
+    wait_until(lambda: 0 < ray.available_resources()["object_store_memory"] <= sum(stores) - (20 << 20))
 
 
 def test_resources_add_up_and_come_back():

@@ -12,6 +12,8 @@ import ray
 from ray.dag import ClassMethodNode, ClassNode, FunctionNode, InputNode, MultiOutputNode
 from ray.experimental.compiled_dag_ref import CompiledDAGRef
 
+from .waiting import call_until_it_raises
+
 pytestmark = [pytest.mark.usefixtures("cluster"), pytest.mark.filterwarnings("ignore:.*is deprecated")]
 
 
@@ -285,8 +287,7 @@ def test_the_end_of_a_compiled_graph_can_be_that_of_its_actors():
     assert ray.get(graph.execute(1)) == (1, 1, 1)
     graph.teardown(kill_actors=True)
     with pytest.raises(ray.exceptions.RayActorError):
-        for _ in range(100):  # a call may still be in time
-            ray.get(counter.add.remote(), timeout=60)
+        call_until_it_raises(lambda: ray.get(counter.add.remote(), timeout=60))
 
 
 def test_what_cannot_be_compiled(counters):

@@ -71,12 +71,17 @@ def test_repeated_lines_of_many_workers_are_shown_once(program):
                 print("the same words")
 
         speakers = [Speaker.options(num_cpus=0).remote() for _ in range(4)]
+        ray.get([s.__ray_ready__.remote() for s in speakers])
+        began = time.monotonic()
         ray.get([s.speak.remote() for s in speakers])
         time.sleep(float(os.environ["SHOWN_S"]))
+        ray.shutdown()
+        print(time.monotonic() - began - float(os.environ["SHOWN_S"]))
     """)
     both = done.stdout + done.stderr
     shown = [line for line in both.splitlines() if "the same words" in line]
-    assert 1 <= len(shown) <= 2, both
+    windows = 1 + float(done.stdout.splitlines()[-1]) // 5  # Only lines within five seconds of each other are combined.
+    assert 1 <= len(shown) <= 2 * windows, both
 
 
 def test_many_lines(program):
@@ -98,9 +103,9 @@ def test_many_lines(program):
 
 # Its standard error goes to a file, in which it can look for what it waits for; told prints what stands there at the end.
 _FAILING = """
-    import os, sys, tempfile, time, traceback, ray
+    import os, sys, time, traceback, ray
     sys.excepthook = lambda *error: traceback.print_exception(*error, file=sys.stdout)
-    folder = tempfile.mkdtemp()
+    folder = os.path.dirname(__file__)
     errors = os.path.join(folder, "errors")
     os.dup2(os.open(errors, os.O_WRONLY | os.O_CREAT | os.O_APPEND), 2)
     ray.init(num_cpus=2)

@@ -9,7 +9,7 @@ import pytest
 import ray
 from ray.exceptions import RayActorError, WorkerCrashedError
 
-from .waiting import wait_until
+from .waiting import call_until_it_raises, wait_until
 
 pytestmark = pytest.mark.usefixtures("cluster")
 
@@ -157,8 +157,7 @@ def test_restarts_come_to_an_end():
     for _ in range(2):
         os.kill(ray.get(actor.pid.remote()), 9)
     with pytest.raises(RayActorError):
-        for _ in range(10):
-            ray.get(actor.pid.remote())
+        call_until_it_raises(lambda: ray.get(actor.pid.remote()))
 
 
 def test_method_retry_after_a_crash(tmp_path, begin):
@@ -190,14 +189,14 @@ def test_method_without_retries_fails_while_the_actor_lives_on(tmp_path, begin):
     actor = Actor.remote()
     with pytest.raises(RayActorError):
         ray.get(actor.fragile.remote())
-    for _ in range(50):
+
+    def restarted():
         try:
-            assert ray.get(actor.live.remote()) == "alive"
-            break
+            return ray.get(actor.live.remote()) == "alive"
         except RayActorError:
-            pass
-    else:
-        pytest.fail("the actor was not restarted")
+            return False
+
+    wait_until(restarted)
     assert attempts(tmp_path / "count") == 1
 
 
@@ -260,5 +259,4 @@ def test_kill_with_restart_uses_one_up():
     wait_until(another)
     ray.kill(actor)
     with pytest.raises(RayActorError):
-        for _ in range(50):
-            ray.get(actor.pid.remote())
+        call_until_it_raises(lambda: ray.get(actor.pid.remote()))

@@ -10,7 +10,7 @@ from ray.exceptions import RayError
 from ray.util import get_current_placement_group, get_placement_group, placement_group, placement_group_table, remove_placement_group
 from ray.util.scheduling_strategies import NodeAffinitySchedulingStrategy, PlacementGroupSchedulingStrategy
 
-from .waiting import wait_until
+from .waiting import call_until_it_raises, wait_until
 
 pytestmark = pytest.mark.usefixtures("cluster")
 
@@ -161,8 +161,7 @@ def test_removed_group_fails_what_runs_in_it(group):
     assert ray.get(actor.f.remote(), timeout=60) == 1
     remove_placement_group(made)
     with pytest.raises(RayError):
-        for _ in range(100):
-            ray.get(actor.f.remote(), timeout=60)
+        call_until_it_raises(lambda: ray.get(actor.f.remote(), timeout=60))
 
 
 def test_named_group(group):

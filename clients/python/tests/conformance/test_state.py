@@ -189,6 +189,7 @@ def test_log_files():
     pid = ray.get(Talker.remote().say.remote("to a file"))
     node = ray.get_runtime_context().get_node_id()
     wait_until(lambda: "to a file\n" in log(pid=pid, node_id=node))
+    wait_until(lambda: "err to a file\n" in log(pid=pid, node_id=node, suffix="err"))
     files = state.list_logs(node_id=node)
     (name,) = [name for name in files["worker_out"] if name.endswith(f"-{pid}.out")]
     assert name.startswith("worker-")

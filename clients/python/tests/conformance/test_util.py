@@ -11,6 +11,8 @@ from ray.util import ActorPool
 from ray.util.metrics import Counter, Gauge, Histogram
 from ray.util.queue import Empty, Full, Queue
 
+from .waiting import call_until_it_raises
+
 pytestmark = pytest.mark.usefixtures("cluster")
 
 
@@ -246,8 +248,7 @@ def test_queue_after_its_end(cluster, force):
     queue.shutdown(force=force, grace_period_s=5)
     assert queue.actor is None
     with pytest.raises(ray.exceptions.RayActorError):
-        for _ in range(100):  # a call may still be in time
-            ray.get(actor.qsize.remote(), timeout=60)
+        call_until_it_raises(lambda: ray.get(actor.qsize.remote(), timeout=60))
     queue.shutdown()
 
 

@@ -14,6 +14,16 @@ def wait_until(condition: Callable[[], object], timeout: float = 60) -> None:
         time.sleep(0.02)
 
 
+def call_until_it_raises(call: Callable[[], object]) -> None:
+    """Repeats a call that may succeed for a while, as calls of an actor do until the actor has been killed."""
+
+    def never() -> bool:
+        call()
+        return False
+
+    wait_until(never)
+
+
 def alive(pid: int) -> bool:
     """Says whether a process runs."""
     try:

@@ -29,6 +29,12 @@ def is_idle():
     return mobula.available_resources().get("CPU") == 4 and not list_actors(filters=[("state", "=", "ALIVE")])
 
 
+@pytest.fixture(autouse=True)
+def _begin_idle(node):
+    """A run plans with the CPUs that are free, and the actors of the previous test exit asynchronously."""
+    eventually(lambda: mobula.available_resources().get("CPU") == 4, "all CPUs being free")
+
+
 @pytest.fixture
 def same():
     class Same:

@@ -115,10 +115,11 @@ def test_only_the_call_inside_a_dying_replica_fails():
 def test_time_limit_back_pressure_and_cancelling():
     events = new_events()
     h = serve.run(held(events, max_ongoing_requests=1, max_queued_requests=1))
-    running, queued, refused = h.remote(), h.remote(), h.remote()
+    running = h.remote()
+    mobula.get(events.wait.remote("began"))
+    queued, refused = h.remote(), h.remote()
     with pytest.raises(BackPressureError):
         refused.result()
-    mobula.get(events.wait.remote("began"))
     with pytest.raises(TimeoutError):
         running.result(timeout_s=0.01)
     for response in (queued, running):

@@ -156,12 +156,13 @@ def test_an_unhealthy_replica_is_replaced_and_cleans_up_once(tmp_path):
 def test_replicas_follow_the_load_from_none_and_back(url, way):
     events = new_events()
     scaling = {"min_replicas": 0, "max_replicas": 3, "look_back_period_s": 0.2, "upscale_delay_s": 0, "downscale_delay_s": 0.2}
-    h = serve.run(held(events, autoscaling_config=scaling))
+    # If the caller stalls, its load is forgotten and replicas are stopped. Their requests must still finish.
+    h = serve.run(held(events, autoscaling_config=scaling, graceful_shutdown_timeout_s=3600))
     assert replicas("Held") == {}
     with ThreadPoolExecutor(4) as clients:
         answers = [clients.submit(lambda: requests.get(url).text if way == "http" else h.remote().result()) for _ in range(4)]
         try:
-            eventually(lambda: replicas("Held") == {"RUNNING": 2})
+            eventually(lambda: replicas("Held") | {"STOPPING": 0} == {"RUNNING": 2, "STOPPING": 0})
         finally:
             events.set.remote("go")
     assert [answer.result() for answer in answers] == ["done"] * 4

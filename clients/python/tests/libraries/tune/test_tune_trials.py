@@ -7,6 +7,7 @@ import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from types import SimpleNamespace
 
 import numpy as np
 import psutil
@@ -205,8 +206,18 @@ def test_an_error_in_a_callback_ends_the_experiment_and_its_processes(tmp_path):
         run(tmp_path, counting, range(8), callbacks=[Broken()])
 
 
-def test_the_time_budget_ends_trials_that_never_report(tmp_path):
-    analysis = run(tmp_path, lambda config: threading.Event().wait(), num_samples=-1, time_budget_s=0.2)
+def test_the_time_budget_ends_trials_that_never_report(tmp_path, monkeypatch):
+    class Clock(tune.Callback):
+        """Advances by a second with each trial that starts."""
+
+        seconds = 0
+
+        def on_trial_start(self, **info):
+            self.seconds += 1
+
+    clock = Clock()
+    monkeypatch.setattr("mobula.tune.stopper.time", SimpleNamespace(monotonic=lambda: clock.seconds))
+    analysis = run(tmp_path, lambda config: threading.Event().wait(), num_samples=-1, time_budget_s=4, callbacks=[clock])
     assert [trial.status for trial in analysis.trials] == ["TERMINATED"] * 4
 
 
