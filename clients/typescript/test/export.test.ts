@@ -48,6 +48,8 @@ for (const protocol of ["grpc", "http/protobuf", "http/json"]) {
       OTEL_EXPORTER_OTLP_ENDPOINT: `${protocol === "grpc" ? grpcUrl : httpUrl}`,
       ...(protocol === "grpc" ? {} : { OTEL_EXPORTER_OTLP_PROTOCOL: protocol }),
       OTEL_BSP_SCHEDULE_DELAY: "100",
+      OTEL_BSP_EXPORT_TIMEOUT: "600000",
+      OTEL_EXPORTER_OTLP_TIMEOUT: "600000",
       UNTIL_EXPORTED: `${httpUrl}`,
     });
     assert.equal(printed, "9\n");

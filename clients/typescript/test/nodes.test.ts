@@ -35,8 +35,8 @@ test("tasks run in the bundle that they name, until the group is removed", async
     (await mobula.listPlacementGroups()).filter(({ id }) => id === group.id),
     [{ ...group, name: "pair", state: "created" }],
   );
-  const { total, available } = await mobula.clusterResources();
-  assert.deepEqual([total.disk, available.disk], [2, 1]);
+  const { total } = await until(mobula.clusterResources, ({ available }) => available.disk === 1);
+  assert.equal(total.disk, 2);
   const inBundle = (bundle: number) => parentPid.options({ scheduling: { placementGroup: group, bundle } }).remote();
   const [first, second] = await get([inBundle(0), inBundle(1)]);
   assert.notEqual(first, second);

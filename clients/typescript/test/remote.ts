@@ -34,7 +34,7 @@ export const wait = mobula.remote("wait", async (file: string) => {
   const { writeFileSync } = await import("node:fs");
   const { signal } = mobula.currentTask() as mobula.TaskContext;
   writeFileSync(file, "waits");
-  await new Promise<void>((resolve) => signal.addEventListener("abort", () => resolve()));
+  if (!signal.aborted) await new Promise<void>((resolve) => signal.addEventListener("abort", () => resolve()));
   writeFileSync(file, String(signal.reason));
 });
 

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
@@ -73,25 +73,28 @@ test("code that ends its process fails the task, and no other", async () => {
   assert.equal(await mobula.get(remote.square.remote(2)), 4);
 });
 
+const written = (file: string) => (existsSync(file) ? readFileSync(file, "utf8") : "");
+
 test("a task that is cancelled is notified by its signal", async () => {
-  for (const how of ["cancel", "signal", "timeoutMs"] as const) {
+  for (const how of ["cancel", "signal"] as const) {
     const file = join(directory, how);
     const controller = new AbortController();
-    const options = how === "signal" ? { signal: controller.signal } : how === "timeoutMs" ? { timeoutMs: 5000 } : {};
-    await mobula.get(remote.pid.remote()); // An idle worker has the module, so the task starts long before its deadline.
-    const waits = remote.wait.options(options).remote(file);
-    const written = () => {
-      try {
-        return readFileSync(file, "utf8");
-      } catch {
-        return "";
-      }
-    };
-    await eventually("the task runs", () => written() !== "");
+    const waits = remote.wait.options(how === "signal" ? { signal: controller.signal } : {}).remote(file);
+    await eventually("the task runs", () => existsSync(file));
     if (how === "cancel") mobula.cancel(waits);
     controller.abort();
-    await assert.rejects(mobula.get(waits), { code: how === "timeoutMs" ? "DEADLINE_EXCEEDED" : "CANCELLED" });
-    await eventually("the task was told", () => /^MobulaError: /.test(written()));
+    await assert.rejects(mobula.get(waits), { code: "CANCELLED" });
+    await eventually("the task was told", () => /^MobulaError: /.test(written(file)));
+  }
+});
+
+test("a task whose deadline passes is notified by its signal", async () => {
+  // The deadline includes the wait for a worker, so it grows until a task has started before it.
+  for (let timeoutMs = 250; ; timeoutMs *= 2) {
+    assert.ok(timeoutMs < 120_000, "no task has started before its deadline");
+    const file = join(directory, `deadline ${timeoutMs}`);
+    await assert.rejects(mobula.get(remote.wait.options({ timeoutMs }).remote(file)), { code: "DEADLINE_EXCEEDED" });
+    if (existsSync(file)) return eventually("the task was told", () => /^MobulaError: /.test(written(file)));
   }
 });
 
