@@ -122,7 +122,7 @@ type Config struct {
 	Logger *slog.Logger `json:"-"`
 	// OwnerGone is called when the driver for which the node was started has exited.
 	OwnerGone func() `json:"-"`
-	// FinalOutput makes the node write to standard error the final worker output that a driver did not read before it exited.
+	// FinalOutput makes the node write to standard error the final worker output that its driver did not write before it exited.
 	FinalOutput bool `json:"FinalOutput"`
 	// Shutdown is called, possibly more than once, when an API client asks the node to stop. It must not block, and the caller of Open then
 	// closes the agent. If it is nil, such requests are refused: the node belongs to a driver and stops with it.

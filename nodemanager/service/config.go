@@ -66,7 +66,7 @@ type Config struct {
 	OwnerGone func()
 	// Shutdown is called when a drained node can leave. It starts to stop the process, and returns at once. It may be nil.
 	Shutdown func(reason string)
-	// FinalOutput receives the output of workers whose driver exited before reading it; nil drops that output.
+	// FinalOutput receives the output of workers that the driver that owns the node had not written when it exited; nil drops that output.
 	FinalOutput io.Writer
 	// ControlPlane is where jobs, actors, names and keys are recorded.
 	ControlPlane mobulav1.ControlPlaneServiceClient

@@ -58,7 +58,10 @@ func (n *Node) frame(s *session, kind mobulav1.FrameKind, payload []byte) error 
 	case mobulav1.FrameKind_FRAME_KIND_CALL_SITE:
 		return handle(s, payload, n.sessions.onCallSite)
 	case mobulav1.FrameKind_FRAME_KIND_CREDIT:
-		return handle(s, payload, n.jobs.onCredit)
+		return handle(s, payload, func(s *session, m *mobulav1.Credit) error {
+			n.output.onWritten(s, m.GetAcked())
+			return n.jobs.onCredit(s, m)
+		})
 	case mobulav1.FrameKind_FRAME_KIND_CANCEL:
 		return handle(s, payload, n.tasks.onCancel)
 	case mobulav1.FrameKind_FRAME_KIND_KILL_ACTOR:

@@ -32,7 +32,34 @@ type workerOutput struct {
 	loop    *eventLoop
 	workers *workerTable
 
-	buffer logBuffer
+	buffer    logBuffer
+	unwritten unwrittenOutput
+}
+
+// unwrittenMax is how many bytes of unacknowledged output the node keeps. Beyond that, it forgets the oldest.
+const unwrittenMax = 4 << 20
+
+// unwrittenOutput holds the notices that were sent to the driver that owns the node, until the driver acknowledges that it has written them.
+// A driver may exit at any moment, and with os.Exit it loses what it has received and not written.
+type unwrittenOutput struct {
+	texts   []string // oldest first
+	bytes   int      // the total length of texts
+	removed uint64   // the number of notices before texts[0]
+}
+
+func (u *unwrittenOutput) add(text string) {
+	u.texts, u.bytes = append(u.texts, text), u.bytes+len(text)
+	for u.bytes > unwrittenMax {
+		u.removeThrough(u.removed + 1)
+	}
+}
+
+// removeThrough forgets the first count notices of the session.
+func (u *unwrittenOutput) removeThrough(count uint64) {
+	for ; u.removed < count && len(u.texts) > 0; u.removed++ {
+		u.bytes -= len(u.texts[0])
+		u.texts[0], u.texts = "", u.texts[1:]
+	}
 }
 
 // logBuffer collects the lines that have not been sent yet.
@@ -86,7 +113,22 @@ func (wo *workerOutput) flush() { wo.loop.locked(wo.deliver) }
 func (wo *workerOutput) deliver() {
 	wo.take(func(driver *session, notice *mobulav1.Notice) {
 		wo.loop.send(driver, mobulav1.FrameKind_FRAME_KIND_NOTICE, notice)
+		if wo.writesFor(driver) {
+			wo.unwritten.add(wire.NoticeText(notice))
+		}
 	})
+}
+
+// writesFor reports whether the node writes the output that a session's client has not written when it exits.
+func (wo *workerOutput) writesFor(s *session) bool {
+	return wo.cfg.FinalOutput != nil && s.job.ownsNode && s.job.driver == s
+}
+
+// onWritten handles a driver's acknowledgement that it has written count notices of output in all.
+func (wo *workerOutput) onWritten(s *session, count uint64) {
+	if wo.writesFor(s) {
+		wo.unwritten.removeThrough(count)
+	}
 }
 
 // take empties the buffer, and calls yield for each frame that a driver should get.
@@ -119,7 +161,7 @@ func (wo *workerOutput) take(yield func(driver *session, notice *mobulav1.Notice
 const finalOutputTimeout = time.Second
 
 // sendFinal sends the remaining output of a job's workers to a driver whose session is closing. If the driver has exited without Goodbye, as
-// it does with os.Exit, the output goes to Config.FinalOutput instead. The caller must not hold the lock.
+// it does with os.Exit, what it has not written goes to Config.FinalOutput. The caller must not hold the lock.
 func (wo *workerOutput) sendFinal(s *session) {
 	if s.worker != nil || !s.wantsLogs {
 		return
@@ -146,18 +188,15 @@ func (wo *workerOutput) sendFinal(s *session) {
 		late.Stop()
 		return
 	}
-	var text strings.Builder
+	var text string
 	wo.loop.locked(func() {
-		wo.take(func(driver *session, notice *mobulav1.Notice) {
-			if driver == s {
-				text.WriteString(wire.NoticeText(notice))
-			} else {
-				wo.loop.send(driver, mobulav1.FrameKind_FRAME_KIND_NOTICE, notice)
-			}
-		})
+		wo.deliver()
+		if wo.writesFor(s) {
+			text = strings.Join(wo.unwritten.texts, "")
+		}
 	})
-	if wo.cfg.FinalOutput != nil && text.Len() > 0 {
-		_, _ = io.WriteString(wo.cfg.FinalOutput, text.String()) // There is nobody to report an error to.
+	if text != "" {
+		_, _ = io.WriteString(wo.cfg.FinalOutput, text) // There is nobody to report an error to.
 	}
 }
 

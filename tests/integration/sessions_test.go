@@ -8,10 +8,12 @@ import (
 	"math"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/tests/harness"
+	"github.com/mobula-dev/mobula/tests/harness/gate"
 	"github.com/mobula-dev/mobula/tests/integration/user"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
@@ -154,6 +156,52 @@ func TestWhatWorkersPrintedIsSeenWhenTheDriverExits(t *testing.T) {
 	p := harness.StartDriver(t, "exits", "")
 	p.Wait(t)
 	harness.Eventually(t, harness.WaitLimit, "the output of the worker", func() bool { return strings.Contains(p.Stderr(), "line 2") })
+}
+
+// printsTwice is a program whose worker prints two lines, and then 2,000 more when the test lets a task pass the gate, which is the input.
+func printsTwice(ctx context.Context, address string, _ io.Writer) error {
+	ctx, stop, err := mobula.Init(ctx)
+	if err != nil {
+		return err
+	}
+	defer stop()
+	work.PrintRemote(ctx, 1, 1)
+	if _, err := gate.Pass(ctx, address, "driver"); err != nil {
+		return err
+	}
+	attempt := work.FlakyRemote(ctx, address, "task")
+	user.PrintRefs(ctx, work.AddRefs(ctx, attempt, mobula.Val(1999)))
+	_, err = gate.Pass(ctx, address, "submitted")
+	return err
+}
+
+func TestTheNodePrintsWhatItsKilledDriverHadNotWritten(t *testing.T) {
+	t.Parallel()
+	harness.Alone(t, func() {
+		g := gate.New(t)
+		d := harness.StartDriver(t, "prints twice", g.Address())
+		early := func() int { return strings.Count(d.Stderr(), " 0 x\n") }
+		harness.Eventually(t, harness.WaitLimit, "the driver writes two lines", func() bool { return early() == 2 })
+		g.Open("driver", "")
+		g.Await(t, "submitted")
+		task, node := g.Await(t, "task"), harness.Embedded(t)
+		harness.Eventually(t, harness.WaitLimit, "the node has the tasks", func() bool { return harness.Status(t, node).GetTasks().GetWaiting() == 2 })
+		harness.Stop(t, d.PID())
+		task.Release("")
+		harness.Eventually(t, harness.WaitLimit, "the tasks finish", func() bool {
+			tasks := harness.Status(t, node).GetTasks()
+			return tasks.GetWaiting()+tasks.GetQueued()+tasks.GetRunning() == 0
+		})
+		d.Signal(t, syscall.SIGKILL)
+		d.Wait(t)
+		harness.Eventually(t, harness.WaitLimit, "the node writes the last line", func() bool { return strings.Contains(d.Stderr(), "line 1999\n") })
+		if got := strings.Count(d.Stderr(), ") line "); got != 2000 {
+			t.Errorf("%d lines were written, want 2000", got)
+		}
+		if early() > 3 { // The driver may have been stopped before it acknowledged the second line.
+			t.Error("the node repeats what the driver has written")
+		}
+	})
 }
 
 // safeBuilder is a strings.Builder for several goroutines.

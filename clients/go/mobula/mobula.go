@@ -252,7 +252,11 @@ func connect(ctx context.Context, c *initConfig) (*core.Runtime, func(context.Co
 	if p == nil {
 		return rt, closeNode, nil
 	}
-	go p.run(s.Done())
+	written := func(uint64) {}
+	if c.address == "" { // An embedded node writes the output that is not acknowledged when the program exits.
+		written = s.AckOutput
+	}
+	go p.run(s.Done(), written)
 	rt.CatchUp = p.catchUp
 	return rt, func(ctx context.Context) error { p.finish(); return closeNode(ctx) }, nil
 }

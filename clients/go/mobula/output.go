@@ -22,12 +22,14 @@ type printer struct {
 	output  io.Writer
 	waiting chan printed
 	dropped atomic.Int64
+	count   uint64        // the notices of output that have arrived; only the session's reading goroutine uses it
 	ended   chan struct{} // closed when the last notice was written
 }
 
 // printed is a queue entry: a notice, or a caller that waits until the earlier notices are written.
 type printed struct {
 	notice *mobulav1.Notice
+	number uint64 // counts the notices of output from 1; 0 for a warning
 	seen   chan struct{}
 }
 
@@ -37,20 +39,27 @@ func newPrinter(output io.Writer) *printer {
 
 // notice queues a notice. The session's reading goroutine calls it.
 func (p *printer) notice(n *mobulav1.Notice) {
+	x := printed{notice: n}
+	if n.GetKind() != mobulav1.Notice_KIND_WARNING {
+		p.count++
+		x.number = p.count
+	}
 	select {
-	case p.waiting <- printed{notice: n}:
+	case p.waiting <- x:
 	default:
 		p.dropped.Add(1)
 	}
 }
 
-// run writes until the session is done.
-func (p *printer) run(done <-chan struct{}) {
+// run writes until the session is done. It calls written with the number of each notice of output that it has written.
+func (p *printer) run(done <-chan struct{}, written func(number uint64)) {
 	defer close(p.ended)
 	for {
 		select {
 		case x := <-p.waiting:
-			p.write(x)
+			if p.write(x); x.number > 0 {
+				written(x.number)
+			}
 		case <-done:
 			for len(p.waiting) > 0 {
 				p.write(<-p.waiting)

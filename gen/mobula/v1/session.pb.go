@@ -2000,7 +2000,7 @@ func (x *KillActor) GetNoRestart() bool {
 // Credit lets the receiver send more, and acknowledges submissions. All figures are totals since the session began.
 type Credit struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Every Submit up to this sequence number is at the node for good.
+	// Every Submit up to this sequence number is at the node for good. From a driver: how many notices of output it has written.
 	Acked uint64 `protobuf:"varint,1,opt,name=acked,proto3" json:"acked,omitempty"`
 	// Bytes of Submit and Put (to a client) or of results (to the node) that may have been sent in all.
 	Bytes uint64 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`

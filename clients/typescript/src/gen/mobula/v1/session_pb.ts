@@ -863,7 +863,7 @@ export const KillActorSchema: GenMessage<KillActor> = /*@__PURE__*/
  */
 export type Credit = Message<"mobula.v1.Credit"> & {
   /**
-   * Every Submit up to this sequence number is at the node for good.
+   * Every Submit up to this sequence number is at the node for good. From a driver: how many notices of output it has written.
    *
    * @generated from field: uint64 acked = 1;
    */
