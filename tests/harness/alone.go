@@ -183,8 +183,9 @@ func checkLeaks(t *testing.T, before []string, running goleak.Option) {
 			t.Errorf("process %d (%s) is left after the sessions were stopped", pid, command(pid))
 		}
 	}
-	if err := goleak.Find(running); err != nil {
-		t.Errorf("goroutines are left: %v", err)
+	var leaked error
+	if !poll(goneLimit, func() bool { leaked = goleak.Find(running); return leaked == nil }) { // Find itself waits for less than a second.
+		t.Errorf("goroutines are left: %v", leaked)
 	}
 	var after []string
 	if !poll(goneLimit, func() bool { after = descriptors(t); return len(after) <= len(before) }) {

@@ -19,6 +19,7 @@ import (
 
 	"github.com/mobula-dev/mobula/agent"
 	"github.com/mobula-dev/mobula/agent/cluster"
+	"github.com/mobula-dev/mobula/tests/fixture"
 )
 
 // Process is a child of a test that runs a program.
@@ -183,7 +184,7 @@ type Node struct {
 func StartNode(t *testing.T, cfg agent.Config) *Node {
 	t.Helper()
 	if cfg.Dir == "" {
-		dir, err := os.MkdirTemp("", "node") //nolint:usetesting // Not t.TempDir: the socket's path must be short
+		dir, err := fixture.NodeDir()
 		if err != nil {
 			t.Fatal(err)
 		}
