@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -216,10 +217,12 @@ func TestOneOfManyConstructorsOfANameWins(t *testing.T) {
 		var mu sync.Mutex
 		ids := map[string]bool{}
 		var all sync.WaitGroup
+		handles := make([]work.LogHandle, n)
+		defer runtime.KeepAlive(handles) // The actor stops when its handles are collected, and a late constructor would create another.
 		for i := range n {
 			all.Go(func() {
-				h := work.NewLogRemote(ctx, fmt.Sprint(i), mobula.Name("one"), mobula.GetIfExists())
-				lines, err := h.LinesRemote(ctx).Get(ctx)
+				handles[i] = work.NewLogRemote(ctx, fmt.Sprint(i), mobula.Name("one"), mobula.GetIfExists())
+				lines, err := handles[i].LinesRemote(ctx).Get(ctx)
 				if err != nil || len(lines) != 1 {
 					t.Errorf("lines %q, %v", lines, err)
 					return

@@ -33,6 +33,18 @@ func awaitQueued(ctx context.Context, t *testing.T) {
 	})
 }
 
+// cancelGrace is how long the node waits for a cancelled task. It then abandons the task, and kills the process once no other task runs there.
+const cancelGrace = time.Second
+
+// keepWorker runs a task without CPUs in the shared worker, until the test ends. The worker then survives even if a cancelled task takes longer
+// than cancelGrace to return.
+func keepWorker(ctx context.Context, t *testing.T, options ...mobula.Option) {
+	t.Helper()
+	g := gate.New(t)
+	work.StopRemote(ctx, g.Address(), "sibling", append(options, mobula.CPU(0))...)
+	g.Await(t, "sibling")
+}
+
 func TestCancelledTaskEnds(t *testing.T) {
 	t.Parallel()
 	harness.Alone(t, func() {
@@ -52,14 +64,17 @@ func TestCancelledTaskEnds(t *testing.T) {
 			harness.Get(t, holder)
 		})
 		t.Run("while it runs, by its context", func(t *testing.T) {
+			keepWorker(ctx, t)
 			running := work.StopRemote(ctx, g.Address(), "running")
 			v := g.Await(t, "running")
+			began := time.Now()
 			if err := mobula.Cancel(running); err != nil {
 				t.Fatal(err)
 			}
 			cancelled(t, running, mobula.MayHaveExecuted)
-			v.AwaitGone(t)
-			if now := harness.Get(t, work.HereRemote(ctx)); now.PID != v.PID {
+			inTime := time.Since(began) < cancelGrace
+			v.AwaitGone(t) // Its process still runs, so the task has seen the cancellation.
+			if now := harness.Get(t, work.HereRemote(ctx)); inTime && now.PID != v.PID {
 				t.Error("its process was ended although it returned")
 			}
 		})
@@ -261,8 +276,20 @@ func TestCancellationsThatRaceResolveEveryRef(t *testing.T) {
 	})
 }
 
-// arrive is a deadline that lets a task begin on a running worker, also on a busy machine. The tests wait until it expires.
-const arrive = 5 * time.Second
+// expireWhileRunning gives submit a context whose deadline is to expire while tasks run. submit reports whether its tasks started before the
+// deadline. If they did not, it gets a longer deadline, because no fixed one is long enough for every machine.
+func expireWhileRunning(ctx context.Context, t *testing.T, submit func(scope context.Context) (started bool)) {
+	t.Helper()
+	for limit := time.Second; limit < harness.WaitLimit; limit *= 2 {
+		scope, cancel := context.WithTimeout(ctx, limit)
+		started := submit(scope)
+		cancel()
+		if started {
+			return
+		}
+	}
+	t.Fatal("the tasks never started before their deadline")
+}
 
 func TestDeadlinesReachTheTask(t *testing.T) {
 	t.Parallel()
@@ -298,17 +325,22 @@ func TestDeadlinesReachTheTask(t *testing.T) {
 			expired(t, work.StopRemote(scope, g.Address(), "late"), mobula.NotExecuted)
 		})
 		t.Run("which expires while it runs, as do the tasks that it submits", func(t *testing.T) {
-			scope, cancel := context.WithTimeout(ctx, arrive)
-			defer cancel()
-			running := work.StopRemote(scope, g.Address(), "running", mobula.CPU(0))
-			parent := work.ParentRemote(scope, g.Address(), "parent")
-			r := g.Await(t, "running")
-			g.Await(t, "parent").Release("")
-			v := g.Await(t, "parent child")
-			expired(t, running, mobula.MayHaveExecuted)
-			expired(t, parent, mobula.MayHaveExecuted)
-			r.AwaitGone(t)
-			v.AwaitGone(t)
+			expireWhileRunning(ctx, t, func(scope context.Context) bool {
+				g := gate.New(t)
+				g.Open("parent", "")
+				running := work.StopRemote(scope, g.Address(), "running", mobula.CPU(0))
+				parent := work.ParentRemote(scope, g.Address(), "parent")
+				harness.Fails(t, running, mobula.DeadlineExceeded)
+				harness.Fails(t, parent, mobula.DeadlineExceeded)
+				if !g.Waiting("running") || !g.Waiting("parent child") {
+					return false
+				}
+				expired(t, running, mobula.MayHaveExecuted)
+				expired(t, parent, mobula.MayHaveExecuted)
+				g.Await(t, "running").AwaitGone(t)
+				g.Await(t, "parent child").AwaitGone(t)
+				return true
+			})
 		})
 	})
 }

@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -94,12 +93,7 @@ func TestPausedNodeIsDeclaredDeadAndStopsWhenItResumes(t *testing.T) {
 		ctx := harness.Open(t, mobula.WithAddress(a.Address))
 		again := work.StopRemote(ctx, g.Address(), "again", at("any"))
 		old := g.Await(t, "again")
-		harness.Eventually(t, harness.WaitLimit, "the node has a guard", func() bool { // which ends the workers of a node that is stopped
-			return slices.ContainsFunc(harness.Children(b.PID()), func(pid int) bool {
-				name, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid))
-				return err == nil && string(name) == "mobula:guard\n"
-			})
-		})
+		awaitGuard(t, b.PID())
 		harness.Stop(t, b.PID())
 		member(t, a, shared())
 		v := g.Await(t, "again")

@@ -143,7 +143,7 @@ func TestOnlyTheGuiltyFailsWhenAProcessCrashes(t *testing.T) {
 			}
 		}
 		g.Open("guilty", "")
-		first.AwaitGone(t)
+		allGone(t, []int{first.PID}) // The task leaves the gate before it crashes, and the siblings must not finish in between.
 		for i := range siblings {
 			g.Open(fmt.Sprintf("sibling %d", i), "")
 		}

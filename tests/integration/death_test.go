@@ -196,6 +196,18 @@ func nodeDies(t *testing.T, s syscall.Signal, embedded bool) { //nolint:thelper 
 	allGone(t, append(descendants, pid))
 }
 
+// awaitGuard waits until a node has a guard, which kills the workers and their subprocesses if the node cannot. The node starts its guard in
+// the background.
+func awaitGuard(t *testing.T, node int) {
+	t.Helper()
+	harness.Eventually(t, harness.WaitLimit, "the node has a guard", func() bool {
+		return slices.ContainsFunc(harness.Children(node), func(pid int) bool {
+			name, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid))
+			return err == nil && string(name) == "mobula:guard\n"
+		})
+	})
+}
+
 // nodeOf returns the node of a worker.
 func nodeOf(t *testing.T, worker int) int {
 	t.Helper()

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"runtime"
 	"strings"
 	"sync"
 	"syscall"
@@ -142,7 +143,9 @@ func TestSubprocessesOfWorkersEndWithThem(t *testing.T) {
 					if len(children) != 1 {
 						t.Fatalf("the worker has the descendants %v, want one", children)
 					}
-					if err := end(stop, worker, nodeOf(t, worker)); err != nil {
+					node := nodeOf(t, worker)
+					awaitGuard(t, node)
+					if err := end(stop, worker, node); err != nil {
 						t.Fatal(err)
 					}
 					allGone(t, append(children, worker))
@@ -218,6 +221,7 @@ func TestDriversOfANamespaceShareActorsByName(t *testing.T) {
 			t.Errorf("the neighbour sees %q lines, want 2", line)
 		}
 		g.Await(t, "neighbour")
+		runtime.KeepAlive(log)
 		stop() // the actor ends with the driver that made it
 		if line := d.Line(t); line != "ActorDied may have executed" {
 			t.Errorf("the neighbour's call ended with %q", line)

@@ -248,10 +248,11 @@ func TestPythonTasksEndWithTheirContext(t *testing.T) {
 		t.Run("past its deadline", func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "said")
 			harness.Get(t, py[int]("add").Remote(ctx, 1, 1)) // a worker is there
-			short, stop := context.WithTimeout(ctx, arrive)
-			defer stop()
-			ref := py[any]("sleep").Remote(short, path)
-			harness.Fails(t, ref, mobula.DeadlineExceeded)
+			expireWhileRunning(ctx, t, func(scope context.Context) bool {
+				harness.Fails(t, py[any]("sleep").Remote(scope, path), mobula.DeadlineExceeded)
+				_, err := os.Stat(path)
+				return err == nil
+			})
 			said(t, path, "KeyboardInterrupt")
 		})
 	})

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -128,9 +129,18 @@ func TestADamagedDiskLosesAValueAndSaysSo(t *testing.T) {
 			}
 			refs = append(refs, ref)
 		}
-		damaged := damage(t, harness.Status(t, harness.Embedded(t)).GetNode().GetRecord().GetPid(), dir)
+		var files []string
+		harness.Eventually(t, harness.WaitLimit, "no spill file is being written", func() bool { // The node spills ahead of the need.
+			node := harness.Status(t, harness.Embedded(t)).GetNode()
+			files = openFiles(t, node.GetRecord().GetPid(), dir)
+			return node.GetStore().GetDiskBytes()/size == uint64(len(files))
+		})
+		damaged := len(files)
 		if damaged == 0 {
 			t.Fatal("nothing lies on disk")
+		}
+		for _, file := range files {
+			damage(t, file)
 		}
 		lost := 0
 		for i, ref := range refs {
@@ -149,28 +159,30 @@ func TestADamagedDiskLosesAValueAndSaysSo(t *testing.T) {
 	})
 }
 
-// damage changes a byte in each of the files without a name that a process has in a directory, and returns how many there are.
-func damage(t *testing.T, pid int32, dir string) (files int) {
+// openFiles returns paths to the files without a name that a process has open in a directory.
+func openFiles(t *testing.T, pid int32, dir string) []string {
 	t.Helper()
 	descriptors, err := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid))
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, fd := range descriptors {
-		if to, err := os.Readlink(fd); err != nil || !strings.HasPrefix(to, dir) {
-			continue
-		}
-		f, err := os.OpenFile(fd, os.O_WRONLY, 0)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if _, err := f.WriteAt([]byte{0xff}, 5000); err != nil {
-			t.Fatal(err)
-		}
-		if err := f.Close(); err != nil {
-			t.Fatal(err)
-		}
-		files++
+	return slices.DeleteFunc(descriptors, func(fd string) bool {
+		to, err := os.Readlink(fd)
+		return err != nil || !strings.HasPrefix(to, dir)
+	})
+}
+
+// damage changes one byte of a file.
+func damage(t *testing.T, path string) {
+	t.Helper()
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if err != nil {
+		t.Fatal(err)
 	}
-	return files
+	if _, err := f.WriteAt([]byte{0xff}, 5000); err != nil {
+		t.Fatal(err)
+	}
+	if err := f.Close(); err != nil {
+		t.Fatal(err)
+	}
 }

@@ -68,6 +68,7 @@ func TestFullStoreMakesPutsWait(t *testing.T) {
 			}
 		})
 		t.Run("until there is room", func(t *testing.T) {
+			keepWorker(ctx, t) // If no task runs, nothing can make room, and the node refuses the put after a few seconds.
 			waiting := make(chan error, 1)
 			go func() {
 				ref, err := mobula.Put(ctx, make([]byte, 80*mib))

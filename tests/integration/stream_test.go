@@ -134,11 +134,13 @@ func TestAStreamEndsWhenItsLoopIsLeft(t *testing.T) {
 				for i := range 100 {
 					g.Open(fmt.Sprint(i+1), "")
 				}
+				g.Open("end", "")
+				keepWorker(ctx, t)
 				ctx, cancel := context.WithCancel(ctx)
 				defer cancel()
 				leave(ctx, cancel, g)
 				if name != "by Close" { // it may not have begun
-					g.Await(t, "end").Release("")
+					harness.Eventually(t, harness.WaitLimit, "the producer returns", func() bool { return g.Count("end") == 1 })
 				}
 				harness.Get(t, work.AddRemote(context.WithoutCancel(ctx), 1, 1)) // has the CPU
 			})
@@ -209,7 +211,7 @@ func TestAStreamGoesOnWhenItsProcessDied(t *testing.T) {
 func TestStreamsCrossBetweenNodes(t *testing.T) {
 	t.Parallel()
 	harness.Alone(t, func() {
-		nodes, err := cluster.Start(t.Context(), cluster.Node{CPUs: 1}, cluster.Node{CPUs: 1, Resources: map[string]float64{"far": 1}})
+		nodes, err := cluster.Start(t.Context(), cluster.Node{CPUs: 1}, cluster.Node{CPUs: 1, Resources: map[string]float64{"far": 2}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -223,6 +225,7 @@ func TestStreamsCrossBetweenNodes(t *testing.T) {
 		for i := range 100 {
 			g.Open(fmt.Sprint(i+1), "")
 		}
+		keepWorker(ctx, t, far)
 		for _, err := range work.PacesRemote(ctx, g.Address(), far).All(ctx) {
 			if err != nil {
 				t.Fatal(err)

@@ -80,9 +80,10 @@ class Reel:
 
 def sleep(path):
     """Says that it runs, and goes on until it is interrupted."""
-    with open(path, "w") as f:
-        f.write("runs")
     try:
+        # The interrupt may follow the write at once. Without a buffer, nothing of this text is written later.
+        with open(path, "wb", buffering=0) as unbuffered:
+            unbuffered.write(b"runs")
         while True:
             time.sleep(0.01)
     except BaseException as e:
