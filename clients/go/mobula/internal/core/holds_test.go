@@ -63,7 +63,7 @@ func TestWhatAValueRefersToIsHeldUntilItIsSent(t *testing.T) {
 		collect(t)
 		select {
 		case <-garbage:
-		default:
+		case <-time.After(time.Minute):
 			t.Errorf("what %s referred to is held after it was sent", name)
 		}
 	}

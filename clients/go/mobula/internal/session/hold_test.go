@@ -82,7 +82,6 @@ func TestHandlesThatNobodyHasAreReleased(t *testing.T) {
 	for i := range uint32(3) {
 		n.Send(mobulav1.FrameKind_FRAME_KIND_RESULT, &mobulav1.Result{Sequence: 2, Index: i, Value: value("x")})
 	}
-	query(t, n, s)
 	collected(t, func() bool {
 		for _, oid := range released(t, n) {
 			if !want[oid] {

@@ -156,20 +156,48 @@ func TestARefusalOfRoomIsTheNodesError(t *testing.T) {
 	}
 }
 
+// expiring is a context whose deadline expires when the test closes done.
+type expiring struct {
+	context.Context //nolint:containedctx // It is a context itself.
+
+	done chan struct{}
+}
+
+func (c expiring) Done() <-chan struct{} { return c.done }
+
+func (c expiring) Err() error {
+	select {
+	case <-c.done:
+		return context.DeadlineExceeded
+	default:
+		return nil
+	}
+}
+
 func TestAWaitForRoomEndsWithItsContextAndAGrantThatComesLaterIsGivenBack(t *testing.T) {
 	t.Parallel()
 	n, s := open(t)
-	ctx, cancel := context.WithTimeout(t.Context(), time.Second) // It must not expire before the request is sent.
-	defer cancel()
+	ctx := expiring{nodetest.Context(t), make(chan struct{})}
 	var c counter
-	if _, err := s.Store(ctx, mebibyte, func([]byte) error { return nil }, &c); !errors.Is(err, context.DeadlineExceeded) {
+	failed := make(chan error, 1)
+	go func() {
+		_, err := s.Store(ctx, mebibyte, func([]byte) error { return nil }, &c)
+		failed <- err
+	}()
+	var asked, withdrawn mobulav1.GrantRequest
+	n.Receive(mobulav1.FrameKind_FRAME_KIND_GRANT_REQUEST, &asked)
+	for tick := time.Tick(time.Millisecond); c.String() != "1 blocks, 0 unblocks"; <-tick {
+		if ctx.Context.Err() != nil {
+			t.Fatalf("during the wait, the blocker was told of %v", &c)
+		}
+	}
+	close(ctx.done)
+	if err := <-failed; !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("Store: %v, want the deadline", err)
 	}
 	if c.String() != "1 blocks, 1 unblocks" {
 		t.Errorf("the blocker was told of %v", &c)
 	}
-	var asked, withdrawn mobulav1.GrantRequest
-	n.Receive(mobulav1.FrameKind_FRAME_KIND_GRANT_REQUEST, &asked)
 	n.Receive(mobulav1.FrameKind_FRAME_KIND_GRANT_REQUEST, &withdrawn)
 	if asked.GetTimeoutNs() <= 0 || withdrawn.GetId() != asked.GetId() || !withdrawn.GetWithdraw() {
 		t.Errorf("the client asked %v, then %v", &asked, &withdrawn)

@@ -517,8 +517,9 @@ func TestRevokeGivesBackWhatHasNotBegun(t *testing.T) {
 func TestABlockedCallReleasesItsCPUAndReturnsItsQueue(t *testing.T) {
 	t.Parallel()
 	h := start(t)
-	outcome := make(chan error, 1)
+	outcome, queued := make(chan error, 1), make(chan struct{})
 	get := h.body("get", func(ctx context.Context) error {
+		<-queued
 		rt, _ := core.From(ctx)
 		o := rt.Session.NewScope(nil).Object(id.Task{5}.Object(0))
 		_, err := core.Get[string](context.WithoutCancel(ctx), rt, o)
@@ -526,6 +527,8 @@ func TestABlockedCallReleasesItsCPUAndReturnsItsQueue(t *testing.T) {
 		return err
 	})
 	waits, behind := h.call(1, uint32(aFunction), get), h.call(1, uint32(aFunction), "behind")
+	query(h)
+	close(queued)
 	var blocked mobulav1.Blocked
 	var asked mobulav1.Get
 	for range 2 { // in either order
