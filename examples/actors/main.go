@@ -104,7 +104,10 @@ func (b *bank) refusals(ctx context.Context) error {
 	b.say("refused: %s has %d and not %d", short.Owner, short.Balance, short.Wanted)
 
 	carl := NewAccountRemote(ctx, "Carl", 0)
-	carl.CloseRemote(ctx) // not waited for: calls of one caller run in their order
+	// Only the calls of one caller run in their order, and the transfer is another caller.
+	if _, err := carl.CloseRemote(ctx).Get(ctx); err != nil {
+		return err
+	}
 	_, err = TransferRemote(ctx, b.ann, carl, 10).Get(ctx)
 	if !errors.Is(err, ErrClosed) {
 		return fmt.Errorf("a transfer to a closed account: want %w, got %w", ErrClosed, err)
