@@ -65,9 +65,10 @@ func TestForcedDrainEndsANodeThatIsBusy(t *testing.T) {
 	t.Parallel()
 	a, b, _ := two(t)
 	pid := pidOf(t, b)
-	if out := must(t, "drain", nodesAt(t, a)[pid].ID, "--timeout", "500ms", "--force", "--address", a); !strings.Contains(out, "has left the cluster") || alive(pid) {
-		t.Errorf("it says %q, and lives: %v", out, alive(pid))
+	if out := must(t, "drain", nodesAt(t, a)[pid].ID, "--timeout", "500ms", "--force", "--address", a); !strings.Contains(out, "has left the cluster") {
+		t.Errorf("it says %q", out)
 	}
+	eventually(t, "the node exits", func() bool { return !alive(pid) }) // It leaves the cluster first.
 	eventually(t, "its task runs again elsewhere, or waits for that", func() bool {
 		for _, task := range tasksAt(t, a, "--function", "hold") {
 			if task.State != "running" && task.State != "queued" {

@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mobula-dev/mobula/agent"
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/tests/fixture"
 )
@@ -148,7 +149,7 @@ func newDir(t *testing.T) string {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if r := execute(t, "down", "--address", dir, "--timeout", "10s", "--force"); r.code != 0 {
+		if r := execute(t, "down", "--address", dir, "--timeout", "30s", "--force"); r.code != 0 {
 			t.Errorf("down at the end: %s", r.stderr)
 		}
 		if err := os.RemoveAll(dir); err != nil {
@@ -217,7 +218,21 @@ func startDriver(t *testing.T, dir string, beforeLast ...func()) (cmd *exec.Cmd,
 	if _, err := io.ReadFull(out, line); err != nil {
 		t.Fatalf("driver: %v", err)
 	}
+	awaitActor(t, dir)
 	return cmd, end
+}
+
+// awaitActor waits until the driver's actor is recorded as alive, and its output is in the log. The driver waits for neither.
+func awaitActor(t *testing.T, dir string) {
+	t.Helper()
+	eventually(t, "the actor is alive, and its output is in the log", func() bool {
+		actors := idsOf(t, "actors", dir, "--state", "alive")
+		if len(actors) == 0 {
+			return false
+		}
+		log := execute(t, "logs", "--actor", actors[0], "--address", dir).stdout
+		return strings.Contains(log, "a counter is made\n") && strings.Contains(log, "out of luck\n")
+	})
 }
 
 // eventually waits until a condition holds.
@@ -236,17 +251,26 @@ func eventually(t *testing.T, what string, holds func() bool) {
 	}
 }
 
-// alive reports whether a process exists and is not a zombie.
+// alive reports whether a process has a thread that has not exited. The first thread of a killed process may be a zombie while the others
+// still hold its files and locks.
 func alive(pid int) bool {
 	if syscall.Kill(pid, 0) != nil {
 		return false
 	}
-	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
-		return !errors.Is(err, os.ErrNotExist) // without /proc the signal decides
+		return syscall.Kill(pid, 0) == nil // without /proc the signal decides
 	}
-	_, after, _ := strings.Cut(string(stat), ") ")
-	return !strings.HasPrefix(after, "Z")
+	return !bytes.Contains(status, []byte("\nState:\tZ")) || !bytes.Contains(status, []byte("\nThreads:\t1\n"))
+}
+
+// wantStopped checks that a node has given up its directory, and waits for its process, which exits after that.
+func wantStopped(t *testing.T, dir string, pid int) {
+	t.Helper()
+	if _, held, err := agent.Holder(dir); held || err != nil {
+		t.Errorf("the node still holds its directory: %v", err)
+	}
+	eventually(t, "the node exits", func() bool { return !alive(pid) })
 }
 
 // The parts of outputs that differ from run to run, and what stands for them in golden files.

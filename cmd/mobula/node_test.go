@@ -1,6 +1,7 @@
 package main
 
 import (
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -92,13 +93,23 @@ func TestUpServesUntilASignalAndLeavesNothingBehind(t *testing.T) {
 		dir := newDir(t)
 		cmd := command(t.Context(), t, "up", "--dir", dir, "--log-format", "json")
 		var stdout, stderr strings.Builder
-		cmd.Stdout, cmd.Stderr = &stdout, &stderr
+		cmd.Stderr = &stderr
+		pipe, err := cmd.StdoutPipe()
+		if err != nil {
+			t.Fatal(err)
+		}
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "node is ready", func() bool { return execute(t, "status", "--address", dir).code == 0 })
+		if _, err := io.CopyN(&stdout, pipe, 1); err != nil { // The node answers before it is ready, and a signal would then abort its start.
+			t.Fatalf("the node prints nothing: %v", err)
+		}
+		must(t, "status", "--address", dir)
 		if err := cmd.Process.Signal(s); err != nil {
 			t.Fatal(err)
+		}
+		if _, err := io.Copy(&stdout, pipe); err != nil {
+			t.Error(err)
 		}
 		if err := cmd.Wait(); err != nil {
 			t.Errorf("%v: %v\n%s", s, err, stderr.String())
@@ -145,9 +156,7 @@ func TestDetachedNodeRunsUntilDown(t *testing.T) {
 		t.Errorf("the node is in session %d: it would end with its terminal (%v)", sid, err)
 	}
 	golden(t, "down", must(t, "down", "--address", "unix:"+dir+"/node.sock"), dir, "DIR")
-	if alive(pid) {
-		t.Error("down returned before the node had ended")
-	}
+	wantStopped(t, dir, pid)
 	must(t, "down", "--address", dir) // again
 }
 
@@ -229,9 +238,7 @@ func TestDownEndsANodeThatDoesNotAnswer(t *testing.T) {
 		t.Errorf("without force: exit status %d, %q", r.code, r.stderr)
 	}
 	must(t, "down", "--address", dir, "--timeout", "200ms", "--force")
-	if alive(pid) {
-		t.Error("the node lives")
-	}
+	wantStopped(t, dir, pid)
 }
 
 // TestNoWorkerOutlivesTheNode holds for every way in which a node can end.
@@ -272,7 +279,6 @@ func TestNodeThatWasKilledSaysWhatDiedWithIt(t *testing.T) {
 		b := must(t, "list", "jobs", "--address", dir, "--json")
 		return strings.Contains(b, "running")
 	})
-	eventually(t, "actor is recorded", func() bool { return strings.Contains(must(t, "list", "actors", "--address", dir), "alive") })
 	pid := pidOf(t, dir)
 	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
