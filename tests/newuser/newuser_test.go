@@ -107,7 +107,7 @@ func runChanged(t *testing.T, m *module.Module) {
 func rebuildBeneath(t *testing.T, m *module.Module) {
 	t.Helper()
 	m.Go(t, "build", "-o", "app", ".")
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute) // The program runs during a build.
 	defer cancel()
 	cmd := m.Command(ctx, filepath.Join(m.Dir, "app"))
 	stdin, err := cmd.StdinPipe()

@@ -23,6 +23,8 @@ func TestEveryServerIsReplacedWhileAProgramRuns(t *testing.T) {
 	must(t, "controlplane", "remove", old[0].id()[:8], a.at())
 
 	b := a.joiner("--control").start() // another one is taken away while it runs
+	p.near.knows(a, b)
+	p.far.knows(a, b)
 	must(t, "controlplane", "remove", old[1].id(), a.at())
 	old[1].ends("removed")
 

@@ -33,6 +33,9 @@ func TestMain(m *testing.M) {
 	if err == nil {
 		binary, _, err = fixture.Binary(scratch)
 	}
+	if err == nil { // The nodes register here, where the programs of other tests and of the user do not find them.
+		err = os.Setenv("XDG_STATE_HOME", scratch)
+	}
 	code := 0
 	if err == nil {
 		code = m.Run()
