@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 
@@ -40,7 +41,7 @@ func TestUnauthenticatedClientsAreRefusedWithoutHarm(t *testing.T) {
 			act  func(*harness.Raw)
 			want mobulav1.ErrorKind // unspecified when no answer is due
 		}{
-			"who says nothing":            {func(*harness.Raw) {}, 0},
+			"who leaves without a word":   {(*harness.Raw).End, 0},
 			"who speaks HTTP":             {write([]byte("GET / HTTP/1.1\r\nHost: localhost\r\n\r\n")), 0},
 			"with garbage":                {write([]byte(strings.Repeat("\xff\x00\xa5", 999))), 0},
 			"with a frame beyond the max": {write(header(wire.MaxPayload+1, hello, 0)), 0},
@@ -83,6 +84,20 @@ func TestUnauthenticatedClientsAreRefusedWithoutHarm(t *testing.T) {
 				}
 			})
 		}
+	})
+}
+
+func TestClientThatSaysNothingIsDisconnected(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("a client has a minute to send Hello")
+	}
+	harness.Alone(t, func() {
+		r := harness.Connect(t, harness.StartNode(t, agent.Config{}))
+		if err := r.NetConn().SetReadDeadline(time.Now().Add(time.Minute + harness.WaitLimit)); err != nil {
+			t.Fatal(err)
+		}
+		r.Refused()
 	})
 }
 
