@@ -66,7 +66,7 @@ func (c *cluster) renew(ctx context.Context) error {
 		}
 		return c.identity.Replace(key, certificate)
 	}
-	ctx, cancel := context.WithTimeout(ctx, lease)
+	ctx, cancel := context.WithTimeout(ctx, c.lease)
 	defer cancel()
 	answer, err := mobulav1.NewClusterServiceClient(c.control).Renew(ctx, &mobulav1.RenewRequest{SigningRequest: request})
 	if err != nil {

@@ -18,6 +18,7 @@ import (
 	"log/slog"
 	"maps"
 	"net"
+	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -52,6 +53,7 @@ type cluster struct {
 	id          id.Node
 	ref         *mobulav1.NodeRef
 	log         *slog.Logger
+	lease       time.Duration
 	identity    *transport.Identity
 	server      *server  // nil on a member
 	firstServer string   // the server that the node contacts first
@@ -79,10 +81,13 @@ type cluster struct {
 
 // Open creates a cluster or joins one. It is an agent.OpenCluster.
 func Open(ctx context.Context, host agent.Host) (agent.Cluster, error) {
+	lease, err := parseLease(os.Getenv(leaseVariable))
+	if err != nil {
+		return nil, err
+	}
 	c := &cluster{cfg: host.Config, id: id.Node(host.Ref.GetNodeId()), ref: host.Ref, log: host.Log, served: make(chan struct{}), news: make(chan struct{}, 1)}
-	c.registration = host.Registration
+	c.registration, c.lease = host.Registration, lease
 	c.ctx, c.stop = context.WithCancel(context.Background())
-	var err error
 	switch c.known, err = readAddresses(c.cfg.Dir); {
 	case err != nil:
 	case c.cfg.Serves():

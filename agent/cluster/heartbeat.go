@@ -21,18 +21,34 @@ const (
 	heartbeatInterval, loadInterval = time.Second, 50 * time.Millisecond
 	// heartbeatTimeout limits one heartbeat call.
 	heartbeatTimeout = 2 * time.Second
-	// lease is how long a node keeps running without its servers. The servers declare it dead after lease plus margin. Its workers have
-	// stopped by then, so nothing runs twice.
-	lease, margin = 5 * time.Second, time.Second
-	// leaseOfWorkers is how long workers keep running without a renewal if the node is stopped or hangs. It is slightly longer than the
+	// defaultLease is how long a node keeps running without its servers. The servers declare it dead after its lease plus margin. Its
+	// workers have stopped by then, so nothing runs twice.
+	defaultLease, margin = 5 * time.Second, time.Second
+	// workersMargin is how much longer than the lease workers keep running if the node is stopped or hangs. It is slightly longer than the
 	// node takes to kill them itself.
-	leaseOfWorkers = lease + margin/4
+	workersMargin = margin / 4
 	// leaseOfSoleServer is effectively unlimited, because no other server could reschedule the node's work. The guard's clock overflows
 	// after 24 days.
 	leaseOfSoleServer = 20 * 24 * time.Hour
 	// outageTimeout is the default of agent.Config.OutageTimeout.
 	outageTimeout = 5 * time.Minute
 )
+
+// leaseVariable names a longer lease, for tests on machines that may stall a node for longer than defaultLease. It is not for production:
+// nothing checks that all nodes have the same value, and an actor can run twice if a node's lease is longer than that of its servers.
+const leaseVariable = "MOBULA_TEST_LEASE"
+
+// parseLease returns the lease that a value of leaseVariable asks for.
+func parseLease(text string) (time.Duration, error) {
+	if text == "" {
+		return defaultLease, nil
+	}
+	lease, err := time.ParseDuration(text)
+	if err != nil || lease < defaultLease || lease > time.Hour {
+		return 0, fmt.Errorf("%s=%s: want a duration from %v to 1h", leaseVariable, text, defaultLease)
+	}
+	return lease, nil
+}
 
 // load is the content of a heartbeat.
 type load struct {
@@ -70,7 +86,7 @@ var ErrRestart = errors.New("the server continues, and its node restarts with a 
 // runHeartbeats sends heartbeats with the node's free resources until ctx is done. It stops the node if the node was declared dead or its
 // lease has expired. The lease expires before the servers declare the node dead and reschedule its work.
 func (c *cluster) runHeartbeats(ctx context.Context, heard func()) {
-	p := heartbeater{heard: time.Now(), answered: time.Now(), suspended: suspended(), behind: true, bound: c.server == nil}
+	p := heartbeater{lease: c.lease, heard: time.Now(), answered: time.Now(), suspended: suspended(), behind: true, bound: c.server == nil}
 	c.extend(&p, p.heard)
 	p.now.free, p.now.queued = c.node.Load()
 	p.idle = p.now
@@ -113,7 +129,7 @@ func (c *cluster) extend(p *heartbeater, from time.Time) {
 	p.heard = from
 	length := leaseOfSoleServer
 	if p.bound {
-		length = leaseOfWorkers
+		length = p.lease + workersMargin
 	}
 	c.node.Lease(length - time.Since(from))()
 }
@@ -121,7 +137,7 @@ func (c *cluster) extend(p *heartbeater, from time.Time) {
 // leaseExpired returns an error if a whole lease has passed since a time that should be at most one heartbeat and one pause ago. The
 // process was then paused: it sent no heartbeats, and its workers have been killed.
 func (p *heartbeater) leaseExpired(since time.Time) error {
-	if d := time.Since(since); d >= lease && p.bound {
+	if d := time.Since(since); d >= p.lease && p.bound {
 		return fmt.Errorf("its process was paused for %v (by SIGSTOP, a paused container or a debugger), and other nodes have taken over its work", d.Round(100*time.Millisecond))
 	}
 	return nil
@@ -129,6 +145,7 @@ func (p *heartbeater) leaseExpired(since time.Time) error {
 
 // heartbeater holds the state of a node's heartbeats.
 type heartbeater struct {
+	lease               time.Duration
 	idle, now, reported load
 	heard               time.Time     // when the current lease started
 	answered            time.Time     // when the last acknowledged heartbeat was sent
@@ -141,9 +158,9 @@ type heartbeater struct {
 // wake records how long the machine has been suspended. Monotonic clocks stop during a suspend, so the node has noticed nothing, but a
 // server on another machine may have declared it dead. The node gets one margin to find out.
 func (p *heartbeater) wake(suspended time.Duration) {
-	if slept := suspended - p.suspended; slept > 0 && time.Since(p.heard)+slept >= lease {
+	if slept := suspended - p.suspended; slept > 0 && time.Since(p.heard)+slept >= p.lease {
 		p.behind = true
-		p.heard = earlier(p.heard, time.Now().Add(margin-lease))
+		p.heard = earlier(p.heard, time.Now().Add(margin-p.lease))
 	}
 	p.suspended = suspended
 }
@@ -167,7 +184,7 @@ func (c *cluster) sendHeartbeat(ctx context.Context, p *heartbeater) error {
 	if !p.bound {
 		p.heard = sent
 	}
-	ctx, cancel := context.WithDeadline(ctx, earlier(sent.Add(heartbeatTimeout), p.heard.Add(lease)))
+	ctx, cancel := context.WithDeadline(ctx, earlier(sent.Add(heartbeatTimeout), p.heard.Add(p.lease)))
 	defer cancel()
 	answer, err := c.records.Beat(ctx, &mobulav1.BeatRequest{Ref: c.ref, Free: p.now.free, Queued: p.now.queued})
 	p.behind = err != nil
@@ -194,10 +211,10 @@ func (c *cluster) sendHeartbeat(ctx context.Context, p *heartbeater) error {
 // can declare the node dead, so the node keeps its lease and its work.
 func (c *cluster) unanswered(p *heartbeater, s *status.Status) error {
 	outage := c.control.Outage()
-	if outage.Certain.After(p.heard) && time.Since(p.heard) < lease && time.Since(p.answered) < cmp.Or(c.cfg.OutageTimeout, outageTimeout) {
+	if outage.Certain.After(p.heard) && time.Since(p.heard) < p.lease && time.Since(p.answered) < cmp.Or(c.cfg.OutageTimeout, outageTimeout) {
 		c.extend(p, outage.Certain)
 	}
-	if !p.bound || time.Since(p.heard) < lease {
+	if !p.bound || time.Since(p.heard) < p.lease {
 		return nil
 	}
 	who := "the control plane"

@@ -31,7 +31,7 @@ func TestHeartbeatComesEarlyAfterALargeChangeOfLoad(t *testing.T) {
 func TestSuspendedNodeSendsAHeartbeatAtOnce(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		p := heartbeater{heard: time.Now(), suspended: time.Hour}
+		p := heartbeater{lease: defaultLease, heard: time.Now(), suspended: time.Hour}
 		p.reported = p.now
 		time.Sleep(heartbeatInterval / 2)
 		p.wake(time.Hour + time.Second)
@@ -39,8 +39,24 @@ func TestSuspendedNodeSendsAHeartbeatAtOnce(t *testing.T) {
 			t.Errorf("after a nap: heard %v ago, due %v", time.Since(p.heard), p.due())
 		}
 		p.wake(2 * time.Hour)
-		if !p.due() || time.Since(p.heard) != lease-margin {
+		if !p.due() || time.Since(p.heard) != defaultLease-margin {
 			t.Errorf("after an hour: heard %v ago, due %v", time.Since(p.heard), p.due())
 		}
 	})
+}
+
+func TestLongerLeaseOutlastsAPause(t *testing.T) {
+	t.Parallel()
+	for text, expires := range map[string]bool{"": true, "1h": false} {
+		lease, err := parseLease(text)
+		p := heartbeater{lease: lease, bound: true}
+		if why := p.leaseExpired(time.Now().Add(-10 * time.Second)); err != nil || (why != nil) != expires {
+			t.Errorf("%q: after a pause of ten seconds: %v, %v", text, why, err)
+		}
+	}
+	for _, text := range []string{"1s", "2h", "30", "long"} {
+		if lease, err := parseLease(text); err == nil {
+			t.Errorf("%q was read as %v", text, lease)
+		}
+	}
 }

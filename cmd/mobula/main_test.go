@@ -54,9 +54,9 @@ func TestMain(m *testing.M) {
 		}
 		os.Exit(0)
 	}
-	flag.Parse()
 	var err error
-	if scratch, err = os.MkdirTemp("", "mobula-cli-"); err != nil {
+	scratch, err = os.MkdirTemp("", "mobula-cli-")
+	if err := errors.Join(err, fixture.LengthenLease()); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
@@ -76,7 +76,7 @@ func command(ctx context.Context, t *testing.T, args ...string) *exec.Cmd {
 		t.Fatal(err)
 	}
 	cmd := exec.CommandContext(ctx, path, args...)
-	cmd.Env = []string{"HOME=" + filepath.Join(scratch, "home"), "PATH=" + os.Getenv("PATH")}
+	cmd.Env = []string{"HOME=" + filepath.Join(scratch, "home"), "PATH=" + os.Getenv("PATH"), fixture.LeaseVariable + "=" + os.Getenv(fixture.LeaseVariable)}
 	return cmd
 }
 

@@ -20,6 +20,7 @@ import (
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/internal/backoff"
+	"github.com/mobula-dev/mobula/tests/fixture"
 )
 
 // The variables that tell a process of the test's executable what it is.
@@ -44,6 +45,10 @@ type Program func(ctx context.Context, input string, out io.Writer) error
 func Main(m *testing.M, programs map[string]Program) int {
 	name := os.Getenv(envProgram)
 	if name == "" {
+		if err := fixture.LengthenLease(); err != nil {
+			fmt.Fprintln(os.Stderr, "harness:", err)
+			return 1
+		}
 		return m.Run()
 	}
 	run := programs[name]

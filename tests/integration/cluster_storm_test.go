@@ -9,12 +9,14 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/mobula-dev/mobula/agent"
 	"github.com/mobula-dev/mobula/clients/go/mobula"
+	"github.com/mobula-dev/mobula/tests/fixture"
 	"github.com/mobula-dev/mobula/tests/harness"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
@@ -106,6 +108,10 @@ func promised[T any](what string, ref mobula.Ref[T], right func(T) bool, errs ..
 
 func newStorm(t *testing.T, seed uint64) *storm {
 	t.Helper()
+	// The storm waits for leases to expire. It has a process of its own, so the variable affects no other test.
+	if err := os.Unsetenv(fixture.LeaseVariable); err != nil {
+		t.Fatal(err)
+	}
 	s := &storm{t: t, random: rand.New(rand.NewPCG(seed, seed)), head: first(t, agent.Config{})}
 	s.fill()
 	s.ctx = harness.Open(t, mobula.WithAddress(s.head.Address))
@@ -122,7 +128,14 @@ func (s *storm) fill() {
 	for live := s.live(); len(live) < 3; live = s.live() {
 		s.joined++
 		name := fmt.Sprint("n", s.joined)
-		s.members = append(s.members, &storming{Node: member(s.t, s.head, agent.Config{Resources: map[string]float64{"any": 10, name: 10}}), name: name})
+		node := member(s.t, s.head, agent.Config{Resources: map[string]float64{"any": 10, name: 10}})
+		s.members = append(s.members, &storming{Node: node, name: name})
+		s.t.Cleanup(func() { // A member that the machine has stalled for a lease leaves, like one that the storm has stopped.
+			if strings.Contains(node.Stderr(), "cut off") {
+				node.Wait(s.t)
+				node.Said(s.t, "cut off")
+			}
+		})
 	}
 }
 

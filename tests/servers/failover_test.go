@@ -96,6 +96,7 @@ func (n *node) stateOf(other *node) string {
 
 func TestClusterOutlivesItsFirstHead(t *testing.T) {
 	t.Parallel()
+	withUsualLease(t)
 	first := newNode(t, "up", "--shards=2").start()
 	p := startProgram(t, first) // its members hear of the other servers later
 	put(p.ctx, t, "before")
@@ -129,6 +130,7 @@ func TestFiveServersOutliveTwo(t *testing.T) {
 
 func TestWithoutAMajorityCallsSaySoAndWorkGoesOn(t *testing.T) {
 	t.Parallel()
+	withUsualLease(t)
 	all := startServers(t, 3)
 	p := startProgram(t, all[0])
 	put(p.ctx, t, "before")

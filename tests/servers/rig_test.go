@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -34,7 +35,7 @@ func TestMain(m *testing.M) {
 		binary, _, err = fixture.Binary(scratch)
 	}
 	if err == nil { // The nodes register here, where the programs of other tests and of the user do not find them.
-		err = os.Setenv("XDG_STATE_HOME", scratch)
+		err = errors.Join(os.Setenv("XDG_STATE_HOME", scratch), fixture.LengthenLease())
 	}
 	code := 0
 	if err == nil {
@@ -60,6 +61,12 @@ func long(t *testing.T, why string) {
 		t.Skip(why)
 	}
 }
+
+// usualLease has the tests that called withUsualLease as its keys.
+var usualLease sync.Map
+
+// withUsualLease gives a test's nodes the lease of five seconds, also under -short. It is for tests that must outlast a lease.
+func withUsualLease(t *testing.T) { usualLease.Store(t, true) }
 
 // eventually asks less often than the harness does: most conditions here start a process.
 func eventually(t *testing.T, what string, condition func() bool) {
@@ -139,6 +146,9 @@ func (n *node) launch() {
 	log, err := os.Create(n.dir + ".log")
 	check(n.t, err)
 	cmd := exec.Command(n.binary, n.args()...)
+	if _, usual := usualLease.Load(n.t); usual {
+		cmd.Env = append(os.Environ(), fixture.LeaseVariable+"=")
+	}
 	cmd.Stdout, cmd.Stderr = log, log
 	check(n.t, errors.Join(cmd.Start(), log.Close()))
 	ended := make(chan struct{})

@@ -25,6 +25,7 @@ var address string
 
 func TestMain(m *testing.M) {
 	mobula.Takeover()
+	check(os.Setenv("MOBULA_TEST_LEASE", "30s")) // A busy machine may stall a node for longer than the usual lease.
 	dir := setUpLanguages()
 	nodes := must(cluster.Start(context.Background(),
 		cluster.Node{CPUs: 2, Labels: map[string]string{"zone": "a"}},

@@ -12,6 +12,7 @@ import (
 
 func TestMain(m *testing.M) {
 	mobula.Takeover()
+	check(os.Setenv("MOBULA_TEST_LEASE", "30s")) // A busy machine may stall a node for longer than the usual lease.
 	os.Exit(m.Run())
 }
 
