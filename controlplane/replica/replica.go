@@ -53,6 +53,9 @@ var (
 // closeTimeout bounds Close; a shard gives up after six seconds.
 const closeTimeout = 10 * time.Second
 
+// slowStartTimeout is how long the start of a sole server waits for a slow disk.
+const slowStartTimeout = 30 * time.Second
+
 // Server is a running server. Its methods may be called from any goroutine.
 type Server struct {
 	cfg     Config
@@ -135,7 +138,19 @@ func (s *Server) open(ctx context.Context) error {
 	if !alone {
 		return nil
 	}
-	return plain(s.finishStart(ctx))
+	return plain(s.finishStartAlone(ctx))
+}
+
+// finishStartAlone is finishStart for a sole server. If a write takes longer than a caller waits for it, the start is repeated for up to
+// slowStartTimeout. A repetition skips the writes that have been applied meanwhile.
+func (s *Server) finishStartAlone(ctx context.Context) error {
+	patience, cancel := context.WithTimeout(ctx, slowStartTimeout)
+	defer cancel()
+	for retry := backoff.New(10*time.Millisecond, time.Second); ; {
+		if err := s.finishStart(ctx); !errors.Is(err, shardcore.ErrDiskStalled) || !retry.Wait(patience) {
+			return err
+		}
+	}
 }
 
 // openShard opens the next shard. It records the shard in server.json before other servers can learn of it.

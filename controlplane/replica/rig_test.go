@@ -44,6 +44,7 @@ type machine struct {
 	join               []string
 	shards             int
 	reserve            uint64
+	slow               time.Duration           // What a write takes when a process starts.
 	now                atomic.Pointer[process] // The last one that was started.
 }
 
@@ -92,6 +93,7 @@ func (r *rig) cluster(servers, shards int) []*machine {
 
 func (r *rig) open(m *machine) error {
 	p := &process{address: m.address}
+	p.slow.Store(int64(m.slow))
 	cfg := Config{
 		Config:    controlplane.Config{Dir: m.dir, Lease: r.lease, DiskReserve: m.reserve, SnapshotBytes: 4 << 10},
 		Network:   &Network{Name: m.name, Address: m.address, Dial: r.dialer(p), Join: m.join},

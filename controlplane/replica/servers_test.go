@@ -190,6 +190,18 @@ func TestDirectoryOfSeveralIsNotOpenedAlone(t *testing.T) {
 	})
 }
 
+func TestSoleServerStartsOnASlowDisk(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		m := r.machine()
+		m.slow = 4 * time.Second // A caller waits 3 s for a write.
+		r.start(m)
+		r.heal()
+		r.apply(m, put("k", "v"))
+	})
+}
+
 func TestConfigIsChecked(t *testing.T) {
 	t.Parallel()
 	memory := controlplane.Config{InMemory: true}
