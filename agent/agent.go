@@ -158,6 +158,10 @@ type Agent struct {
 // closeTimeout limits each step of Close that waits for another party.
 const closeTimeout = 2 * time.Second
 
+// ownRecordTimeout limits a standalone node's last write to its own control plane. The control plane reports a hung disk earlier by itself, so
+// only an overloaded machine takes this long.
+const ownRecordTimeout = 20 * time.Second
+
 // Open starts a node and returns when it is serving. It fails with a *LockedError if another agent uses the directory. ctx limits only the
 // start.
 func Open(ctx context.Context, cfg Config) (*Agent, error) {
@@ -423,13 +427,13 @@ func (a *Agent) close() error {
 	a.running.Wait()
 	if a.cluster != nil {
 		if lost := a.cluster.StopHeartbeats(); !lost && a.node != nil {
-			if err := a.recordShutdown(); err != nil { // This fails for the last servers of a cluster, which have no quorum.
+			if err := a.recordShutdown(closeTimeout); err != nil { // This fails for the last servers of a cluster, which have no quorum.
 				a.log.Warn("cannot record the shutdown; the cluster will declare this node dead", "error", err)
 			}
 		}
 		errs = append(errs, a.cluster.Close())
 	} else if a.node != nil && a.cfg.Durable {
-		errs = append(errs, a.recordShutdown())
+		errs = append(errs, a.recordShutdown(ownRecordTimeout))
 	}
 	if a.tracer != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)

@@ -2,10 +2,11 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"log/slog"
-	"net"
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 
 	"google.golang.org/grpc/codes"
@@ -148,12 +149,11 @@ func TestClientTellsWhatIsWrong(t *testing.T) {
 		t.Errorf("dialed nowhere: %v", err)
 	}
 	left := filepath.Join(shortDir(t), apiSocketName)
-	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: left})
+	socket, err := syscall.Socket(syscall.AF_UNIX, syscall.SOCK_STREAM, 0) // It never listens, so no child that inherits it can accept.
 	if err != nil {
 		t.Fatal(err)
 	}
-	l.SetUnlinkOnClose(false)
-	if err := l.Close(); err != nil {
+	if err := errors.Join(syscall.Bind(socket, &syscall.SockaddrUnix{Name: left}), syscall.Close(socket)); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := Dial(ctx, filepath.Dir(left)); !isError[*NotRunningError](err) {

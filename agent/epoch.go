@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
@@ -80,8 +81,8 @@ func (a *Agent) forgetMembers(ctx context.Context) error {
 }
 
 // recordShutdown tells the control plane that this epoch of the node shut down cleanly.
-func (a *Agent) recordShutdown() error {
-	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
+func (a *Agent) recordShutdown(limit time.Duration) error {
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 	if err := a.markDead(ctx, mobulav1.CauseKind_CAUSE_KIND_EXITED, "the node was shut down", a.refOf()); err != nil {
 		return fmt.Errorf("record the node's shutdown: %w", err)

@@ -16,35 +16,40 @@ import (
 	"github.com/mobula-dev/mobula/internal/records"
 )
 
-// dialTimeout bounds connecting and the handshake.
-const dialTimeout = 4 * time.Second
+const (
+	// dialTimeout bounds the TCP connection, which the peer's kernel accepts even if the peer is slow. It also bounds the handshake
+	// with a server of the control plane, because the caller can turn to another server.
+	dialTimeout = 4 * time.Second
+	// bootstrapTimeout bounds the connection and the handshake of a node that joins. Its user learns of a wrong address within ten seconds.
+	bootstrapTimeout = 8 * time.Second
+)
 
 // Dial connects to a node for a protocol, and verifies that the certificate belongs to that node.
 func (i *Identity) Dial(ctx context.Context, node id.Node, address, protocol string) (net.Conn, error) {
-	return i.dial(ctx, authority.NameOf(node), address, protocol)
+	return i.dial(ctx, authority.NameOf(node), address, protocol, handshakeTimeout)
 }
 
 // DialControl connects to a node that runs the control plane.
 func (i *Identity) DialControl(ctx context.Context, address string) (net.Conn, error) {
-	return i.dial(ctx, authority.Control, address, ProtocolGRPC)
+	return i.dial(ctx, authority.Control, address, ProtocolGRPC, dialTimeout)
 }
 
 // DialServer connects one server of the control plane to another.
 func (i *Identity) DialServer(ctx context.Context, address string) (net.Conn, error) {
-	return i.dial(ctx, authority.Control, address, ProtocolServers)
+	return i.dial(ctx, authority.Control, address, ProtocolServers, dialTimeout)
 }
 
-func (i *Identity) dial(ctx context.Context, name, address, protocol string) (net.Conn, error) {
+func (i *Identity) dial(ctx context.Context, name, address, protocol string, limit time.Duration) (net.Conn, error) {
 	if end := i.Expires(); time.Now().After(end) { // The peer would close the connection without a reason.
 		return nil, fmt.Errorf("the certificate of this node expired at %s: stop the node and join again", end.Format(time.RFC3339))
 	}
-	return connect(ctx, address, i.client(name, protocol))
+	return connect(ctx, address, limit, i.client(name, protocol))
 }
 
 // DialBootstrap connects to a server in order to join its cluster. The caller has no certificate yet, and knows only the fingerprint of the
 // root certificate.
 func DialBootstrap(ctx context.Context, address string, known authority.Fingerprint) (net.Conn, error) {
-	return connect(ctx, address, &tls.Config{
+	return connect(ctx, address, bootstrapTimeout, &tls.Config{
 		MinVersion: tls.VersionTLS13, NextProtos: []string{ProtocolGRPC}, ServerName: authority.Control,
 		InsecureSkipVerify: true, //nolint:gosec // VerifyConnection verifies the chain against the fingerprint.
 		VerifyConnection:   func(s tls.ConnectionState) error { return verifyBootstrap(s, known) },
@@ -74,11 +79,11 @@ func verifyBootstrap(s tls.ConnectionState, known authority.Fingerprint) error {
 	return err
 }
 
-// connect opens a TLS connection over TCP.
-func connect(ctx context.Context, address string, cfg *tls.Config) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+// connect opens a TLS connection over TCP, within limit.
+func connect(ctx context.Context, address string, limit time.Duration, cfg *tls.Config) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	nc, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+	nc, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", address)
 	if err != nil {
 		return nil, explain(address, err)
 	}

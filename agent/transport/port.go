@@ -28,9 +28,9 @@ const ProtocolGRPC = "h2"
 const ProtocolServers = "mobula-servers"
 
 const (
-	// handshakeTimeout limits the handshake of an incoming connection, and handshakesMax the number of concurrent handshakes. Further
-	// connections wait.
-	handshakeTimeout = 5 * time.Second
+	// handshakeTimeout limits the handshake between two nodes, and allows for an overloaded machine. handshakesMax limits the concurrent
+	// handshakes of incoming connections. Further connections wait.
+	handshakeTimeout = 15 * time.Second
 	handshakesMax    = 128
 	// connectionsMax bounds the connections that are open; more are closed at once.
 	connectionsMax = 16 << 10

@@ -59,7 +59,7 @@ func (i *Identity) DialSameHost(ctx context.Context, node id.Node, protocol stri
 	if runtime.GOOS != "linux" {
 		return nil, errNotSameHost
 	}
-	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
 	nc, err := new(net.Dialer).DialContext(ctx, "unix", sameHostSocket(node))
 	if err != nil {

@@ -175,7 +175,7 @@ func TestAnonymousPeersMayOnlyJoin(t *testing.T) {
 		if r.who != nil {
 			cfg.GetClientCertificate = r.who.client("", "").GetClientCertificate
 		}
-		nc, err := connect(t.Context(), address, cfg)
+		nc, err := connect(t.Context(), address, time.Minute, cfg)
 		if err != nil {
 			t.Fatalf("%s: %v", r.what, err)
 		}
