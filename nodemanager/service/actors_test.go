@@ -271,7 +271,7 @@ func TestAKilledActorFailsItsCalls(t *testing.T) {
 
 func TestAnActorThatIsKilledInItsConstructorIsDead(t *testing.T) {
 	t.Parallel()
-	w := open(t)
+	w := open(t, impatient)
 	d := w.driver()
 	made := d.submit(d.template(anActor, restarts(3)))
 	c := d.submit(d.template(aMethod), on(made))

@@ -73,7 +73,7 @@ func (cb *commitBarrier) hold(s *session) {
 // sendCommitted sends held frames as their commands are committed, until no frame is left.
 func (cb *commitBarrier) sendCommitted(s *session) {
 	for more := true; more; {
-		ctx, cancel := context.WithTimeout(cb.ctx, barrierTimeout)
+		ctx, cancel := context.WithTimeout(cb.ctx, cb.limits.barrier)
 		err := cb.recorder.Flush(ctx)
 		cancel()
 		cb.loop.locked(func() {

@@ -78,4 +78,7 @@ type Config struct {
 	MinimalWorkerEnv bool
 	// CollectHandles makes the node ask Go programs to collect garbage while work waits, so that the actors that they have dropped stop.
 	CollectHandles bool
+
+	// adjustLimits lets a test change the limits before the node starts; nil changes nothing.
+	adjustLimits func(*limits)
 }

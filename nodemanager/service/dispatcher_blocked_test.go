@@ -37,6 +37,13 @@ func blocked(e *mobulav1.Execute, returned ...*mobulav1.Execute) *mobulav1.Block
 func pipedWorld(t *testing.T, change ...func(*mobulav1.Template)) (w *world, d, wk *peer, head, behind call, runs, waits *mobulav1.Execute) {
 	t.Helper()
 	w = open(t, piped)
+	d, wk, head, behind, runs, waits = w.fillLane(change...)
+	return w, d, wk, head, behind, runs, waits
+}
+
+// fillLane makes a lane of a piped world have head running and behind waiting in it.
+func (w *world) fillLane(change ...func(*mobulav1.Template)) (d, wk *peer, head, behind call, runs, waits *mobulav1.Execute) {
+	w.t.Helper()
 	d = w.driver()
 	f := d.template(aFunction, change...)
 	c := d.submit(f)
@@ -48,9 +55,9 @@ func pipedWorld(t *testing.T, change ...func(*mobulav1.Template)) (w *world, d, 
 	d.send(head.Submit, behind.Submit)
 	runs, waits = wk.executes(head), wk.executes(behind)
 	if runs.GetLane() != waits.GetLane() {
-		t.Fatalf("lanes %d and %d", runs.GetLane(), waits.GetLane())
+		w.t.Fatalf("lanes %d and %d", runs.GetLane(), waits.GetLane())
 	}
-	return w, d, wk, head, behind, runs, waits
+	return d, wk, head, behind, runs, waits
 }
 
 func TestABlockedTaskReleasesItsCPU(t *testing.T) {

@@ -255,6 +255,7 @@ func TestWhatAJobLeavesBehindSaysWhetherItRan(t *testing.T) {
 	f := d.template(aFunction)
 	runs, waits := d.submit(f), d.submit(f)
 	w.worker().executes(runs)
+	d.silence()
 	other := w.driver()
 	for _, o := range []id.Object{runs.object(0), waits.object(0)} {
 		w.locked(func(n *Node) { n.dir.Lookup(o).SharedAcrossJobs = true })

@@ -147,7 +147,7 @@ func (pg *placementGroups) reserveAt(p *placementGroup, node id.Node) {
 			pg.onReservedAt(p, round, node, nil, err)
 			return
 		}
-		time.AfterFunc(reserveTimeout, func() {
+		time.AfterFunc(pg.limits.reserve, func() {
 			pg.loop.locked(func() {
 				if p.lane == nil {
 					pg.onReservedAt(p, round, node, nil, errNotReserved)
@@ -289,7 +289,7 @@ func (pg *placementGroups) answerReserved(s *session, p *placementGroup, r *mobu
 		p.reserved(nil)
 		return
 	}
-	time.AfterFunc(reserveTimeout, func() {
+	time.AfterFunc(pg.limits.reserve, func() {
 		pg.loop.locked(func() {
 			if p.reserved != nil && pg.byID[p.id] == p {
 				pg.remove(p)

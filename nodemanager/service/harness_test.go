@@ -3,6 +3,7 @@ package service
 import (
 	"context"
 	"fmt"
+	"github.com/mobula-dev/mobula/nodemanager/oom"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
 	"log/slog"
 	"net"
@@ -46,6 +47,7 @@ func open(t testing.TB, change ...func(*Config)) *world {
 		Resources:  resource.Request{CPUs: unit, GPUs: unit, Memory: 1 << 30, Custom: map[string]int64{"pump": 2 * unit}},
 		Scheduler:  scheduler.Config{RevokeAfterNs: int64(time.Hour), WarmWorkers: -1, PipelineTargetNs: 1},
 		StoreBytes: 64 << 20, ControlPlane: w.control, Logger: slog.New(slog.DiscardHandler),
+		Memory: oom.Config{Source: new(fakeMemory)}, adjustLimits: patient,
 	}
 	for _, c := range change {
 		c(&cfg)
@@ -60,10 +62,31 @@ func open(t testing.TB, change ...func(*Config)) *world {
 		t.Fatal(err)
 	}
 	t.Cleanup(w.close)
-	w.locked(func(n *Node) { n.limits.claim, n.limits.answer = waitTimeout, waitTimeout }) // a test that holds the control plane may take long
-	w.locked(func(n *Node) { n.limits.refusal = refusalLifetimeMax })
 	return w
 }
+
+// patient keeps the node's timers from firing, because a test may be stalled at any point. A test of a timer shortens that timer.
+func patient(l *limits) {
+	const never = time.Hour
+	l.claim, l.answer, l.peer, l.refusal = waitTimeout, waitTimeout, waitTimeout, refusalLifetimeMax
+	l.cancel, l.interrupt, l.barrier, l.transfer, l.reserve, l.spread = never, never, never, never, never, never
+}
+
+// withLimits changes some limits of a patient node.
+func withLimits(change func(*limits)) func(*Config) {
+	return func(c *Config) {
+		c.adjustLimits = func(l *limits) {
+			patient(l)
+			change(l)
+		}
+	}
+}
+
+// impatient makes a node abandon an interrupted task as soon as it can.
+var impatient = withLimits(func(l *limits) { l.cancel = time.Millisecond })
+
+// knows sets the other nodes that the world's control plane lists.
+func (w *world) knows(others ...id.Node) { w.control.locked(func() { w.control.others = others }) }
 
 func (w *world) close() {
 	if err := w.n.Close(); err != nil {

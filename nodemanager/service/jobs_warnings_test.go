@@ -93,7 +93,7 @@ func (unreachable) Dial(context.Context, id.Node, string, string) (net.Conn, err
 func TestTheDriverIsToldWhenTheLastNodeIsGoneThatCouldRunItsWork(t *testing.T) {
 	t.Parallel()
 	w := open(t, func(c *Config) { c.Network = unreachable{} })
-	w.control.others = []id.Node{{2}} // which has just been lost, but the cluster does not know
+	w.knows(id.Node{2}) // which has just been lost, but the cluster does not know
 	d := w.driver()
 	c := d.submit(d.template(aFunction, only("far")))
 	var tmpl *template

@@ -22,6 +22,8 @@ const (
 	queriesBytes = 64 << 20
 	// queryTimeout limits how long a query waits for the control plane.
 	queryTimeout = 10 * time.Second
+	// localQueryTimeout replaces queryTimeout if the control plane is in the node's memory. Only an overloaded machine can delay the answer.
+	localQueryTimeout = time.Minute
 )
 
 // queryServer answers the queries that need the control plane or another node, in the background. It also serves the key-value store.

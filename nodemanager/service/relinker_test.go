@@ -27,7 +27,8 @@ func openRelay(t *testing.T, beforeNesting func(*job)) *relay {
 		w := open(t, func(c *Config) {
 			c.NodeID, c.Network, c.Resources.Custom[name] = relayNodes[name], port{e, relayNodes[name]}, 4*unit
 		})
-		e.nodes[w.n.id], w.control.alone, w.control.others = w.n, relayNodes, []id.Node{{1}, {2}, {3}}
+		e.nodes[w.n.id], w.control.alone = w.n, relayNodes
+		w.knows(id.Node{1}, id.Node{2}, id.Node{3})
 		return w
 	}
 	r := &relay{origin: start("origin"), middle: start("middle"), third: start("third"), unreached: start("unreached")}

@@ -25,6 +25,8 @@ import (
 // helloTimeout is how long a client may take to send Hello. A client that exits is noticed at once, so the limit can allow for an overloaded machine.
 const helloTimeout = time.Minute
 
+var errNoHello = errors.New("the process sent no Hello within a minute: is the machine overloaded?")
+
 // sessionServer opens and reads the sessions of drivers, workers and peers. It checks each client's Hello, attaches the session to a job, and
 // then passes the session's frames to Node until the connection closes.
 //
@@ -83,7 +85,7 @@ func (ss *sessionServer) receive(nc net.Conn, s *session) error {
 
 // hello reads and checks the first frame, and opens the session.
 func (ss *sessionServer) hello(s *session) error {
-	timer := time.AfterFunc(helloTimeout, func() { s.conn.Fail(errors.New("no hello within a minute")) })
+	timer := time.AfterFunc(ss.limits.hello, func() { s.conn.Fail(errNoHello) })
 	kind, payload, err := s.conn.ReadFrame()
 	timer.Stop()
 	if err != nil {
@@ -401,7 +403,23 @@ func (ss *sessionServer) welcomeWorker(p process) {
 			if !ss.loop.closing() && !w.job.Ended() {
 				ss.log.Warn("worker refused", "pid", p.PID(), "error", err)
 			}
-			ss.workers.kill(w, err.Error())
+			ss.refuseWorker(w, err)
 		})
 	}
+}
+
+// refuseWorker stops a worker whose session was not opened. If the node has refused the session, err becomes the reason why the worker
+// did not start. Otherwise the worker has closed its connection, and its own exit explains more.
+func (ss *sessionServer) refuseWorker(w *worker, err error) {
+	_, refused := errors.AsType[*refusal](err)
+	_, malformed := errors.AsType[*wire.ProtocolError](err)
+	if !refused && !malformed && !errors.Is(err, errNoHello) {
+		ss.workers.killSoon(w)
+		return
+	}
+	if !w.refused {
+		w.refused = true
+		ss.workers.startFailed(w.job, errors.New(err.Error())) // The task's error has the kind WORKER_START, whatever the worker was told.
+	}
+	ss.workers.kill(w, err.Error())
 }

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
@@ -39,6 +40,17 @@ func TestARefusedClientIsToldWhy(t *testing.T) {
 			p.cutOff()
 			w.quiescent()
 		})
+	}
+}
+
+func TestOnlyAControlPlaneThatCanFailIsGivenUpOnSoon(t *testing.T) {
+	t.Parallel()
+	for want, configs := range map[time.Duration][]Config{localQueryTimeout: {{}}, queryTimeout: {{Persistent: true}, {Network: unreachable{}}}} {
+		for _, cfg := range configs {
+			if l := newLimits(cfg); l.claim != want || l.answer != want {
+				t.Errorf("with %+v, a name takes %v and a query %v, want %v", cfg, l.claim, l.answer, want)
+			}
+		}
 	}
 }
 

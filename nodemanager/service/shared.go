@@ -48,13 +48,43 @@ type shared struct {
 // A call to the control plane that fails is retried after recordRetry. The delay then doubles up to recordRetryMax.
 const recordRetry, recordRetryMax = 20 * time.Millisecond, 2 * time.Second
 
-// limits are the bounds on what clients may send. docs/protocol.md lists them.
+// limits are the bounds on what clients may send, and on how long the node waits for others. docs/protocol.md lists them.
 type limits struct {
 	name, labels, templates, maxCallSite, callSites, args int
 	returns                                               uint32
-	claim                                                 time.Duration // how long an actor waits for its name before it fails
-	answer                                                time.Duration // how long a query waits for the control plane
-	refusal                                               time.Duration // how long the first refusal of a template lasts
+
+	claim     time.Duration // how long an actor waits for its name before it fails
+	answer    time.Duration // how long a query waits for the control plane
+	refusal   time.Duration // how long the first refusal of a template lasts
+	hello     time.Duration // see helloTimeout
+	cancel    time.Duration // see cancelGrace
+	interrupt time.Duration // see interruptGrace
+	lost      time.Duration // see lostGrace
+	barrier   time.Duration // see barrierTimeout
+	transfer  time.Duration // see transferTimeout
+	reserve   time.Duration // see reserveTimeout
+	spread    time.Duration // see spreadWait
+	peer      time.Duration // see stateapi.PeerTimeout
+	collect   time.Duration // see objectstore.Config.CollectInterval
+	stuck     time.Duration // see objectstore.Config.StuckMax
+}
+
+// newLimits returns the limits of a node.
+func newLimits(cfg Config) limits {
+	answer := queryTimeout
+	if cfg.Network == nil && !cfg.Persistent {
+		answer = localQueryTimeout
+	}
+	l := limits{
+		name: 256, labels: 64, templates: 65_535, maxCallSite: 4096, callSites: 65_535, args: 10_000, returns: 10_000,
+		claim: answer, answer: answer, refusal: refusalLifetime, cancel: cancelGrace, interrupt: interruptGrace, lost: lostGrace,
+		barrier: barrierTimeout, transfer: transferTimeout, reserve: reserveTimeout, spread: spreadWait,
+		hello: helloTimeout, peer: stateapi.PeerTimeout, collect: objectstore.DefaultCollectInterval, stuck: objectstore.DefaultStuckMax,
+	}
+	if cfg.adjustLimits != nil {
+		cfg.adjustLimits(&l)
+	}
+	return l
 }
 
 // nodeRef identifies this epoch of the node.
@@ -94,20 +124,19 @@ func newShared(ctx context.Context, cfg Config) (*shared, error) {
 	if err != nil {
 		return nil, err
 	}
-	store, err := objectstore.New(objectstore.Config{CapacityBytes: cfg.StoreBytes, DiskBytes: cfg.diskBytes()})
+	limits := newLimits(cfg)
+	store, err := objectstore.New(objectstore.Config{
+		CapacityBytes: cfg.StoreBytes, DiskBytes: cfg.diskBytes(), CollectInterval: limits.collect, StuckMax: limits.stuck,
+	})
 	if err != nil {
 		return nil, err
 	}
 	cfg.StoreBytes = store.Stats().CapacityBytes
 	return &shared{
 		cfg: cfg, id: cfg.NodeID, log: cfg.Logger, tracer: cfg.Tracer, cpus: max(1, cfg.CPUs), labels: nodeLabels(cfg), ctx: ctx, started: time.Now(),
-		limits: limits{
-			name: 256, labels: 64, templates: 65_535, maxCallSite: 4096, callSites: 65_535, args: 10_000, returns: 10_000,
-			claim: queryTimeout, answer: queryTimeout, refusal: refusalLifetime,
-		},
-		dir: ownership.New(newSeed()), sched: sched, resources: set, store: store,
+		limits: limits, dir: ownership.New(newSeed()), sched: sched, resources: set, store: store,
 		lifecycle: lifecycle.New(lifecycle.Config{
-			Scheduler: sched, OOMRetry: oomRetryPolicy(cfg.Memory), LeftoverCallGrace: int64(cancelGrace), StoreBytes: cfg.StoreBytes, NewExtra: newExtras,
+			Scheduler: sched, OOMRetry: oomRetryPolicy(cfg.Memory), LeftoverCallGrace: int64(limits.cancel), StoreBytes: cfg.StoreBytes, NewExtra: newExtras,
 		}),
 	}, nil
 }

@@ -77,9 +77,7 @@ func TestANodeIsTriedAgainAfterItCouldNotStartAWorker(t *testing.T) {
 			})))
 			c.worker("third").done(c.worker("third").executes(holder), "created")
 			c.d.result(holder, 0)
-			origin.control.mu.Lock()
-			origin.control.others = []id.Node{relayNodes[failing], relayNodes["third"]}
-			origin.control.mu.Unlock()
+			origin.knows(relayNodes[failing], relayNodes["third"])
 			origin.locked(func(n *Node) { n.limits.refusal = 10 * time.Millisecond })
 
 			c.nodes[failing].failStarts(errors.New("too many open files"))
@@ -112,7 +110,9 @@ func TestANestedTaskGoesToAThirdNodeWhenAnActorHoldsItsResource(t *testing.T) {
 		network.nodes[w.n.id], worlds = w.n, append(worlds, w)
 	}
 	first, second, third := worlds[0], worlds[1], worlds[2]
-	first.control.others, second.control.others, third.control.others = []id.Node{second.n.id}, []id.Node{third.n.id}, []id.Node{second.n.id}
+	first.knows(second.n.id)
+	second.knows(third.n.id)
+	third.knows(second.n.id)
 	d := first.driver()
 	holder := d.submit(d.template(anActor, only("far")))
 	w := second.worker()

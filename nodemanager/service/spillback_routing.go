@@ -109,7 +109,7 @@ func (sb *spillback) connectForSpread(j *job) {
 	}
 	j.spillback.spread.inFlight = true
 	started := sb.loop.goBackground(func() {
-		ctx, cancel := context.WithTimeout(sb.ctx, spreadWait)
+		ctx, cancel := context.WithTimeout(sb.ctx, sb.limits.spread)
 		defer cancel()
 		sb.connectAll(ctx, j)
 		sb.loop.locked(func() { sb.onSpreadConnected(j) })

@@ -104,6 +104,8 @@ func TestSpreadTasksRunOnlyOnNodesWithTheirResources(t *testing.T) {
 
 // PlaceBundles implements mobulav1.ControlPlaneServiceClient. It places bundles in round-robin order, starting with the caller's node.
 func (c *control) PlaceBundles(_ context.Context, r *mobulav1.PlaceBundlesRequest, _ ...grpc.CallOption) (*mobulav1.PlaceBundlesResponse, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	nodes := append([]id.Node{id.Node(r.GetFrom().GetNodeId())}, c.others...)
 	resp := new(mobulav1.PlaceBundlesResponse)
 	for i := range r.GetBundles() {

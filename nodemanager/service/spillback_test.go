@@ -101,7 +101,8 @@ func openTwo(t *testing.T, more ...func(here, there *Config)) (here, there *worl
 	}
 	here, there = opened(a, configs[0]), opened(b, configs[1])
 	e.nodes[a], e.nodes[b] = here.n, there.n
-	here.control.others, there.control.others = []id.Node{b}, []id.Node{a}
+	here.knows(b)
+	there.knows(a)
 	return here, there
 }
 
@@ -178,8 +179,9 @@ func TestATaskOnALostNodeIsRetried(t *testing.T) {
 	running := near.executes(first)
 	second := d.submit(f)
 	there.worker().executes(second)
+	here.knows()
+	there.knows()
 	there.cut()
-	there.control.others, here.control.others = nil, nil
 	near.done(running, "first")
 	if got := d.result(first, 0); got != "first" {
 		t.Errorf("result is %q", got)
@@ -513,7 +515,7 @@ func TestLostResultsAreReconstructed(t *testing.T) {
 	far.send(&mobulav1.Done{Handle: e.GetHandle(), RunNs: 1, Results: [][]byte{stored(g, 4096)}})
 	p.d.result(second, 0)
 	p.d.release(argument, first.object(0)) // the lineage of the second task still holds them
-	p.here.control.others = nil
+	p.here.knows()
 	p.there.cut()
 	p.here.alone() // otherwise the second task may start before the first result is known to be lost
 	p.d.get(second.object(0))

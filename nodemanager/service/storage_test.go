@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"testing"
+	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
@@ -217,7 +218,7 @@ func TestARequestThatNeverFitsIsRefused(t *testing.T) {
 // A request for room waits only while running tasks may free some.
 func TestOnlyWhatRunsMayMakeRoom(t *testing.T) {
 	t.Parallel()
-	w := open(t)
+	w := open(t, withLimits(func(l *limits) { l.collect, l.stuck = time.Hour, time.Hour }))
 	d := w.driver()
 	may := func(want bool, when string) {
 		t.Helper()
@@ -298,7 +299,7 @@ func TestArgumentsOfAnAbandonedTaskStayUntilItReturns(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			w := open(t, func(c *Config) { c.Resources.CPUs = 2 * unit })
+			w := open(t, impatient, func(c *Config) { c.Resources.CPUs = 2 * unit })
 			d := w.driver()
 			g := d.room(1 << 20)
 			arg := d.put(stored(g, 0))

@@ -106,7 +106,7 @@ func TestARunningTaskIsToldAndResolvesWhenItReturns(t *testing.T) {
 
 func TestATaskThatIgnoresItsCancellationIsAbandoned(t *testing.T) {
 	t.Parallel()
-	w := open(t, func(c *Config) { c.Resources.CPUs = 3 * unit })
+	w := open(t, impatient, func(c *Config) { c.Resources.CPUs = 3 * unit })
 	d := w.driver()
 	f := d.template(aFunction)
 	c, sibling := d.submit(f), d.submit(f)
@@ -135,7 +135,8 @@ func TestATaskThatIgnoresItsCancellationIsAbandoned(t *testing.T) {
 
 func TestAnAbandonedTaskMayStillBlock(t *testing.T) {
 	t.Parallel()
-	w, d, wk, head, behind, runs, waits := pipedWorld(t, retries(0))
+	w := open(t, piped, impatient)
+	d, wk, head, behind, runs, waits := w.fillLane(retries(0))
 	d.cancel(head, false)
 	expect[*mobulav1.CancelTask](wk)
 	d.failure(head, cancelled)
@@ -152,7 +153,7 @@ func TestAnAbandonedTaskMayStillBlock(t *testing.T) {
 
 func TestAWorkerWithAnAbandonedTaskStopsWithItsLastActor(t *testing.T) {
 	t.Parallel()
-	w := open(t)
+	w := open(t, impatient)
 	d := w.driver()
 	a := d.template(anActor)
 	stays, goes := d.submit(a), d.submit(a)
@@ -329,12 +330,12 @@ func TestDeadlinesEndTasksWhereverTheyAre(t *testing.T) {
 		wk := w.worker()
 		wk.done(wk.executes(first), "warm")
 		d.result(first, 0)
-		const enough = 3 * time.Second // The task must reach its worker in this time, also on a busy machine.
-		c := d.submit(f, within(enough))
+		c := d.submit(f, within(time.Hour))
 		e := wk.executes(c)
-		if left := e.GetTimeoutNs(); left <= 0 || left > int64(enough) {
-			t.Errorf("the worker has %d ns", left)
+		if left := time.Duration(e.GetTimeoutNs()); left < time.Hour/2 || left > time.Hour {
+			t.Errorf("the worker has %v", left)
 		}
+		w.locked(func(n *Node) { taskOfObject(n.dir.Lookup(c.object(0))).extend().timer.Reset(0) }) // The hour is over.
 		if m := expect[*mobulav1.CancelTask](wk); m.GetHandle() != e.GetHandle() {
 			t.Errorf("%v", m)
 		}

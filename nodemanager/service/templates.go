@@ -198,7 +198,7 @@ func (tp *templateTable) intern(s *session, m *mobulav1.Template) *template {
 	} else if e := tp.holdCode(s, t); e != nil {
 		t.refused = e
 	}
-	t.lifecycle = lifecycleSpec(t)
+	t.lifecycle = lifecycleSpec(t, &tp.limits)
 	j.templates.byKey[t.key], j.templates.byNumber[t.number] = t, t
 	return t
 }

@@ -82,12 +82,12 @@ func (tp *templateTable) classify(t *template, j *job) *mobulav1.ErrorValue {
 }
 
 // lifecycleSpec returns what the lifecycle machine needs to know about a template. All other fields of the template must be set.
-func lifecycleSpec(t *template) lifecycle.Spec {
+func lifecycleSpec(t *template, l *limits) lifecycle.Spec {
 	o := t.options
-	s := lifecycle.Spec{Name: t.name, Kind: lifecycle.Function, Job: &t.job.Job, Queue: t.class, Retries: t.retries, Grace: int64(cancelGrace), Backpressure: o.GetGeneratorBackpressure() > 0}
+	s := lifecycle.Spec{Name: t.name, Kind: lifecycle.Function, Job: &t.job.Job, Queue: t.class, Retries: t.retries, Grace: int64(l.cancel), Backpressure: o.GetGeneratorBackpressure() > 0}
 	python := t.language == mobulav1.Language_LANGUAGE_PYTHON
 	if python {
-		s.Grace = int64(interruptGrace)
+		s.Grace = int64(l.interrupt)
 	}
 	switch t.kind { //nolint:exhaustive // what is not known is refused
 	case mobulav1.TemplateKind_TEMPLATE_KIND_METHOD:

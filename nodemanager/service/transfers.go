@@ -16,8 +16,8 @@ import (
 )
 
 // transferTimeout is how long a transfer waits for the control plane. It allows for an election, because the lost node may have been
-// the leader.
-const transferTimeout = 10 * time.Second
+// the leader, and for a slow machine. It is shorter than the 30 s for which other borrowers wait for the new owner.
+const transferTimeout = 25 * time.Second
 
 // ownerTransfers makes this node the owner of the objects and actors that it has borrowed from a lost node. It loads that node's lineage
 // records, claims its actors at the control plane, and replays the records. Package ownertransfer makes the decisions, and this component
@@ -102,7 +102,7 @@ func (ow *ownerTransfers) begin(l *link, lost *session, cause *mobulav1.ErrorVal
 	}
 	ow.loop.applyLifecycleEffects()
 	ow.loop.goBackground(func() {
-		ctx, cancel := context.WithTimeout(ow.ctx, transferTimeout)
+		ctx, cancel := context.WithTimeout(ow.ctx, ow.limits.transfer)
 		defer cancel()
 		records, err := ow.loadRecords(ctx, x, wanted)
 		if err != nil && ow.ctx.Err() == nil {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
@@ -112,6 +113,7 @@ func TestALineageRecordIsStoredBeforeItsRefIsSentAndDeletedWithItsObject(t *test
 func TestRefsAreSentEvenIfTheControlPlaneDoesNotAnswer(t *testing.T) {
 	t.Parallel()
 	b := openBorrowing(t)
+	b.there.locked(func(n *Node) { n.limits.barrier = time.Millisecond })
 	answer := b.there.control.hold()
 	put := b.far.put(value("kept"))
 	b.returnRefs(put)
@@ -217,7 +219,8 @@ func openThreeNodes(t *testing.T) *threeNodes {
 			}
 		})
 		c.nodes[name], e.nodes[w.n.id] = w, w.n
-		w.control.alone, w.control.others, w.control.lineage = relayNodes, []id.Node{{1}, {2}, {3}}, c.nodes["origin"].control.lineage
+		w.control.locked(func() { w.control.alone, w.control.lineage = relayNodes, c.nodes["origin"].control.lineage })
+		w.knows(id.Node{1}, id.Node{2}, id.Node{3})
 	}
 	c.d = c.nodes["origin"].driver()
 	c.gate = c.d.submit(c.d.template(aFunction, only("origin")))

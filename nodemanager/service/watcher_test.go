@@ -20,6 +20,7 @@ func TestANodeThatIsDeclaredDeadIsLostEvenIfItsConnectionStaysOpen(t *testing.T)
 	running := near.executes(first)
 	second := d.submit(f)
 	there.worker().executes(second) // The worker never answers.
+	here.knows()
 	here.control.deaths <- id.Node{2}
 	here.alone()
 	near.done(running, "first")

@@ -270,7 +270,7 @@ const lostGrace = time.Second
 
 // killSoon stops a worker that has not exited after lostGrace. It waits because the process's own exit status explains more than a kill.
 func (wt *workerTable) killSoon(w *worker) {
-	time.AfterFunc(lostGrace, func() {
+	time.AfterFunc(wt.limits.lost, func() {
 		wt.loop.lock()
 		defer wt.loop.unlock()
 		if wt.loop.closing() || wt.byID[w.id] != w {

@@ -2,8 +2,10 @@ package service
 
 import (
 	"errors"
+	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/errorvalue"
@@ -264,6 +266,35 @@ func TestWorkersThatCannotBeStartedFailTheTasksThatNeedThem(t *testing.T) {
 	}
 	d.goodbye()
 	w.quiescent()
+}
+
+func TestATaskSaysWhyItsWorkersWereRefused(t *testing.T) {
+	t.Parallel()
+	for want, greet := range map[string]func(*world, *proc){
+		"sent no Hello":  func(_ *world, x *proc) { x.takeOver() },
+		"expected Hello": func(w *world, x *proc) { x.peer(w).send(&mobulav1.Goodbye{}) },
+		"secret does not match": func(w *world, x *proc) {
+			h := x.hello()
+			h.Secret = secret
+			x.peer(w).send(h)
+		},
+	} {
+		t.Run(want, func(t *testing.T) {
+			t.Parallel()
+			w := open(t, func(c *Config) { c.Scheduler.StartBackoffNs = 1 })
+			d := w.driver()
+			if want == "sent no Hello" {
+				w.locked(func(n *Node) { n.limits.hello = time.Millisecond })
+			}
+			c := d.submit(d.template(aFunction))
+			for range 3 {
+				greet(w, w.process())
+			}
+			if e := d.outcome(c); !strings.Contains(e.GetMessage(), want) || e.GetKind() != mobulav1.ErrorKind_ERROR_KIND_WORKER_START {
+				t.Errorf("the error is %v", e)
+			}
+		})
+	}
 }
 
 func TestAProcessThatDiesBeforeItsHelloIsNoTasksFault(t *testing.T) {

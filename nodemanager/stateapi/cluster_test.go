@@ -41,7 +41,7 @@ func TestClocksOfNodesAreComparedByTheShortestRoundTrip(t *testing.T) {
 		"a clock that is behind":     {clock{ahead: -time.Hour, request: 2 * ms, responses: []time.Duration{2 * ms}}, -time.Hour, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			ahead, err := (&peer{NodeServiceClient: &c.clock}).clockAhead(t.Context())
+			ahead, err := (&peer{NodeServiceClient: &c.clock, timeout: PeerTimeout}).clockAhead(t.Context())
 			if off := (time.Duration(ahead) - c.want).Abs(); err != nil || off > c.error {
 				t.Errorf("%s: %v, want %v ± %v; %v", name, time.Duration(ahead), c.want, c.error, err)
 			}

@@ -79,7 +79,7 @@ func collect[A any](
 			if !matches(to.node, p.id[:]) {
 				return nil
 			}
-			ctx, cancel := context.WithTimeout(ctx, to.takes+peerTimeout)
+			ctx, cancel := context.WithTimeout(ctx, to.takes+p.timeout)
 			defer cancel()
 			answer, err := ask(ctx, p)
 			if status.Code(err) == codes.Unimplemented {

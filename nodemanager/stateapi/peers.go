@@ -23,8 +23,10 @@ import (
 )
 
 const (
-	// peerTimeout bounds a call to a peer, and peersAtOnce bounds how many peers one request calls at a time.
-	peerTimeout, peersAtOnce = 3 * time.Second, 32
+	// PeerTimeout is the usual limit of a call to a peer.
+	PeerTimeout = 3 * time.Second
+	// peersAtOnce bounds how many peers one request calls at a time.
+	peersAtOnce = 32
 	// peerIdleTimeout is how long an unused connection stays open.
 	peerIdleTimeout = time.Minute
 	// peerResponseMax is the largest response that is accepted from a peer, in bytes.
@@ -39,6 +41,7 @@ type Peers struct {
 	ctx      context.Context // cancelled when the node closes
 	self     id.Node
 	dial     Dialer
+	timeout  time.Duration // bounds a call to a peer
 	recorder *recorder.Recorder
 	loop     Loop
 
@@ -53,13 +56,14 @@ type peer struct {
 	activity mobulav1.ActivityServiceClient
 	id       id.Node
 	address  string
+	timeout  time.Duration
 	close    context.CancelFunc
 	dialErr  atomic.Pointer[error] // the outcome of the last attempt to connect
 }
 
 // NewPeers returns the peers of the node self. dial is nil if the node is not in a cluster. The connections close when ctx is cancelled.
-func NewPeers(ctx context.Context, self id.Node, dial Dialer, r *recorder.Recorder, loop Loop) *Peers {
-	return &Peers{ctx: ctx, self: self, dial: dial, recorder: r, loop: loop, open: make(map[id.Node]*peer)}
+func NewPeers(ctx context.Context, self id.Node, dial Dialer, timeout time.Duration, r *recorder.Recorder, loop Loop) *Peers {
+	return &Peers{ctx: ctx, self: self, dial: dial, timeout: timeout, recorder: r, loop: loop, open: make(map[id.Node]*peer)}
 }
 
 // inCluster reports whether the node can have peers.
@@ -125,7 +129,7 @@ func (ps *Peers) live(ctx context.Context) ([]*peer, error) {
 	if !ps.inCluster() {
 		return nil, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, ps.timeout)
 	defer cancel()
 	addresses := make(map[id.Node]string)
 	err := ps.recorder.List(ctx, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NODES}, nil, func(records []*mobulav1.Record) {
@@ -191,7 +195,7 @@ func (ps *Peers) drop(p *peer) {
 
 // newPeer returns a client that connects on first use, and reconnects when its connection is lost.
 func (ps *Peers) newPeer(node id.Node, address string) (*peer, error) {
-	p := &peer{id: node, address: address}
+	p := &peer{id: node, timeout: ps.timeout, address: address}
 	conn, err := grpc.NewClient("passthrough:///"+node.String(),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
 			nc, err := ps.dial(ctx, node, address)
@@ -200,7 +204,7 @@ func (ps *Peers) newPeer(node id.Node, address string) (*peer, error) {
 		}),
 		grpc.WithTransportCredentials(insecure.NewCredentials()), // the Dialer has authenticated the peer
 		grpc.WithConnectParams(grpc.ConnectParams{
-			Backoff: backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 2, Jitter: 0.2, MaxDelay: time.Second}, MinConnectTimeout: peerTimeout,
+			Backoff: backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 2, Jitter: 0.2, MaxDelay: time.Second}, MinConnectTimeout: ps.timeout,
 		}),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(peerResponseMax)), grpc.WithIdleTimeout(peerIdleTimeout),
 	)
@@ -223,7 +227,7 @@ func (ps *Peers) newPeer(node id.Node, address string) (*peer, error) {
 
 // call runs ask with the timeout for a peer.
 func (p *peer) call(ctx context.Context, ask func(context.Context, *peer) error) error {
-	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, p.timeout)
 	defer cancel()
 	return ask(ctx, p)
 }
@@ -234,7 +238,7 @@ func (p *peer) describe(err error) string {
 	dialErr := p.dialErr.Load()
 	switch {
 	case s.Code() == codes.DeadlineExceeded:
-		return "it did not answer within " + peerTimeout.String()
+		return "it did not answer within " + p.timeout.String()
 	case s.Code() == codes.Unimplemented:
 		return "it runs an older version of Mobula, which cannot answer this request"
 	case s.Code() == codes.Unavailable && dialErr != nil && *dialErr != nil:

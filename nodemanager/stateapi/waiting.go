@@ -57,7 +57,7 @@ func (s *activityServer) GetWaiting(ctx context.Context, r *mobulav1.GetWaitingR
 
 // workingNodes asks the control plane for the nodes that take new work.
 func (n *Node) workingNodes(ctx context.Context) ([]*mobulav1.NodeRecord, error) {
-	ctx, cancel := context.WithTimeout(ctx, peerTimeout/2) // A peer that has asked for this node's share must still get it in time.
+	ctx, cancel := context.WithTimeout(ctx, n.Peers.timeout/2) // A peer that has asked for this node's share must still get it in time.
 	defer cancel()
 	var nodes []*mobulav1.NodeRecord
 	err := n.Recorder.List(ctx, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NODES}, nil, func(records []*mobulav1.Record) {
