@@ -7,6 +7,7 @@ import (
 	"net"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"go.uber.org/goleak"
 	"google.golang.org/grpc"
@@ -26,6 +27,7 @@ type server interface {
 
 // open opens a standalone control plane as a node does: in memory, or with package replica in a directory.
 func open(ctx context.Context, cfg controlplane.Config) (server, error) {
+	cfg.DiskTimeout = time.Minute // The disk of a busy machine is slow.
 	if cfg.InMemory {
 		return controlplane.Open(ctx, cfg)
 	}

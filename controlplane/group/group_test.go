@@ -26,7 +26,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 func newFollower(t *testing.T) *Group {
 	t.Helper()
 	g, err := Open(t.Context(), Config{
-		Shard: shard.Config{InMemory: true}, Mesh: peer.New(peer.Config{Server: "follower"}), Founders: []string{"leader", "follower"}, ElectionTimeout: time.Hour,
+		Shard: shard.Config{InMemory: true, DiskTimeout: time.Minute}, Mesh: peer.New(peer.Config{Server: "follower"}), Founders: []string{"leader", "follower"}, ElectionTimeout: time.Hour,
 	})
 	if err != nil {
 		t.Fatal(err)

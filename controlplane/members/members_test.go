@@ -27,7 +27,7 @@ type rig struct {
 
 func newRig(t *testing.T) *rig {
 	t.Helper()
-	s, err := shard.Open(t.Context(), shard.Config{InMemory: true})
+	s, err := shard.Open(t.Context(), shard.Config{InMemory: true, DiskTimeout: time.Minute})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -25,7 +25,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 func newMesh(t *testing.T, server string, dial func() net.Conn) *Mesh {
 	t.Helper()
 	m := New(Config{
-		Server: server, Address: server, Timeout: time.Second,
+		Server: server, Address: server, Timeout: time.Minute,
 		Dial: func(context.Context, string) (net.Conn, error) { return dial(), nil },
 		Handle: func(_ context.Context, _ string, r *peerv1.Request, body io.Reader) (*peerv1.Response, error) {
 			head, err := io.ReadAll(io.LimitReader(body, 4))

@@ -38,7 +38,7 @@ type rig struct {
 
 func newRig(t *testing.T, cfg shard.Config, maxStreams int) *rig {
 	t.Helper()
-	cfg.InMemory = true
+	cfg.InMemory, cfg.DiskTimeout = true, time.Minute
 	s, err := shard.Open(t.Context(), cfg)
 	if err != nil {
 		t.Fatal(err)

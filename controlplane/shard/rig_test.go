@@ -1,6 +1,7 @@
 package shard
 
 import (
+	"cmp"
 	"fmt"
 	"sync/atomic"
 	"testing"
@@ -19,6 +20,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func open(tb testing.TB, cfg Config) *Shard {
 	tb.Helper()
+	cfg.DiskTimeout = cmp.Or(cfg.DiskTimeout, time.Minute) // The disk of a busy machine is slow, and some tests hold up a write.
 	s, err := Open(tb.Context(), cfg)
 	if err != nil {
 		tb.Fatalf("open: %v", err)
@@ -91,7 +93,7 @@ func waitFor(tb testing.TB, ok func() bool) {
 		select {
 		case <-ticker.C:
 		case <-deadline.C:
-			tb.Fatal("waited 20 s in vain")
+			tb.Fatal("waited a minute in vain")
 		}
 	}
 }

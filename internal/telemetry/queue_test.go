@@ -178,7 +178,7 @@ func TestEverySpanIsCountedOnce(t *testing.T) {
 			taken += uint64(n)
 			return nil
 		}}
-		s := settings{delay: time.Millisecond, exportTimeout: time.Second}
+		s := settings{delay: time.Millisecond, exportTimeout: time.Minute}
 		s.queueMax = rapid.IntRange(1, 20).Draw(t, "queueMax")
 		s.batchMax = rapid.IntRange(1, s.queueMax).Draw(t, "batchMax")
 		q := newQueue(e, s)

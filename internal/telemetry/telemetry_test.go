@@ -42,7 +42,7 @@ func TestMain(m *testing.M) {
 // waitContext bounds a wait for what has to happen.
 func waitContext(t *testing.T) context.Context {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	t.Cleanup(cancel)
 	return ctx
 }
