@@ -96,7 +96,7 @@ func (n *node) stateOf(other *node) string {
 
 func TestClusterOutlivesItsFirstHead(t *testing.T) {
 	t.Parallel()
-	withUsualLease(t)
+	withModestLease(t)
 	first := newNode(t, "up", "--shards=2").start()
 	p := startProgram(t, first) // its members hear of the other servers later
 	put(p.ctx, t, "before")
@@ -130,20 +130,22 @@ func TestFiveServersOutliveTwo(t *testing.T) {
 
 func TestWithoutAMajorityCallsSaySoAndWorkGoesOn(t *testing.T) {
 	t.Parallel()
-	withUsualLease(t)
+	withModestLease(t)
 	all := startServers(t, 3)
 	p := startProgram(t, all[0])
 	put(p.ctx, t, "before")
 	all[0].kill()
 	all[1].kill()
+	leaseOver := time.After(modestLease + time.Second)
 	if _, err := mobula.GetKey(p.ctx, "before"); err == nil || !strings.Contains(err.Error(), "no majority of the 3 servers") || !strings.Contains(err.Error(), "keep working") {
-		t.Errorf("a read: %v", err) // it has taken longer than a lease
+		t.Errorf("a read: %v", err)
 	}
 	refused(t, "majority", "list", "jobs", p.near.at())
 	refused(t, "majority", all[2].joiner().args()...)
 	if list := ask[serverList](all[2], "controlplane", "servers"); list.Majority {
 		t.Errorf("servers: %+v", list)
 	}
+	<-leaseOver
 	p.works()
 	all[2].kill()
 	healthy(all[1].start(), all[2].start(), all[0].start()) // the first of them starts without the others

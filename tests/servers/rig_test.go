@@ -62,11 +62,14 @@ func long(t *testing.T, why string) {
 	}
 }
 
-// usualLease has the tests that called withUsualLease as its keys.
-var usualLease sync.Map
+// modestLease is the lease of a test that waits until a lease is over. It still outlasts a stall of ten seconds.
+const modestLease = 11 * time.Second
 
-// withUsualLease gives a test's nodes the lease of five seconds, also under -short. It is for tests that must outlast a lease.
-func withUsualLease(t *testing.T) { usualLease.Store(t, true) }
+// modest has the tests that called withModestLease as its keys.
+var modest sync.Map
+
+// withModestLease gives a test's nodes modestLease under -short. The long tests keep the usual lease, which is shorter.
+func withModestLease(t *testing.T) { modest.Store(t, true) }
 
 // eventually asks less often than the harness does: most conditions here start a process.
 func eventually(t *testing.T, what string, condition func() bool) {
@@ -146,8 +149,8 @@ func (n *node) launch() {
 	log, err := os.Create(n.dir + ".log")
 	check(n.t, err)
 	cmd := exec.Command(n.binary, n.args()...)
-	if _, usual := usualLease.Load(n.t); usual {
-		cmd.Env = append(os.Environ(), fixture.LeaseVariable+"=")
+	if _, ok := modest.Load(n.t); ok && testing.Short() {
+		cmd.Env = append(os.Environ(), fixture.LeaseVariable+"="+modestLease.String())
 	}
 	cmd.Stdout, cmd.Stderr = log, log
 	check(n.t, errors.Join(cmd.Start(), log.Close()))
