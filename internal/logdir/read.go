@@ -104,6 +104,8 @@ func (d *Dir) segments(name string) ([]*segment, error) {
 		return []*segment{newest}, nil
 	case err != nil:
 		return nil, errors.Join(err, newest.file.Close())
+	case newest.size == 0: // The writer has created the file, but has not yet written where the file stands in the log.
+		return []*segment{old}, newest.file.Close()
 	case old.base < newest.base && old.end() <= newest.base+newest.head:
 		return []*segment{old, newest}, nil
 	default: // the newest has just become the old one

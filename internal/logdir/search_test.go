@@ -124,6 +124,26 @@ func TestAFollowerMissesNoLineOfConcurrentWriters(t *testing.T) {
 	}
 }
 
+func TestTheOldFileIsReadWhileTheNewFileIsStillEmpty(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	for name, text := range map[string]string{"log" + oldSuffix: "\x1e:job j\n\x1e:time 1000\nfirst\n", "log": ""} {
+		if err := os.WriteFile(dir+"/"+name, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	d, err := Open(dir, Limits{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, _ := texts(t, d, Search{Log: anyLog, Lines: 10, Bytes: 100}); !slices.Equal(got, []string{"first"}) {
+		t.Errorf("a search found %q", got)
+	}
+	if page, err := d.Read(Query{Name: "log", Tail: 1}); err != nil || string(page.Data) != "first\n" {
+		t.Errorf("the last line is %+v: %v", page, err)
+	}
+}
+
 func TestStoredLogsAreSearchedAndOutputCannotForgeAMark(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
