@@ -11,7 +11,9 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/mobula-dev/mobula/internal/serve/pool"
@@ -21,16 +23,23 @@ import (
 // start serves routes until the test ends, and returns the address.
 func start(t *testing.T, c Config, routes map[string]Route) string {
 	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	serveOn(t, l, c, routes)
+	return l.Addr().String()
+}
+
+// serveOn serves routes on a listener until the test ends.
+func serveOn(t *testing.T, l net.Listener, c Config, routes map[string]Route) {
+	t.Helper()
 	c.Logger = slog.New(slog.DiscardHandler)
 	p, err := New(c)
 	if err != nil {
 		t.Fatal(err)
 	}
 	p.SetRoutes(routes, map[string]func() pool.Counts{"a\"\n": func() pool.Counts { return pool.Counts{Queued: 7} }})
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
 	ended := make(chan error)
 	go func() { ended <- p.Serve(t.Context(), l) }()
 	t.Cleanup(func() {
@@ -38,7 +47,6 @@ func start(t *testing.T, c Config, routes map[string]Route) string {
 			t.Errorf("ended with %v, and %d bytes of bodies", err, p.buffered.Load())
 		}
 	})
-	return l.Addr().String()
 }
 
 func send(t *testing.T, address, text string) *net.TCPConn {
@@ -124,31 +132,71 @@ func TestHalfARequestAndTooManyBytesReachNoHandler(t *testing.T) {
 	}
 }
 
+// pipeListener accepts connections in memory, which work with the clock of synctest.
+type pipeListener struct {
+	conns  chan net.Conn
+	closed context.Context
+	close  context.CancelFunc
+}
+
+func newPipeListener() *pipeListener {
+	closed, cancel := context.WithCancel(context.Background())
+	return &pipeListener{conns: make(chan net.Conn), closed: closed, close: cancel}
+}
+
+func (l *pipeListener) Accept() (net.Conn, error) {
+	select {
+	case conn := <-l.conns:
+		return conn, nil
+	case <-l.closed.Done():
+		return nil, net.ErrClosed
+	}
+}
+
+func (l *pipeListener) Close() error {
+	l.close()
+	return nil
+}
+
+func (*pipeListener) Addr() net.Addr { return new(net.TCPAddr) }
+
 func TestSlowClientsAndSlowHandlersAreGivenUp(t *testing.T) {
 	t.Parallel()
-	givenUp := make(chan struct{})
-	const limit = 3 * time.Second // which a client that is not slow keeps on a busy machine too
-	address := start(t, Config{ClientTimeout: limit, RequestTimeout: limit + time.Second}, map[string]Route{
-		"/a": {Handler: func(_ *Response, r *http.Request, _ []byte) error { <-r.Context().Done(); return context.Canceled }},
-		"/endless": {Handler: func(w *Response, _ *http.Request, _ []byte) (err error) {
-			for err == nil {
-				_, err = w.Write(make([]byte, 1<<20))
-			}
-			close(givenUp)
-			return err
-		}},
-	})
-	send(t, address, get("/endless"))
-	for conn, want := range map[net.Conn]string{
-		send(t, address, "GET /a HTTP/1.1\r\n"): "no answer",
-		send(t, address, post(3, "1")):          "408 The body came too slowly.",
-		send(t, address, post(1, "1")):          "408 The request timed out after 4s.",
-	} {
-		if got := answer(conn); got != want {
-			t.Errorf("got %q, want %q", got, want)
+	synctest.Test(t, func(t *testing.T) {
+		givenUp, l := make(chan struct{}), newPipeListener()
+		serveOn(t, l, Config{ClientTimeout: 3 * time.Second, RequestTimeout: 4 * time.Second}, map[string]Route{
+			"/a": {Handler: func(_ *Response, r *http.Request, _ []byte) error { <-r.Context().Done(); return context.Canceled }},
+			"/endless": {Handler: func(w *Response, _ *http.Request, _ []byte) (err error) {
+				for err == nil {
+					_, err = w.Write(make([]byte, 1<<20))
+				}
+				close(givenUp)
+				return err
+			}},
+		})
+		send := func(text string) net.Conn {
+			conn, served := net.Pipe()
+			l.conns <- served
+			t.Cleanup(func() { _ = conn.Close() })
+			_, _ = io.WriteString(conn, text) // The answer shows whether it has arrived.
+			return conn
 		}
-	}
-	<-givenUp
+		send(get("/endless"))
+		var clients sync.WaitGroup // A pipe has no buffer, so each answer must be read when it is written.
+		for conn, want := range map[net.Conn]string{
+			send("GET /a HTTP/1.1\r\n"): "no answer",
+			send(post(3, "1")):          "408 The body came too slowly.",
+			send(post(1, "1")):          "408 The request timed out after 4s.",
+		} {
+			clients.Go(func() {
+				if got := answer(conn); got != want {
+					t.Errorf("got %q, want %q", got, want)
+				}
+			})
+		}
+		clients.Wait()
+		<-givenUp
+	})
 }
 
 func TestHealthFollowsTheRoutesAndSetUnhealthy(t *testing.T) {
