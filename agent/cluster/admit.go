@@ -112,7 +112,7 @@ func (s *server) Enlist(ctx context.Context, r *clusterv1.EnlistRequest) (*clust
 	case !g.Control:
 		return nil, status.Error(codes.PermissionDenied, `the token is for members only: "mobula token create --control" creates one for servers`)
 	case !s.cluster.cfg.Durable:
-		return nil, status.Error(codes.FailedPrecondition, `its head keeps nothing on disk: only a head started by "mobula up" accepts more servers`)
+		return nil, status.Error(codes.FailedPrecondition, `its head does not store its data on disk: only a head started by "mobula up" accepts more servers`)
 	}
 	text, err := s.authority.Marshal()
 	return &clusterv1.EnlistResponse{Authority: text, FirstToken: s.token.String(), Servers: s.control.Addresses()}, err

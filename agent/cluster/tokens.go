@@ -146,7 +146,7 @@ func (s *server) checkToken(ctx context.Context, secret []byte) (grant, error) {
 			return grant{}, err
 		case subtle.ConstantTimeCompare(g.Hash, hash) != 1 || g.Revoked:
 		case g.expired():
-			return grant{}, status.Errorf(codes.PermissionDenied, "the token has expired at %s: %s", time.Unix(0, g.Expires).UTC().Format(time.RFC3339), advice)
+			return grant{}, status.Errorf(codes.PermissionDenied, "the token expired at %s: %s", time.Unix(0, g.Expires).UTC().Format(time.RFC3339), advice)
 		default:
 			return g, nil
 		}

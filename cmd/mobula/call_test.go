@@ -52,7 +52,7 @@ func TestFunctionsAreDescribedAndCalled(t *testing.T) {
 		{[]string{"call", schema, "Squre"}, exitUsage, "", "there is no function Squre: did you mean Square?"},
 		{[]string{"call", schema, "Add", "--json", `{"a": 3}`}, exitUsage, "", "the argument b is missing: Add takes a, b"},
 		{[]string{"call", schema, "Add", "--json", `{"a": 3, "b": 4.5}`}, exitUsage, "", "b is 4.5, and int is wanted"},
-		{[]string{"call", schema, "Add", "--json", `{"a": 3`}, exitUsage, "", "the arguments are no JSON"},
+		{[]string{"call", schema, "Add", "--json", `{"a": 3`}, exitUsage, "", "the arguments are not valid JSON"},
 		{[]string{"describe", "../../internal/id"}, exitFailed, "", "nothing in ../../internal/id can be called remotely"},
 		{[]string{"describe", "missing.json"}, exitFailed, "", "read the schema: open missing.json"},
 	} {

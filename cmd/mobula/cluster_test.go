@@ -269,10 +269,10 @@ func TestVanishedNodeIsLostAndANodeDeclaredDeadStops(t *testing.T) {
 	if got := workersAt(t, alone); !slices.ContainsFunc(kept, alive) {
 		t.Errorf("a head was stopped, and has lost its workers %v; now it has %v", kept, got)
 	}
-	if cause := nodesAt(t, a)[dead].Cause; !strings.Contains(cause, "nothing was heard of it for") {
+	if cause := nodesAt(t, a)[dead].Cause; !strings.Contains(cause, "it sent no heartbeat for") {
 		t.Errorf("cause: %q", cause)
 	}
-	if out := must(t, "status", "--address", a); !strings.Contains(out, "nothing was heard of it") {
+	if out := must(t, "status", "--address", a); !strings.Contains(out, "it sent no heartbeat") {
 		t.Errorf("status does not tell:\n%s", out)
 	}
 	if err := syscall.Kill(frozen, syscall.SIGCONT); err != nil {
@@ -363,7 +363,7 @@ nsenter --net=/run/netns/far "$MOBULA" join 10.77.0.1 --token "$(cat "$A"/join-t
 "$MOBULA" list nodes --address "$A"
 if [ -n "$PULL" ]; then
   ip link set near down
-  until "$MOBULA" list nodes --address "$A" | grep 'nothing was heard of it'; do sleep 0.1; done
+  until "$MOBULA" list nodes --address "$A" | grep 'it sent no heartbeat'; do sleep 0.1; done
   while "$MOBULA" status --address "$B" >/dev/null 2>&1; do sleep 0.1; done
 fi
 `

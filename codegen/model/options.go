@@ -166,8 +166,8 @@ func (o *Options) Set(on Target, text string) *OptionError {
 	k := knownOptions[i]
 	switch {
 	case k.on&on == 0:
-		return &OptionError{MisplacedOption, fmt.Sprintf("option %s does not go here", name),
-			fmt.Sprintf("it is an option of %s, not of %s", k.on, on), "remove it; here go " + strings.Join(OptionNames(on), ", ")}
+		return &OptionError{MisplacedOption, fmt.Sprintf("option %s is not allowed here", name),
+			fmt.Sprintf("it is an option of %s, not of %s", k.on, on), "remove it; the options here are " + strings.Join(OptionNames(on), ", ")}
 	case slices.Contains(o.given, name):
 		return &OptionError{RepeatedOption, fmt.Sprintf("option %s is given twice", name), "one of the two would be ignored", "keep one"}
 	case !valued && !k.flag:

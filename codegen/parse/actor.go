@@ -45,7 +45,7 @@ func (d *describer) canBeActor(mark *actorMark) bool {
 	}
 	switch {
 	case !spec.Name.IsExported():
-		return refuse(Unexported, fmt.Sprintf("type %s is not exported", name), "other processes make and call it by its name", "rename it to "+exported(name))
+		return refuse(Unexported, fmt.Sprintf("type %s is not exported", name), "other processes create and call it by its name", "rename it to "+exported(name))
 	case spec.TypeParams != nil:
 		return refuse(GenericNotSupported, fmt.Sprintf("actor %s has type parameters", name), "an actor is one class that other languages can name",
 			"declare a type without parameters that embeds an instance of it, with the methods to call")
@@ -115,7 +115,7 @@ func (d *describer) constructors(a *model.Actor, mark *actorMark) {
 			}
 		case returned(sig, d.src.marks.actors, false) == a.Name:
 			d.problem(m.decl.Name.Pos(), NotAConstructor, fmt.Sprintf("function %s returns %s by value", m.decl.Name.Name, a.Name),
-				"a constructor of an actor returns a pointer, so this is none", fmt.Sprintf("return *%s, or exclude it with //mobula:local", a.Name))
+				"a constructor of an actor must return a pointer", fmt.Sprintf("return *%s, or exclude it with //mobula:local", a.Name))
 			broken++
 		}
 	}
@@ -123,7 +123,7 @@ func (d *describer) constructors(a *model.Actor, mark *actorMark) {
 	case len(a.Constructors) > 0 || broken > 0:
 	case excluded > 0:
 		d.problem(mark.spec.Name.Pos(), NoConstructor, fmt.Sprintf("actor %s has no constructor left", a.Name),
-			"all are excluded with //mobula:local, so that nobody could make one", "allow one of them, or add another")
+			"all are excluded with //mobula:local, so the actor cannot be created", "allow one of them, or add another")
 	default:
 		name := "New" + a.Name
 		c := &model.Constructor{Zero: true}
@@ -222,7 +222,7 @@ func (d *describer) misplacedDirectives() {
 		sig := d.signatureOf(m.decl)
 		if sig != nil && actorOf(sig, d.src.marks.actors) == "" && returned(sig, d.src.marks.actors, false) == "" {
 			list := m.directives[directiveLocal]
-			d.problem(list[0].Slash, MisplacedDirective, fmt.Sprintf("//mobula:local is on %s, which makes no actor", m.decl.Name.Name), whereTo[directiveLocal], "remove it")
+			d.problem(list[0].Slash, MisplacedDirective, fmt.Sprintf("//mobula:local is on %s, which is not a constructor of an actor", m.decl.Name.Name), whereTo[directiveLocal], "remove it")
 		}
 	}
 }

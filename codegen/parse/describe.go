@@ -34,7 +34,7 @@ func newDescriber(fset *token.FileSet, c *checker, s *source, ps *problems) *des
 		own: func(path string) bool { return own(c.list.all[path]) },
 		lost: func(f *types.Var) {
 			ps.warn(fset.Position(f.Pos()), LostField, fmt.Sprintf("field %s is not exported", f.Name()),
-				"a call that sends it while it holds something fails, since it would arrive empty", `export it, or mark it mobula:"-"`)
+				"a call fails if the field is not zero, because its value would be lost", `export it, or mark it mobula:"-"`)
 		},
 		docs:   c.docs(),
 		places: map[string]token.Pos{},
@@ -142,7 +142,7 @@ func (d *describer) declare(at token.Pos, name, purpose string) {
 	const why = "one package cannot have both"
 	switch {
 	case d.src.scope[name]:
-		d.problem(at, NameTaken, fmt.Sprintf("the package declares %s, which is to be %s", name, purpose), why, "rename one of them")
+		d.problem(at, NameTaken, fmt.Sprintf("the package declares %s, which mobula-gen needs for %s", name, purpose), why, "rename one of them")
 	case d.generated[name] != "":
 		d.problem(at, NameTaken, fmt.Sprintf("%s would be both %s and %s", name, d.generated[name], purpose), why, "rename one of them")
 	default:

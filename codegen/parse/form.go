@@ -28,7 +28,7 @@ var nativeForms = map[string]model.Form{
 // refusedTypes are types that look like others and cannot be sent as those are.
 var refusedTypes = map[string]reason{
 	"math/big.Float": {"its text form loses the precision", "send a string and the precision"},
-	"iter.Seq":       {"a stream is the result of a function, and no part of a value", "send a slice"},
+	"iter.Seq":       {"a stream is the result of a function, and cannot be part of a value", "send a slice"},
 	"iter.Seq2":      {"a stream is the result of a function, and gives values, or values with errors", "return an iter.Seq[T] or an iter.Seq2[T, error]"},
 }
 

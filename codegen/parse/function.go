@@ -25,7 +25,7 @@ func (d *describer) function(mark *functionMark) *model.Function {
 	f := &model.Function{Name: name, Doc: decl.Doc.Text(), Options: d.options(model.OnTask, mark.directives[directiveRemote])}
 	if returns := actorOf(sig, d.src.marks.actors); returns != "" && strings.HasPrefix(name, "New") {
 		d.problem(decl.Name.Pos(), DuplicateDirective, fmt.Sprintf("function %s is a constructor of actor %s", name, returns),
-			"constructors are remote anyway, and make an actor rather than a value", "remove //mobula:remote")
+			"constructors are always remote, and create an actor rather than a value", "remove //mobula:remote")
 		return nil
 	}
 	d.declare(decl.Name.Pos(), name+"Remote", "the stub of "+name)
@@ -115,7 +115,7 @@ func (d *describer) shape(decl *ast.FuncDecl, sig *types.Signature, what string)
 			continue
 		}
 		d.problem(at[i], MisplacedContext, fmt.Sprintf("%s takes its context as parameter %d", what, i+1),
-			"a context is not sent; the runtime makes one for the first parameter", "make it the first parameter")
+			"a context is not sent; the runtime creates one for the first parameter", "make it the first parameter")
 		ok = false
 	}
 	last := sig.Results().Len() - 1
@@ -234,7 +234,7 @@ func (d *describer) generic(f *model.Function, decl *ast.FuncDecl, sig *types.Si
 		ok = ok && fits
 		list, bad := d.schemas.spellArgs(args)
 		if bad != nil {
-			d.problem(dir.ArgsPos, CannotBeSent, "a type argument of "+dir.Args+" cannot be written down", bad.why(args.At(0), "value"), "use another type")
+			d.problem(dir.ArgsPos, CannotBeSent, "a type argument of "+dir.Args+" cannot be named in generated code", bad.why(args.At(0), "value"), "use another type")
 			ok = false
 			continue
 		}
@@ -297,11 +297,11 @@ func (d *describer) instantiate(decl *ast.FuncDecl, dir ast.Directive) (*types.S
 	}
 	expr, err := parser.ParseExpr(dir.Args)
 	if err != nil {
-		return refuse("it is no Go expression")
+		return refuse("it is not a Go expression")
 	}
 	ident := instantiated(expr)
 	if id, ok := expr.(*ast.Ident); ok && id.Name == name {
-		return refuse("it says no types")
+		return refuse("it has no type arguments")
 	}
 	if ident == nil || ident.Name != name {
 		return refuse("it does not name the function")
@@ -317,7 +317,7 @@ func (d *describer) instantiate(decl *ast.FuncDecl, dir ast.Directive) (*types.S
 	inst, ok := info.Instances[ident]
 	sig, isSig := inst.Type.(*types.Signature)
 	if !ok || !isSig {
-		return refuse("it does not say all types")
+		return refuse("it lacks some type arguments")
 	}
 	return sig, inst.TypeArgs
 }

@@ -63,7 +63,7 @@ func (r *run) listPackages(ctx context.Context) *listing {
 	}
 	if err != nil {
 		r.problems.add(token.Position{}, ListFailed, "the go command could not list the packages", driverPrefix.ReplaceAllString(oneLine(err.Error()), ""),
-			"correct what it says and run mobula-gen again")
+			"fix the errors that it reports and run mobula-gen again")
 		return l
 	}
 	l.index(roots)
@@ -207,7 +207,7 @@ func (r *run) checkList(l *listing, roots []*packages.Package) {
 			text := oneLine(e.Msg)
 			switch {
 			case strings.Contains(text, "import cycle not allowed"):
-				r.problems.add(position(r.cfg.Dir, e.Pos), ImportCycle, "packages have an import cycle", text, "move what both need into a third package")
+				r.problems.add(position(r.cfg.Dir, e.Pos), ImportCycle, "packages have an import cycle", text, "move the shared code into a third package")
 			case len(p.GoFiles)+len(p.OtherFiles)+len(p.IgnoredFiles) == 0:
 				r.problems.add(position(r.cfg.Dir, e.Pos), PackageMissing, fmt.Sprintf("package %s cannot be found", p.PkgPath), text,
 					"correct the import, or fetch its module with go get")

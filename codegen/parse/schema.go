@@ -48,11 +48,11 @@ type reason struct{ why, fix string }
 
 // Reasons that occur more than once.
 var (
-	reasonFunc      = reason{"functions and channels do not cross processes", "make it a name by which the other side finds it"}
+	reasonFunc      = reason{"functions and channels do not cross processes", "send a name that the receiver can look up"}
 	reasonAddress   = reason{"an address means nothing in another process", "make it a number"}
-	reasonInterface = reason{"its reader cannot know which type to make", "use a concrete type, or any for plain data"}
-	reasonKey       = reason{"nobody could find an entry of the map again by such a key", "use strings or numbers as keys"}
-	reasonNoValue   = reason{"it is no type of values", "use another type"}
+	reasonInterface = reason{"its reader cannot know which type to create", "use a concrete type, or any for plain data"}
+	reasonKey       = reason{"such a key cannot be looked up after the map is decoded", "use strings or numbers as keys"}
+	reasonNoValue   = reason{"it is not a value type", "use another type"}
 )
 
 // under returns the fault as seen from outside, one step up.
@@ -141,7 +141,7 @@ func (s *schemas) sendNamed(t *types.Named) *fault {
 		return nil // done, or under way
 	}
 	if len(id) > idMax {
-		return s.fault(t, reason{"its type arguments are nested too deeply", "use a type that is not made of ever larger ones"})
+		return s.fault(t, reason{"its type arguments are nested too deeply", "use a type whose type arguments do not grow recursively"})
 	}
 	d := &model.Definition{
 		Type: spelled, Doc: s.docs[t.Obj().Pos()], Local: t.Obj().Pkg() != nil && s.own(t.Obj().Pkg().Path()),

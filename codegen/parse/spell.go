@@ -40,7 +40,7 @@ func (s *schemas) spell(t types.Type) (*model.Type, *fault) {
 	case *types.Struct:
 		fields, whole, bad := s.fields(x)
 		if bad == nil && !whole {
-			bad = s.fault(x, reason{"a structure without a name must have none but exported fields", "declare a type for it"})
+			bad = s.fault(x, reason{"an anonymous struct must have only exported fields", "declare a type for it"})
 		}
 		return &model.Type{Kind: model.Struct, Fields: fields, Whole: whole}, bad
 	case *types.Interface:

@@ -22,7 +22,7 @@ func (d *describer) stream(sig *types.Signature, at []token.Pos, out *model.Sign
 		}
 		if n > 1 {
 			d.problem(at[i], MisplacedStream, fmt.Sprintf("%s returns a stream as result %d of %d", what, i+1, n),
-				"a stream is read while the function runs, and other results come when it has ended", "make it the only result, and put the others into its values")
+				"a stream is read while the function runs, and other results arrive when it has returned", "make it the only result, and put the others into its values")
 			return false
 		}
 		out.Stream, out.StreamFails = true, pathName(t) == "iter.Seq2"

@@ -34,7 +34,7 @@ func (d *describer) views(f *model.Function, decl *ast.FuncDecl) {
 		for k := range f.Instances {
 			in := &f.Instances[k]
 			if !d.schemas.types.Viewable(in.Signature.Params[i].Type) {
-				refuse("only slices of numbers and of bytes are, and there is none in "+in.Signature.Params[i].Type.ID(), "remove it from view=")
+				refuse("only slices of numbers and of bytes can be read in place, and there is none in "+in.Signature.Params[i].Type.ID(), "remove it from view=")
 				break
 			}
 			in.Signature.Params = slices.Clone(in.Signature.Params) // the function's own list may be the same

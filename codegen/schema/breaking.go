@@ -85,7 +85,7 @@ func compare(old, now *schemav1.Schema) ([]Change, error) {
 			add(name, true, "%s", d)
 		}
 		if more := len(g.Params) - len(f.Params); more > 0 && len(differences) == 0 {
-			add(name, false, "it takes more, which may be left out")
+			add(name, false, "it has new optional parameters")
 		}
 	}
 	for name := range after.Funcs {
@@ -100,7 +100,7 @@ func compare(old, now *schemav1.Schema) ([]Change, error) {
 	for _, d := range old.GetDefinitions() {
 		to := definitions[d.GetId()]
 		if d.GetForm() == schemav1.Definition_FORM_ERROR && to.GetError() != d.GetError() {
-			add(contract.Local(old, d.GetId()), true, "the error is no longer registered as %s: who catches it no longer does", d.GetError())
+			add(contract.Local(old, d.GetId()), true, "the error is no longer registered as %s: callers can no longer catch it", d.GetError())
 		}
 		if d.GetForm() != schemav1.Definition_FORM_ENUM || to == nil {
 			continue

@@ -71,7 +71,7 @@ func Read(text []byte) ([]*schemav1.Schema, error) {
 	}
 	text = bytes.TrimSpace(text)
 	if len(text) == 0 {
-		return nil, fmt.Errorf("it is empty, and no schema")
+		return nil, fmt.Errorf("it is empty")
 	}
 	var parts []json.RawMessage
 	switch text[0] {
@@ -79,16 +79,16 @@ func Read(text []byte) ([]*schemav1.Schema, error) {
 		parts = append(parts, text)
 	case '[':
 		if err := json.Unmarshal(text, &parts); err != nil {
-			return nil, fmt.Errorf("it is no JSON: %w", err)
+			return nil, fmt.Errorf("it is not JSON: %w", err)
 		}
 	default:
-		return nil, fmt.Errorf("it is no JSON object, and no list of them, as schemas are")
+		return nil, fmt.Errorf("it is neither a JSON object nor a list of objects")
 	}
 	out := make([]*schemav1.Schema, 0, len(parts))
 	for _, part := range parts {
 		s := new(schemav1.Schema)
 		if err := (protojson.UnmarshalOptions{DiscardUnknown: true, RecursionLimit: 3 * depthMax}).Unmarshal(part, s); err != nil {
-			return nil, fmt.Errorf("it is no schema: %s", strings.ReplaceAll(strings.TrimPrefix(err.Error(), "proto:"), "\u00a0", " "))
+			return nil, fmt.Errorf("it is not a schema: %s", strings.ReplaceAll(strings.TrimPrefix(err.Error(), "proto:"), "\u00a0", " "))
 		}
 		if err := Check(s); err != nil {
 			return nil, err
@@ -105,16 +105,16 @@ func Check(s *schemav1.Schema) error {
 	case s.GetLanguage() == schemav1.Language_LANGUAGE_UNSPECIFIED || schemav1.Language_name[int32(s.GetLanguage())] == "":
 		return fmt.Errorf("language: it is not one of LANGUAGE_GO, LANGUAGE_PYTHON and LANGUAGE_TYPESCRIPT")
 	case s.GetModule() == "":
-		return fmt.Errorf("module: it is missing, and says where workers find the functions")
+		return fmt.Errorf("module: it is missing; it must say where workers find the functions")
 	case s.GetName() == "":
-		return fmt.Errorf("name: it is missing, and names what is generated")
+		return fmt.Errorf("name: it is missing; it must name the generated code")
 	case len(s.GetFunctions())+len(s.GetActors())+len(s.GetDefinitions()) > itemsMax:
 		return fmt.Errorf("%s: it has more than %d functions, actors and definitions", s.GetModule(), itemsMax)
 	}
 	for i, d := range s.GetDefinitions() {
 		c.at = []string{fmt.Sprintf("definitions[%d] %s", i, d.GetId())}
 		if d.GetId() == "" || c.ids[d.GetId()] {
-			return c.errorf("its id is missing, or that of another definition")
+			return c.errorf("its id is missing, or another definition has the same id")
 		}
 		c.ids[d.GetId()] = true
 	}
@@ -206,7 +206,7 @@ func (c *check) definition(d *schemav1.Definition) error {
 		return c.enum(d)
 	case schemav1.Definition_FORM_ERROR, schemav1.Definition_FORM_STRUCTURE:
 		if d.GetForm() == schemav1.Definition_FORM_ERROR && d.GetError() == "" {
-			return c.errorf("an error has the name under which it is registered")
+			return c.errorf("an error needs the name under which it is registered")
 		}
 		return c.fields(d.GetFields(), 0)
 	case schemav1.Definition_FORM_TEXT, schemav1.Definition_FORM_BINARY:
@@ -218,14 +218,14 @@ func (c *check) definition(d *schemav1.Definition) error {
 
 func (c *check) enum(d *schemav1.Definition) error {
 	if len(d.GetValues()) == 0 {
-		return c.errorf("an enum has values")
+		return c.errorf("an enum needs values")
 	}
 	_, isText := d.GetValues()[0].GetValue().(*schemav1.EnumValue_Text)
 	seen := map[string]bool{}
 	for _, v := range d.GetValues() {
 		_, text := v.GetValue().(*schemav1.EnumValue_Text)
 		if v.GetName() == "" || v.GetValue() == nil || seen[v.GetName()] || text != isText {
-			return c.errorf("each value has a name of its own and a number, or each a text")
+			return c.errorf("the values need unique names, and must be all numbers or all strings")
 		}
 		seen[v.GetName()] = true
 	}
@@ -237,7 +237,7 @@ func (c *check) fields(fields []*schemav1.Field, depth int) error {
 	for _, f := range fields {
 		err := c.within("field "+f.GetName(), func() error {
 			if f.GetName() == "" || seen[f.GetName()] {
-				return c.errorf("its name is missing, or that of another field")
+				return c.errorf("its name is missing, or another field has the same name")
 			}
 			return c.typ(f.GetType(), depth+1)
 		})
@@ -267,7 +267,7 @@ func (c *check) typ(t *schemav1.Type, depth int) error {
 		inside = append(inside, t.GetKey(), t.GetElement())
 	case schemav1.Type_KIND_UNION:
 		if len(t.GetElements()) == 0 {
-			return c.errorf("a union has elements")
+			return c.errorf("a union needs elements")
 		}
 	case schemav1.Type_KIND_DECLARED:
 		if !c.ids[t.GetId()] {
@@ -277,7 +277,7 @@ func (c *check) typ(t *schemav1.Type, depth int) error {
 		return c.fields(t.GetFields(), depth)
 	case schemav1.Type_KIND_TENSOR:
 		if t.GetElement() != nil && !isNumber(t.GetElement()) {
-			return c.errorf("a tensor has elements that are numbers or bools of a known width")
+			return c.errorf("a tensor's elements must be numbers or bools of a known width")
 		}
 	default:
 		if schemav1.Type_Kind_name[int32(t.GetKind())] == "" {

@@ -32,7 +32,7 @@ type Scope struct {
 // Take takes a name for what the source calls so; id is the identity under which its place in the source is known. A name can be taken once.
 func (s *Scope) Take(name, source, id string) error {
 	if !IsIdentifier(name) {
-		return &NameError{id, fmt.Sprintf("%s has no name in %s", source, s.Language), "it is no identifier there", "give it one of letters, digits and underscores"}
+		return &NameError{id, fmt.Sprintf("%s has no name in %s", source, s.Language), "it is not an identifier in that language", "give it a name that consists of letters, digits and underscores"}
 	}
 	if had, taken := s.names[name]; taken {
 		return &NameError{id, fmt.Sprintf("%s and %s would both be %s in %s", had, source, name, s.Language), "one module cannot have both", "rename one of them"}

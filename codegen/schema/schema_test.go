@@ -51,9 +51,9 @@ func TestWhatIsNoSchemaIsRefusedWithItsPlace(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ old, now, want string }{
 		{shop, "", "it is empty"},
-		{shop, "def total(): pass", "it is no JSON object"},
-		{shop, "[1]", "it is no schema"},
-		{shop, "[", "it is no JSON"},
+		{shop, "def total(): pass", "it is neither a JSON object"},
+		{shop, "[1]", "it is not a schema"},
+		{shop, "[", "it is not JSON"},
 		{shop, strings.Repeat(" ", SizeMax) + shop, "a schema has 16777216 at most"},
 		{`"LANGUAGE_PYTHON"`, `"COBOL"`, "language: it is not one of"},
 		{`"LANGUAGE_PYTHON"`, `"LANGUAGE_UNSPECIFIED"`, "language: it is not one of"},
@@ -64,11 +64,11 @@ func TestWhatIsNoSchemaIsRefusedWithItsPlace(t *testing.T) {
 		{`["Sold"]`, `["Gone"]`, "functions[0] total: its error Gone is not defined"},
 		{`, "id": "total"`, "", "functions[0] total: its name or its id is missing"},
 		{`"constructors"`, `"methods"`, "actors[0] Till: its name, its id or its constructors are missing"},
-		{`"id": "Sold", "name"`, `"id": "Order", "name"`, "definitions[1] Order: its id is missing, or that of another"},
-		{`"FORM_STRUCTURE"`, `"FORM_ENUM"`, "definitions[0] Order: an enum has values"},
-		{`, "error": "shop.Sold"`, "", "definitions[1] Sold: an error has the name"},
+		{`"id": "Sold", "name"`, `"id": "Order", "name"`, "definitions[1] Order: its id is missing, or another definition has the same id"},
+		{`"FORM_STRUCTURE"`, `"FORM_ENUM"`, "definitions[0] Order: an enum needs values"},
+		{`, "error": "shop.Sold"`, "", "definitions[1] Sold: an error needs the name"},
 		{`{"kind": "KIND_INT"}`, strings.Repeat(`{"kind": "KIND_LIST", "element": `, 150) + `{"kind": "KIND_INT"}` + strings.Repeat("}", 150), "nests more than 100 levels deep"},
-		{`{"kind": "KIND_INT"}`, `{"kind": "KIND_TENSOR", "element": {"kind": "KIND_STRING"}}`, "field cents: a tensor has elements that are numbers"},
+		{`{"kind": "KIND_INT"}`, `{"kind": "KIND_TENSOR", "element": {"kind": "KIND_STRING"}}`, "field cents: a tensor's elements must be numbers"},
 		{`{"kind": "KIND_INT"}`, `{"kind": "KIND_MAP", "key": {"kind": "KIND_INT"}}`, "field cents: its type is missing"},
 	} {
 		if _, err := Read([]byte(strings.Replace(shop, c.old, c.now, 1))); err == nil || !strings.Contains(err.Error(), c.want) {

@@ -46,7 +46,7 @@ func Arguments(s *schemav1.Schema, f *schemav1.Function, text []byte) ([]any, er
 	d.UseNumber()
 	var given any
 	if err := d.Decode(&given); err != nil {
-		return nil, fmt.Errorf("the arguments are no JSON: %w", err)
+		return nil, fmt.Errorf("the arguments are not valid JSON: %w", err)
 	}
 	if d.More() {
 		return nil, errors.New("the arguments are more than one JSON value: give an object with the parameters' names")

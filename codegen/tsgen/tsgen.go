@@ -183,7 +183,7 @@ func (f *file) parameters(fn *schemav1.Function) ([]string, error) {
 			}
 			return nil, &schema.NameError{
 				ID: fn.GetId(), What: "parameter " + p.GetName() + " of " + fn.GetName() + " cannot be given in TypeScript",
-				Why: "it stands behind one that takes any number of arguments", Fix: "give it a default, or put it first",
+				Why: "it follows a variadic parameter", Fix: "give it a default, or put it first",
 			}
 		}
 		name := schema.Camel(p.GetName())

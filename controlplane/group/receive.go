@@ -12,7 +12,7 @@ import (
 	peerv1 "github.com/mobula-dev/mobula/gen/mobula/peer/v1"
 )
 
-var errOccupied = errors.New("the server is occupied with its disk")
+var errOccupied = errors.New("the server is waiting for its disk")
 
 // Handle answers a request from the replica on another server.
 func (g *Group) Handle(ctx context.Context, from string, r *peerv1.Request, body io.Reader) (*peerv1.Response, error) {

@@ -80,7 +80,7 @@ func splitResults(payload []byte, batches []*mobulav1.Batch) ([]*mobulav1.BatchR
 // applyForwarded applies batches that another server has forwarded, if this server is the leader.
 func (g *Group) applyForwarded(ctx context.Context, payload []byte) (*peerv1.Response, error) {
 	if most := roundBytes + 2*state.MaxBatchBytes; len(payload) > most {
-		return nil, fmt.Errorf("forwarded batches have %d bytes, the most is %d", len(payload), most)
+		return nil, fmt.Errorf("forwarded batches have %d bytes, the limit is %d", len(payload), most)
 	}
 	entry := new(mobulav1.LogEntry)
 	if err := entry.UnmarshalVT(payload); err != nil {

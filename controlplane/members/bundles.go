@@ -41,7 +41,7 @@ func (m *Members) PlaceBundles(r *mobulav1.PlaceBundlesRequest) (*mobulav1.Place
 // groupOf validates a request and converts it.
 func groupOf(r *mobulav1.PlaceBundlesRequest) (*placement.Group, error) {
 	if n := len(r.GetBundles()); n == 0 || n > bundlesMax {
-		return nil, status.Errorf(codes.InvalidArgument, "%d bundles, there are 1 to %d", n, bundlesMax)
+		return nil, status.Errorf(codes.InvalidArgument, "%d bundles, want 1 to %d", n, bundlesMax)
 	}
 	switch r.GetStrategy() {
 	case mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_PACK, mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_SPREAD,
@@ -52,7 +52,7 @@ func groupOf(r *mobulav1.PlaceBundlesRequest) (*placement.Group, error) {
 	names := make(map[string]bool)
 	for i, b := range r.GetBundles() {
 		if n := len(b.GetDemand()); n > state.MaxLabels {
-			return nil, status.Errorf(codes.InvalidArgument, "bundle %d needs %d resources, the most is %d", i, n, state.MaxLabels)
+			return nil, status.Errorf(codes.InvalidArgument, "bundle %d needs %d resources, the limit is %d", i, n, state.MaxLabels)
 		}
 		if err := checkDemand(b.GetDemand()); err != nil {
 			return nil, status.Errorf(codes.InvalidArgument, "bundle %d: %s", i, status.Convert(err).Message())
@@ -65,7 +65,7 @@ func groupOf(r *mobulav1.PlaceBundlesRequest) (*placement.Group, error) {
 		}
 	}
 	if len(names) > resourcesMax {
-		return nil, status.Errorf(codes.InvalidArgument, "the bundles need %d different resources, the most is %d", len(names), resourcesMax)
+		return nil, status.Errorf(codes.InvalidArgument, "the bundles need %d different resources, the limit is %d", len(names), resourcesMax)
 	}
 	g := &placement.Group{Bundles: r.GetBundles(), Strategy: r.GetStrategy()}
 	var err error
@@ -86,7 +86,7 @@ func groupOf(r *mobulav1.PlaceBundlesRequest) (*placement.Group, error) {
 // nodesOf checks a list of nodes.
 func nodesOf(field string, ids [][]byte) ([]id.Node, error) {
 	if len(ids) > bundlesMax {
-		return nil, status.Errorf(codes.InvalidArgument, "%s has %d nodes, the most is %d", field, len(ids), bundlesMax)
+		return nil, status.Errorf(codes.InvalidArgument, "%s has %d nodes, the limit is %d", field, len(ids), bundlesMax)
 	}
 	nodes := make([]id.Node, 0, len(ids))
 	for i, b := range ids {

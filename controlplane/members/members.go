@@ -85,7 +85,7 @@ func (m *Members) Heartbeat(_ context.Context, r *mobulav1.BeatRequest) (*mobula
 		return nil, status.Errorf(codes.InvalidArgument, "node: %v", err)
 	}
 	if len(r.GetFree()) > state.MaxLabels {
-		return nil, status.Errorf(codes.InvalidArgument, "%d resources, the most is %d", len(r.GetFree()), state.MaxLabels)
+		return nil, status.Errorf(codes.InvalidArgument, "%d resources, the limit is %d", len(r.GetFree()), state.MaxLabels)
 	}
 	if slices.ContainsFunc(r.GetFree(), func(q *mobulav1.Quantity) bool { return len(q.GetName()) > state.MaxName }) {
 		return nil, status.Errorf(codes.InvalidArgument, "the name of a resource is longer than %d bytes", state.MaxName)
@@ -185,7 +185,7 @@ func (m *Members) check(now time.Time) (lost []*mobulav1.MarkNodeDead) {
 		since := latest(at.lastHeartbeat, at.seen, m.leading)
 		if silent := now.Sub(since); silent > m.lease {
 			lost = append(lost, &mobulav1.MarkNodeDead{Ref: at.record.GetRef(), Cause: &mobulav1.Cause{
-				Kind: mobulav1.CauseKind_CAUSE_KIND_CRASHED, Message: fmt.Sprintf("nothing was heard of it for %v", silent.Round(100*time.Millisecond)), Node: at.record.GetRef(),
+				Kind: mobulav1.CauseKind_CAUSE_KIND_CRASHED, Message: fmt.Sprintf("it sent no heartbeat for %v", silent.Round(100*time.Millisecond)), Node: at.record.GetRef(),
 			}})
 		}
 	}

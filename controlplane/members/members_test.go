@@ -92,11 +92,11 @@ func TestNodeThatIsSilentForALeaseIsLost(t *testing.T) {
 	}
 	r.members[[16]byte(ref(2, 1).GetNodeId())].lastHeartbeat = start.Add(lease) // a heartbeat at that time
 	lost := r.check(start.Add(lease + lease/checksPerLease))
-	if len(lost) != 1 || lost[0].GetRef().GetNodeId()[15] != '1' || !strings.Contains(lost[0].GetCause().GetMessage(), "nothing was heard of it for 5") {
+	if len(lost) != 1 || lost[0].GetRef().GetNodeId()[15] != '1' || !strings.Contains(lost[0].GetCause().GetMessage(), "it sent no heartbeat for 5") {
 		t.Fatalf("lost: %v", lost)
 	}
 	r.markDead(t.Context(), lost)
-	if err := r.heartbeat(1, 1, 4); status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "has declared the node dead: nothing was heard") {
+	if err := r.heartbeat(1, 1, 4); status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "has declared the node dead: it sent no heartbeat") {
 		t.Errorf("a heartbeat of a dead node: %v", err)
 	}
 	r.check(start.Add(lease + lease/checksPerLease))

@@ -90,7 +90,7 @@ func checkDemand(demand []*mobulav1.Quantity) error {
 	seen := make(map[string]bool, len(demand))
 	for _, d := range demand {
 		if d.GetUnits() < 0 || seen[d.GetName()] {
-			return status.Errorf(codes.InvalidArgument, "demand for %q is negative or comes twice", d.GetName())
+			return status.Errorf(codes.InvalidArgument, "demand for %q is negative or is given twice", d.GetName())
 		}
 		seen[d.GetName()] = true
 	}

@@ -14,7 +14,7 @@ import (
 // The reasons for which a server is not admitted.
 var (
 	// ErrRemoved says that the cluster has removed the server.
-	ErrRemoved = errors.New("the server was removed from its cluster, or replaced; with an empty directory it can join as a new one")
+	ErrRemoved = errors.New("the server was removed from its cluster, or replaced; it can join as a new server with an empty directory")
 	// ErrOldDirectory says that the server has lost log entries that it had acknowledged.
 	ErrOldDirectory = errors.New("the server's directory is an old copy, and must not vote; with an empty one it can join as a new server")
 	// ErrDuplicate says that two processes claim to be the same server.

@@ -62,7 +62,7 @@ func (c *conn) receive(m proto.Message, most int) error {
 	}
 	size := int64(binary.BigEndian.Uint32(head[:]))
 	if size > int64(most) {
-		return fmt.Errorf("a frame has %d bytes, the most is %d", size, most)
+		return fmt.Errorf("a frame has %d bytes, the limit is %d", size, most)
 	}
 	var frame []byte
 	for have := 0; have < int(size); have = len(frame) {

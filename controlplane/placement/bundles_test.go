@@ -93,7 +93,7 @@ func TestBundlesGoWhereTheStrategySays(t *testing.T) {
 		{"too much for one", nil, Group{Strategy: strictPack, Bundles: bundlesOf(amounts{5}, amounts{5})}, "never: its bundles together need 10 CPU, and no node has more than 8 CPU"},
 		{"too much beside the others", nil, Group{Strategy: strictPack, Taken: []id.Node{node16(1)}, Bundles: bundlesOf(amounts{5})}, "never: bundle 0 needs 5 CPU, and the node of its other bundles has not more than 4 CPU"},
 		{"the others are gone", nil, Group{Strategy: strictPack, Taken: []id.Node{node16(9)}, Bundles: bundlesOf(amounts{5})}, "never: the node of its other bundles takes no work"},
-		{"the others are on two", nil, Group{Strategy: strictPack, Taken: []id.Node{node16(1), node16(2)}, Bundles: bundlesOf(amounts{1})}, "never: it has bundles on 2 nodes already, and all must lie on one"},
+		{"the others are on two", nil, Group{Strategy: strictPack, Taken: []id.Node{node16(1), node16(2)}, Bundles: bundlesOf(amounts{1})}, "never: it has bundles on 2 nodes already, and all must be on one"},
 		{"too few nodes", nil, Group{Strategy: strictSpread, Bundles: bundlesOf(amounts{}, amounts{}, amounts{}, amounts{})}, "never: each of its 4 bundles needs a node of its own, and there are 3 nodes"},
 		{"too few nodes without others", nil, Group{Strategy: strictSpread, Taken: []id.Node{node16(1), node16(2)}, Bundles: bundlesOf(amounts{}, amounts{})}, "never: each of its 2 bundles needs a node of its own, and there is 1 node without a bundle of the group"},
 		{"too few large nodes", nil, Group{Strategy: strictSpread, Bundles: bundlesOf(amounts{1}, amounts{5}, amounts{5})}, "never: 2 of its bundles need a node each, and 1 node has room for any of them"},

@@ -65,7 +65,7 @@ func (p *packing) short() string {
 		return "there is no node that takes work"
 	}
 	if p.strategy == mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_STRICT_PACK && p.taken > 1 {
-		return fmt.Sprintf("it has bundles on %d nodes already, and all must lie on one", p.taken)
+		return fmt.Sprintf("it has bundles on %d nodes already, and all must be on one", p.taken)
 	}
 	if !p.any() {
 		return "" // tight tells it

@@ -69,15 +69,15 @@ func (c Config) withDefaults() (Config, Network, error) {
 	}
 	switch {
 	case c.Shards < 0 || c.Shards > MaxShards:
-		return c, n, fmt.Errorf("%d shards are asked for; there are 1 to %d", c.Shards, MaxShards)
+		return c, n, fmt.Errorf("%d shards were requested; want 1 to %d", c.Shards, MaxShards)
 	case c.Network != nil && (n.Address == "" || n.Dial == nil):
 		return c, n, errors.New("a network needs Address and Dial")
 	case c.InMemory && len(n.Join) > 0:
-		return c, n, errors.New("one of several servers needs a directory: a voter must not forget")
+		return c, n, errors.New("one of several servers needs a directory: a voter must keep its log on disk")
 	case len(n.Name) > state.MaxName || len(n.Address) > state.MaxName:
 		return c, n, fmt.Errorf("the name and the address of a server have at most %d bytes", state.MaxName)
 	case n.ElectionTimeout < leastElection:
-		return c, n, fmt.Errorf("the election timeout is %v, the least is %v", n.ElectionTimeout, leastElection)
+		return c, n, fmt.Errorf("the election timeout is %v, the minimum is %v", n.ElectionTimeout, leastElection)
 	}
 	return c, n, c.Validate()
 }

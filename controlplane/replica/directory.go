@@ -104,7 +104,7 @@ func readDirectory(dir string) (serverFile, error) {
 		case err != nil:
 			return f, err
 		case server != f.Server:
-			return f, &shard.CorruptError{Path: shardDir(dir, number), Err: errors.New("it is missing, or that of another server")}
+			return f, &shard.CorruptError{Path: shardDir(dir, number), Err: errors.New("it is missing, or belongs to another server")}
 		}
 	}
 	return f, nil

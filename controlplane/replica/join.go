@@ -58,7 +58,7 @@ func plain(err error) error {
 // findCluster probes the addresses to join. If this server is new, it asks one of them to add it.
 func (s *Server) findCluster(ctx context.Context) error {
 	if s.dir.read().Joining && len(s.net.Join) == 0 {
-		return status.Error(codes.FailedPrecondition, "the directory is that of a server that has not finished joining: give it the address of the cluster again")
+		return status.Error(codes.FailedPrecondition, "the directory belongs to a server that has not finished joining: give it the address of the cluster again")
 	}
 	errs := []error{errors.New("no server has accepted this server")}
 	for _, address := range s.net.Join {

@@ -138,7 +138,7 @@ func (s *Server) awaitChange(ctx context.Context, done func() bool) error {
 // SetShards raises the number of shards.
 func (v serversService) SetShards(ctx context.Context, r *serversv1.SetShardsRequest) (*serversv1.SetShardsResponse, error) {
 	if n := r.GetShards(); n == 0 || n > MaxShards {
-		return nil, status.Errorf(codes.InvalidArgument, "%d shards are asked for; there are 1 to %d", n, MaxShards)
+		return nil, status.Errorf(codes.InvalidArgument, "%d shards were requested; want 1 to %d", n, MaxShards)
 	}
 	if err := v.s.raiseShards(ctx, int(r.GetShards())); err != nil {
 		return nil, service.Status(err)

@@ -39,9 +39,9 @@ func classify(err error) (codes.Code, *mobulav1.ErrorValue) {
 	case invalid:
 		return codes.InvalidArgument, &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT}
 	case errors.Is(err, shardcore.ErrDiskFull):
-		return codes.ResourceExhausted, &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_OUT_OF_DISK, Hint: "make room on the control plane's disk"}
+		return codes.ResourceExhausted, &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_OUT_OF_DISK, Hint: "free space on the control plane's disk"}
 	case errors.Is(err, shardcore.ErrDiskStalled):
-		return codes.Unavailable, &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE, Hint: "look after the control plane's disk"}
+		return codes.Unavailable, &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE, Hint: "check the control plane's disk"}
 	case errors.Is(err, shardcore.ErrBusy):
 		return codes.ResourceExhausted, &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_QUEUE_FULL, Hint: "try again later"}
 	case errors.Is(err, shardcore.ErrForgotten):

@@ -114,7 +114,7 @@ func (h *Handler) local(number uint32) (shardcore.Local, error) {
 // GetRecords reads records by key.
 func (h *Handler) GetRecords(ctx context.Context, req *mobulav1.GetRecordsRequest) (*mobulav1.GetRecordsResponse, error) {
 	if n := len(req.GetKeys()); n > maxKeys {
-		return nil, status.Errorf(codes.InvalidArgument, "%d keys, the most is %d", n, maxKeys)
+		return nil, status.Errorf(codes.InvalidArgument, "%d keys, the limit is %d", n, maxKeys)
 	}
 	spread := slices.ContainsFunc(req.GetKeys(), func(k *mobulav1.RecordKey) bool { return state.SpreadTable(k.GetTable()) })
 	v, err := h.views(ctx, req.GetConsistency(), spread)

@@ -27,7 +27,7 @@ func (h *Handler) WatchRecords(req *mobulav1.WatchRecordsRequest, stream grpc.Se
 	case req.GetPrefix().GetTable() == mobulav1.Table_TABLE_LINEAGE:
 		return status.Error(codes.InvalidArgument, "lineage cannot be watched")
 	case req.GetIncludeExisting() && req.GetAfterRevision() != 0:
-		return status.Error(codes.InvalidArgument, "include_existing and after_revision exclude each other")
+		return status.Error(codes.InvalidArgument, "include_existing and after_revision cannot be combined")
 	}
 	// A resumed watch needs this read too, because it may come from a server that is ahead of this one.
 	views, err := h.store.Read(stream.Context(), state.SpreadTable(req.GetPrefix().GetTable()))

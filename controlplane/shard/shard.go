@@ -177,7 +177,7 @@ func (s *Shard) openDir(conf *raft.Config) (Log, raft.SnapshotStore, error) {
 	if !known {
 		id = s.newIdentity()
 	} else if r := s.cfg.Replica; r != nil && r.Server != id.ServerID {
-		return nil, nil, corrupt(filepath.Join(dir, identityFile), "it is of server %s, not of %s", id.ServerID, r.Server)
+		return nil, nil, corrupt(filepath.Join(dir, identityFile), "it belongs to server %s, not to %s", id.ServerID, r.Server)
 	}
 	s.id = id
 	s.connect(conf)

@@ -31,7 +31,7 @@ func (s *State) createActor(c *mobulav1.CreateActor) *mobulav1.CommandResult {
 		return refused
 	}
 	if live := s.liveActorsByJob.len(); live >= int(s.limits.GetLiveActors()) {
-		return refuse(mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED, "%d actors live, the most is %d", live, s.limits.GetLiveActors())
+		return refuse(mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED, "%d actors are alive, the limit is %d", live, s.limits.GetLiveActors())
 	}
 	actor := &mobulav1.ActorRecord{
 		ActorId:       c.GetActorId(),
@@ -171,7 +171,7 @@ func (s *State) transferActor(c *mobulav1.InheritActor) *mobulav1.CommandResult 
 	switch from := string(c.GetFrom()); {
 	case actor.GetDetached() && (actor.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_DEAD || len(c.GetJobId()) != idSize),
 		!actor.GetDetached() && string(actor.GetHome().GetNodeId()) != from, string(actor.GetNode().GetNodeId()) != from:
-		return refuse(mobulav1.ResultCode_RESULT_CODE_CONFLICT, "actor %x is another node's, or lives there", c.GetActorId())
+		return refuse(mobulav1.ResultCode_RESULT_CODE_CONFLICT, "actor %x belongs to another node, or runs on another node", c.GetActorId())
 	case !mayRestart(actor, cause.GetKind()):
 		return about(refuse(mobulav1.ResultCode_RESULT_CODE_ENDED, "actor %x has no restarts left", c.GetActorId()), actor)
 	case actor.GetName() != "" && string(name.GetActorId()) != string(c.GetActorId()):
@@ -258,7 +258,7 @@ func (s *State) incarnation(id []byte, n uint32) (*mobulav1.ActorRecord, *mobula
 	case refused != nil:
 		return nil, refused
 	case n < actor.GetIncarnation():
-		return nil, about(refuse(mobulav1.ResultCode_RESULT_CODE_STALE, "incarnation %d of actor %x is over, the present one is %d",
+		return nil, about(refuse(mobulav1.ResultCode_RESULT_CODE_STALE, "incarnation %d of actor %x has ended; the current incarnation is %d",
 			n, id, actor.GetIncarnation()), actor)
 	case n > actor.GetIncarnation():
 		actor = proto.CloneOf(actor)

@@ -19,7 +19,7 @@ func (s *State) startJob(c *mobulav1.StartJob) *mobulav1.CommandResult {
 		return refused
 	}
 	if s.liveJobsByNode.len() >= MaxLiveJobs {
-		return refuse(mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED, "%d jobs run, which is the most", MaxLiveJobs)
+		return refuse(mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED, "%d jobs are running, which is the limit", MaxLiveJobs)
 	}
 	s.putJob(&mobulav1.JobRecord{
 		JobId:         c.GetJobId(),
@@ -127,7 +127,7 @@ func (s *State) putFunctions(c *mobulav1.PutFunctions) *mobulav1.CommandResult {
 	}
 	most := int(s.limits.GetFunctionsPerJob())
 	if have := len(s.functions.keys(string(id), most)); have+len(added) > most {
-		return refuse(mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED, "job %x would have %d functions, the most is %d", id, have+len(added), most)
+		return refuse(mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED, "job %x would have %d functions, the limit is %d", id, have+len(added), most)
 	}
 	for _, f := range c.GetFunctions() {
 		if key := string(id) + f.GetName(); added[key] == f {

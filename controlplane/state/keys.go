@@ -29,7 +29,7 @@ func (s *State) putKey(c *mobulav1.PutKey) *mobulav1.CommandResult {
 	}
 	// A write that makes the table no larger is let through, so that a full table can be made smaller.
 	if bytes > limit && bytes > s.keyBytes {
-		return refuse(mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED, "keys and values would take %d bytes, the most is %d", bytes, limit)
+		return refuse(mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED, "keys and values would take %d bytes, the limit is %d", bytes, limit)
 	}
 	next.Version = s.advance()
 	s.put(&mobulav1.Record{Kind: &mobulav1.Record_Key{Key: next}})

@@ -23,7 +23,7 @@ func (s *State) putLineage(c *mobulav1.PutLineage) *mobulav1.CommandResult {
 		}
 	}
 	if bytes > s.limits.GetLineageBytes() {
-		return refuse(mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED, "lineage would take %d bytes, the most is %d", bytes, s.limits.GetLineageBytes())
+		return refuse(mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED, "lineage would take %d bytes, the limit is %d", bytes, s.limits.GetLineageBytes())
 	}
 	for _, r := range c.GetRecords() {
 		if task := string(r.GetTaskId()); added[task] {

@@ -41,7 +41,7 @@ func (s *State) registerNode(c *mobulav1.RegisterNode) *mobulav1.CommandResult {
 	case exists && !dead(old):
 		s.supersede(old, ref)
 	case s.nodes.len()-s.deadNodes.len() >= MaxLiveNodes:
-		return refuse(mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED, "%d nodes live, which is the most", MaxLiveNodes)
+		return refuse(mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED, "%d nodes are alive, which is the limit", MaxLiveNodes)
 	}
 	s.putNode(next)
 	r := ok()

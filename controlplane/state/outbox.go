@@ -15,7 +15,7 @@ func (s *State) addEffect(e *mobulav1.Effect) {
 // exceed its limit by an effect for each node and each job that fails with it.
 func (s *State) roomForEffects(n int) *mobulav1.CommandResult {
 	if have := s.outbox.len(); have+n > int(s.limits.GetEffects()) {
-		return refuse(mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED, "%d effects wait for nodes to acknowledge them, the most is %d", have, s.limits.GetEffects())
+		return refuse(mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED, "%d effects wait for nodes to acknowledge them, the limit is %d", have, s.limits.GetEffects())
 	}
 	return nil
 }

@@ -23,7 +23,7 @@ func ValidateBatch(b *mobulav1.Batch) error {
 		return err
 	}
 	if n := b.SizeVT(); n > MaxBatchBytes {
-		return invalid("a batch has %d bytes, the most is %d", n, MaxBatchBytes)
+		return invalid("a batch has %d bytes, the limit is %d", n, MaxBatchBytes)
 	}
 	for i, c := range b.GetCommands() {
 		if err := validateCommand(c); err != nil {
@@ -38,7 +38,7 @@ func validateBatchHead(b *mobulav1.Batch) error {
 		return err
 	}
 	if n := len(b.GetCommands()); n > MaxBatch {
-		return invalid("a batch has %d commands, the most is %d", n, MaxBatch)
+		return invalid("a batch has %d commands, the limit is %d", n, MaxBatch)
 	}
 	return nil
 }
@@ -104,7 +104,7 @@ func validateRegisterNode(c *mobulav1.RegisterNode) error {
 		return err
 	}
 	if c.GetRef().GetEpoch() > MaxEpoch {
-		return invalid("epoch is %d, the most is %d", c.GetRef().GetEpoch(), uint64(MaxEpoch))
+		return invalid("epoch is %d, the limit is %d", c.GetRef().GetEpoch(), uint64(MaxEpoch))
 	}
 	if len(c.GetResources()) > MaxLabels || len(c.GetLabels()) > MaxLabels {
 		return invalid("a node has at most %d resources and %d labels", MaxLabels, MaxLabels)
@@ -148,7 +148,7 @@ func validateCreateActor(c *mobulav1.CreateActor) error {
 	}
 	switch {
 	case len(c.GetSpec()) > MaxActorSpec:
-		return invalid("spec has %d bytes, the most is %d", len(c.GetSpec()), MaxActorSpec)
+		return invalid("spec has %d bytes, the limit is %d", len(c.GetSpec()), MaxActorSpec)
 	case c.GetMaxRestarts() < -1:
 		return invalid("max_restarts is %d", c.GetMaxRestarts())
 	case c.GetName() != "":
@@ -169,10 +169,10 @@ func validatePutFunctions(c *mobulav1.PutFunctions) error {
 			return err
 		}
 		if n := len(f.GetSignature()); n > MaxMessage {
-			return invalid("a signature of %d bytes, the most is %d", n, MaxMessage)
+			return invalid("a signature of %d bytes, the limit is %d", n, MaxMessage)
 		}
 		if n := len(f.GetSchema()); n > MaxValue {
-			return invalid("a schema of %d bytes, the most is %d", n, MaxValue)
+			return invalid("a schema of %d bytes, the limit is %d", n, MaxValue)
 		}
 		if string(f.GetJobId()) != string(fs[0].GetJobId()) {
 			return invalid("functions of more than one job")
@@ -184,7 +184,7 @@ func validatePutFunctions(c *mobulav1.PutFunctions) error {
 func validatePutKey(c *mobulav1.PutKey) error {
 	switch {
 	case len(c.GetValue()) > MaxValue:
-		return invalid("value has %d bytes, the most is %d", len(c.GetValue()), MaxValue)
+		return invalid("value has %d bytes, the limit is %d", len(c.GetValue()), MaxValue)
 	case c.GetCondition() < 0 || c.GetCondition() > mobulav1.PutKey_CONDITION_VERSION:
 		return invalid("unknown condition %d", c.GetCondition())
 	case (c.GetCondition() == mobulav1.PutKey_CONDITION_VERSION) != (c.GetVersion() != 0):
@@ -202,7 +202,7 @@ func validatePutLineage(c *mobulav1.PutLineage) error {
 			return err
 		}
 		if len(r.GetSpec()) > MaxLineageSpec {
-			return invalid("lineage spec has %d bytes, the most is %d", len(r.GetSpec()), MaxLineageSpec)
+			return invalid("lineage spec has %d bytes, the limit is %d", len(r.GetSpec()), MaxLineageSpec)
 		}
 	}
 	return nil
@@ -288,7 +288,7 @@ func checkNamespace(s string) error {
 func checkString(field, s string, most int) error {
 	switch {
 	case len(s) > most:
-		return invalid("%s has %d bytes, the most is %d", field, len(s), most)
+		return invalid("%s has %d bytes, the limit is %d", field, len(s), most)
 	case !utf8.ValidString(s):
 		return invalid("%s is not UTF-8", field)
 	}

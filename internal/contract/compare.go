@@ -42,7 +42,7 @@ func Differences(caller, function *Func) []string {
 	}
 	untold := len(caller.Results) == 0 && len(function.Results) == 1 && function.Results[0].Kind == Any // it may be nil, as before
 	if len(caller.Results) != len(function.Results) && !untold {
-		c.add("the number of results is another")
+		c.add("the number of results differs")
 		return c.out
 	}
 	c.lost, c.seen = false, map[[2]*Type]bool{}

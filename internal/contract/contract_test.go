@@ -68,7 +68,7 @@ func TestOnlyWhatBreaksCallersIsADifference(t *testing.T) {
 		{"Name text", "Title text", "parameter order.Items[].Name is gone; the result.Items[].Name is gone"},
 		{"Placed time", "Placed time?", "the result.Placed may be nil now"},
 		{"Parent Order?", "Parent Order", ""},
-		{") Order text?", ") Order", "the number of results is another"},
+		{") Order text?", ") Order", "the number of results differs"},
 		{") Order text?", ") any text?", ""},
 		{") Order text?", ") {text: any} text?", ""},
 		{") Order text?", ") Order? text?", "the result may be nil now"},

@@ -91,7 +91,7 @@ func (p *parser) line() error {
 		}
 	}
 	if err == nil && p.text != "" {
-		err = errors.New("something is left at its end")
+		err = errors.New("it has trailing text")
 	}
 	p.set.Funcs[name] = f
 	return err

@@ -40,7 +40,7 @@ func Stale(believed, file string, served func(name string) *Func) *mobulav1.Erro
 	return &mobulav1.ErrorValue{
 		Kind: mobulav1.ErrorKind_ERROR_KIND_STALE_STUBS, Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
 		Message: "the caller's stubs were generated for another version of " + file + ":\n" + strings.Join(broken, "\n"),
-		Hint:    "generate them again with mobula-gen, or go back to the version that they were made for",
+		Hint:    "generate them again with mobula-gen, or go back to the version that they were generated for",
 	}
 }
 

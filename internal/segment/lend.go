@@ -89,7 +89,7 @@ func (l *lender) address(n uint64, like unsafe.Pointer) (unsafe.Pointer, error) 
 	if len(l.regions) == 0 || l.regions[len(l.regions)-1].size-l.regions[len(l.regions)-1].next < need {
 		size := max(regionBytes, need)
 		if l.used+size > lentMax {
-			return nil, fmt.Errorf("%w: %d bytes of addresses are used up", ErrNotLent, l.used)
+			return nil, fmt.Errorf("%w: %d bytes of address space are used up", ErrNotLent, l.used)
 		}
 		base, err := reserve(size)
 		if err != nil {

@@ -109,7 +109,7 @@ func checkSeals(f *os.File) error {
 		return fmt.Errorf("%w: %w", ErrUntrusted, os.NewSyscallError("fstatfs", err))
 	}
 	if fs.Type != unix.TMPFS_MAGIC {
-		return fmt.Errorf("%w: it lies on a file system of type %#x", ErrUntrusted, fs.Type)
+		return fmt.Errorf("%w: it is on a file system of type %#x", ErrUntrusted, fs.Type)
 	}
 	return nil
 }

@@ -195,7 +195,7 @@ func checkFile(f *os.File, length uint64) error {
 		return fmt.Errorf("%w: it is %v", ErrUntrusted, info.Mode().Type())
 	}
 	if uint64(info.Size()) != length {
-		return fmt.Errorf("%w: it has %d bytes, announced were %d", ErrUntrusted, info.Size(), length)
+		return fmt.Errorf("%w: it has %d bytes, but %d were announced", ErrUntrusted, info.Size(), length)
 	}
 	return nil
 }

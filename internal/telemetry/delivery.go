@@ -30,7 +30,7 @@ type delivery struct {
 	tls *tls.Config
 }
 
-// readDelivery reads how batches are sent to an end point. What the user's trust or identity rests on is an error when it cannot be had.
+// readDelivery reads how batches are sent to an endpoint. What the user's trust or identity rests on is an error when it cannot be had.
 func readDelivery(endpoint string) (delivery, error) {
 	d := delivery{headers: readHeaders(), timeout: readTimeout()}
 	if u, err := url.Parse(endpoint); err == nil && u.User != nil {
@@ -140,9 +140,9 @@ func readTLS(secure bool) (*tls.Config, error) {
 	case (cert == "") != (key == ""):
 		return nil, fmt.Errorf("%s and %s have to be set together", certName, keyName)
 	case !secure && ca != "":
-		return nil, fmt.Errorf("%s is set, but the end point is plain text: use https://host:port", caName)
+		return nil, fmt.Errorf("%s is set, but the endpoint does not use TLS: use https://host:port", caName)
 	case !secure:
-		return nil, fmt.Errorf("%s is set, but the end point is plain text: use https://host:port", certName)
+		return nil, fmt.Errorf("%s is set, but the endpoint does not use TLS: use https://host:port", certName)
 	}
 	config := &tls.Config{MinVersion: tls.VersionTLS12}
 	if ca != "" {

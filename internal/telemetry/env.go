@@ -68,8 +68,8 @@ func readEnv() (s settings, on bool, err error) {
 	return s, true, nil
 }
 
-// readEndpoint returns the protocol and the end point, which it makes whole: with a scheme and, for HTTP, with its path. OpenTelemetry's
-// own reading does not know a host and port without a scheme, and lets INSECURE turn an https end point into a plain one.
+// readEndpoint returns the protocol and the endpoint, which it makes whole: with a scheme and, for HTTP, with its path. OpenTelemetry's
+// own reading does not know a host and port without a scheme, and lets INSECURE turn an https endpoint into a plain one.
 func readEndpoint() (protocol, endpoint string, err error) {
 	name, raw := exporterEnv("ENDPOINT")
 	protocolName, protocol := exporterEnv("PROTOCOL")
@@ -112,7 +112,7 @@ func readEndpoint() (protocol, endpoint string, err error) {
 	return protocol, u.String(), nil
 }
 
-// schemeOfBare returns the scheme of a gRPC end point that names none.
+// schemeOfBare returns the scheme of a gRPC endpoint that names none.
 func schemeOfBare() string {
 	if _, insecure := exporterEnv("INSECURE"); strings.EqualFold(insecure, "true") {
 		return "http"

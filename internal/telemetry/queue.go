@@ -224,4 +224,4 @@ func (q *queue) export(batch []sdktrace.ReadOnlySpan) error {
 }
 
 // errExport is the cause of every failed export.
-var errExport = errors.New("the collector did not take them")
+var errExport = errors.New("the collector did not accept them")

@@ -82,7 +82,7 @@ type Stats struct {
 	Failed uint64
 }
 
-// Open starts tracing as the environment says. It connects to nothing: an end point that is down is found out later and is never an
+// Open starts tracing as the environment says. It connects to nothing: an endpoint that is down is found out later and is never an
 // error of the caller's. The Tracer is not nil even when the error is: tracing is off then, and the error says which variable cannot
 // be honoured.
 func Open(ctx context.Context, cfg Config) (*Tracer, error) {

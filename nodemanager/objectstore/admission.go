@@ -44,7 +44,7 @@ func (s *Store) RequestGrant(now time.Time, r Request) error {
 		return protocolError(c.id, "request %d is for an object of 0 bytes", r.ID)
 	}
 	if c.waiters[r.ID] != nil {
-		return protocolError(c.id, "request %d is waiting already", r.ID)
+		return protocolError(c.id, "request %d is already waiting", r.ID)
 	}
 	wt := &waiter{Request: r, client: c, own: r.Deadline}
 	switch {

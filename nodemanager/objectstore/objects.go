@@ -17,7 +17,7 @@ var (
 	ErrUnknownObject = errors.New("object is not in the store")
 	// ErrExists means that the object was already sealed at another location. The first copy is kept, even if it was freed and is only still
 	// being read, and Lookup returns its location. The writer is told that the space of the second copy is free.
-	ErrExists = errors.New("object is in the store already")
+	ErrExists = errors.New("object is already in the store")
 	// ErrNotPinned means that a session tried to unpin an object that it has not pinned.
 	ErrNotPinned = errors.New("object is not pinned by the session")
 )

@@ -116,7 +116,7 @@ func (ab *actorTable) create(t *task) {
 	// Calls may wait on this node for the next incarnation of a lost node's actor. Only the driver's node starts that incarnation itself.
 	awaited := before != nil && before.Remote() && before.State() == lifecycle.Restarting && before.handle == t.object() && (t.from.link != nil || t.tmpl.job.driverLink != nil)
 	if before != nil && before.State() != lifecycle.Dead && !awaited && (t.from.link == nil || !before.Remote()) {
-		ab.tasks.fail(t, t.invalid("a living actor has the same id as the task"))
+		ab.tasks.fail(t, t.invalid("a live actor has the same id as the task"))
 		return
 	}
 	o := t.tmpl.options

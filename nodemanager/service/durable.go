@@ -130,7 +130,7 @@ func (da *durableActors) warnTooLarge(a *actor) {
 // warnNotDurable warns the driver, once for each class and reason, that no other node can take an actor over.
 func (da *durableActors) warnNotDurable(a *actor, why, hint string) {
 	da.jobs.warnOnce(a.job,
-		fmt.Sprintf("Detached actors of class %s are lost with the nodes that own and run them, in spite of max_restarts, because %s.", a.tmpl.name, why), hint)
+		fmt.Sprintf("Detached actors of class %s are lost with the nodes that own and run them, despite max_restarts, because %s.", a.tmpl.name, why), hint)
 }
 
 // codeAndArguments returns the objects without which an actor's constructor cannot run. The code may be nil.

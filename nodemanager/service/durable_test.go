@@ -17,7 +17,7 @@ func persistent(c *Config) { c.Persistent = true }
 
 func (p *peer) warnedOf(reason string) {
 	p.t.Helper()
-	if text := p.warning(); !strings.Contains(text, "in spite of max_restarts") || !strings.Contains(text, reason) {
+	if text := p.warning(); !strings.Contains(text, "despite max_restarts") || !strings.Contains(text, reason) {
 		p.t.Errorf("the warning is %q", text)
 	}
 }

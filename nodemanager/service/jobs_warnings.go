@@ -30,7 +30,7 @@ func (jt *jobTable) warnNoNode(j *job, who, why string) {
 	if j.firstWarning(why) {
 		jt.warn(j,
 			fmt.Sprintf("%s waits, because no node can run it: %s.", who, why),
-			"It will run when a node joins that can. Otherwise cancel it, ask for less, or start the node with more.")
+			"It will run when a suitable node joins. Otherwise cancel it, request fewer resources, or start the node with more.")
 	}
 }
 
@@ -48,7 +48,7 @@ func (jt *jobTable) warnBlocked(t *scheduler.Task) {
 	}
 	why := fmt.Sprintf("it needs %v, and actors or placement groups hold that: %s", t.Class.Spec().Shape, strings.Join(held, ", "))
 	if w.tmpl.job.firstWarning(why) {
-		jt.warn(w.tmpl.job, fmt.Sprintf("%s waits: %s.", w.describeOrigin(), why), "It will run when enough of them have ended.")
+		jt.warn(w.tmpl.job, fmt.Sprintf("%s waits: %s.", w.describeOrigin(), why), "It will run when they release enough of it.")
 	}
 }
 

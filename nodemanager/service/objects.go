@@ -135,7 +135,7 @@ func (ot *objectTable) onPut(s *session, payload []byte) error {
 	}
 	if existing := ot.dir.Lookup(oid); existing != nil && !awaitingOwner(existing) && !lostAsBorrowed(existing) {
 		if jobOf(existing) != s.job {
-			return &wire.ProtocolError{Reason: "put of an object of another job"}
+			return &wire.ProtocolError{Reason: "put of an object that belongs to another job"}
 		}
 		ot.dir.Hold(existing, s.id) // A retry of a task has put the object again.
 		if v := existing.Value(); v != nil && v.Stored {
@@ -350,7 +350,7 @@ func (ot *objectTable) isAnswered(s *session, m *mobulav1.Blocked) bool {
 // unknownObject returns the error for an object that the node does not know.
 func unknownObject(oid id.Object) *mobulav1.ErrorValue {
 	e := errorreason.ObjectLost(oid, "is not known to this node: every hold on it was dropped, or its job has ended")
-	e.Hint = "keep a ref to the object, or to what contains it, for as long as it is needed"
+	e.Hint = "keep a ref to the object, or to a value that contains it, for as long as it is needed"
 	return e
 }
 

@@ -200,4 +200,4 @@ func (wo *workerOutput) sendFinal(s *session) {
 	}
 }
 
-var errFinalOutput = errors.New("the driver does not read what its workers have printed")
+var errFinalOutput = errors.New("the driver does not read its workers' output")

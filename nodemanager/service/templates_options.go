@@ -65,7 +65,7 @@ func (tp *templateTable) validate(t *template, j *job) string {
 	}
 	if later := notHonoured(t.language, o); len(later) > 0 {
 		return "this version of Mobula does not honour the options " + strings.Join(later, ", ") +
-			": it refuses them rather than ignore them"
+			": it refuses them instead of ignoring them"
 	}
 	if wrong := misplaced(t.kind, o); len(wrong) > 0 {
 		return fmt.Sprintf("the options %s do not apply to %s", strings.Join(wrong, ", "), kindName(t.kind))

@@ -302,7 +302,7 @@ func (wt *workerTable) oomError(w *worker, exit workerpool.ExitReason) *mobulav1
 	e := &mobulav1.ErrorValue{
 		Kind: mobulav1.ErrorKind_ERROR_KIND_OUT_OF_MEMORY, Message: w.killed, Pid: w.pid(), Stack: stackOf(exit),
 		Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
-		Hint:      "let fewer tasks run at a time (num_cpus, memory), or give each less to do",
+		Hint:      "run fewer tasks at a time by raising their num_cpus or memory, or make each task use less memory",
 	}
 	if kernel {
 		e.Message = exit.String()

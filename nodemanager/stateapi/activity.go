@@ -113,7 +113,7 @@ func (s *activityServer) GetTaskStream(ctx context.Context, r *mobulav1.GetTaskS
 	case err != nil:
 		return nil, err
 	case job == nil:
-		return nil, status.Error(codes.InvalidArgument, "say whose task stream to return: give a job id")
+		return nil, status.Error(codes.InvalidArgument, "the request has no job id")
 	case pixels > pixelsMax:
 		return nil, status.Errorf(codes.InvalidArgument, "pixels is %d, but at most %d is allowed", pixels, pixelsMax)
 	case from < 0 || to < 0 || to != 0 && to < from:

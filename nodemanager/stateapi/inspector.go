@@ -194,7 +194,7 @@ func checkStop(r *mobulav1.StopRequest) error {
 	case len(r.GetJobId())+len(r.GetTaskId())+len(r.GetActorId()) != id.TaskSize:
 		return status.Error(codes.InvalidArgument, "name exactly one job, task or actor")
 	case r.GetRequester() == "":
-		return status.Error(codes.InvalidArgument, "the request must say who asks")
+		return status.Error(codes.InvalidArgument, "the request must name the requester")
 	case r.GetForce() && len(r.GetTaskId()) == 0:
 		return status.Error(codes.InvalidArgument, "force applies only to a task")
 	case r.GetAllowRestart() && len(r.GetActorId()) == 0:

@@ -138,7 +138,7 @@ func (n *Node) logName(r *mobulav1.ReadLogRequest) (name string, alive bool, err
 		}
 	}
 	if selectors != 1 && (selectors != 2 || r.GetName() == "" && r.GetPid() == 0 || len(r.GetTaskId()) == 0) {
-		return "", false, status.Error(codes.InvalidArgument, "say whose log to read: give one of a file name, a worker, an actor, a task or a pid")
+		return "", false, status.Error(codes.InvalidArgument, "no log was selected: give one of a file name, a worker, an actor, a task or a pid")
 	}
 	err = cmp.Or(checkID("worker", r.GetWorkerId(), len(id.Worker{})), checkID("actor", r.GetActorId(), id.TaskSize), checkID("task", r.GetTaskId(), id.TaskSize))
 	if err != nil {

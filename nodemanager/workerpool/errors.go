@@ -14,7 +14,7 @@ var (
 	// ErrNotRunning means that the pool has no such worker, or that the worker has exited.
 	ErrNotRunning = errors.New("the worker is not running")
 	// ErrRunning means that a worker with this id is already running. No worker was started.
-	ErrRunning = errors.New("the worker is running already")
+	ErrRunning = errors.New("the worker is already running")
 )
 
 // LimitError means that the pool has reached its limit of processes. No worker was started.
@@ -23,7 +23,7 @@ type LimitError struct {
 }
 
 func (e *LimitError) Error() string {
-	return fmt.Sprintf("the node has %d worker processes which is its limit", e.Max)
+	return fmt.Sprintf("the node has %d worker processes, which is its limit", e.Max)
 }
 
 // BackoffError means that the job's workers crash repeatedly, so the job must wait. No worker was started.

@@ -29,7 +29,7 @@ func (m *machineMeter) addTo(page *exposition.Page, now time.Time) {
 	page.Gauge("ray_node_cpu_count", "CPUs that the node may use.", m.machine.CPUs())
 	if cpu, ok := m.machine.CPUTime(); ok {
 		used := (cpu.Busy - m.busy).Seconds() / (seconds * cpu.CPUs)
-		page.Gauge("ray_node_cpu_utilization", "How much of the CPUs was used since the previous scrape, in per cent.", 100*min(max(used, 0), 1))
+		page.Gauge("ray_node_cpu_utilization", "CPU utilization since the previous scrape, in per cent.", 100*min(max(used, 0), 1))
 		m.busy = cpu.Busy
 	}
 
@@ -50,7 +50,7 @@ func (m *machineMeter) addTo(page *exposition.Page, now time.Time) {
 	available := min(own.Total-min(own.Total, own.Used), host.Total-host.Used)
 	page.Gauge("ray_node_mem_total", "Memory that the node may use, in bytes.", float64(own.Total))
 	page.Gauge("ray_node_mem_used", "How much of that memory is in use, in bytes.", float64(own.Used))
-	page.Gauge("ray_node_mem_available", "Memory that programs can still get, in bytes.", float64(available))
+	page.Gauge("ray_node_mem_available", "Memory that is available to programs, in bytes.", float64(available))
 	page.Gauge("ray_node_mem_total_host", "Memory of the whole machine, in bytes.", float64(host.Total))
 	page.Gauge("ray_node_mem_used_host", "Memory in use on the whole machine, in bytes.", float64(host.Used))
 }

@@ -50,7 +50,7 @@ func (s *Server) nodeFigures(ctx context.Context) (*exposition.Page, error) {
 }
 
 func addStatus(page *exposition.Page, r *mobulav1.GetStatusResponse) {
-	const resources = "What tasks and actors may take, by name and whether it is taken: CPUs, GPUs and custom resources in units, memory in bytes."
+	const resources = "The node's resources, by name and by whether they are in use: CPUs, GPUs and custom resources in units, memory in bytes."
 	for _, c := range r.GetNode().GetResources() {
 		scale := float64(unit)
 		if c.GetName() == "memory" {
@@ -63,23 +63,23 @@ func addStatus(page *exposition.Page, r *mobulav1.GetStatusResponse) {
 	used, free := float64(store.GetUsedBytes()), float64(store.GetCapacityBytes())-float64(store.GetUsedBytes())
 	page.Gauge("ray_resources", resources, used, label{Name: "Name", Value: "object_store_memory"}, label{Name: "State", Value: "USED"})
 	page.Gauge("ray_resources", resources, free, label{Name: "Name", Value: "object_store_memory"}, label{Name: "State", Value: "AVAILABLE"})
-	page.Gauge("ray_object_store_memory", "Bytes of the object store in use, by where they are.", used, label{Name: "Location", Value: "MMAP_SHM"})
+	page.Gauge("ray_object_store_memory", "Bytes of the object store in use, by location.", used, label{Name: "Location", Value: "MMAP_SHM"})
 	page.Gauge("ray_object_store_used_memory", "Bytes of the object store in use.", used)
 	page.Gauge("ray_object_store_available_memory", "Bytes of the object store that are free.", free)
 	page.Gauge("ray_object_store_num_local_objects", "Objects in the object store.", float64(store.GetObjects()))
 	const transferred = "Bytes of stored values that the node has exchanged with other nodes."
 	page.Counter("ray_object_transfer_bytes_total", transferred, float64(store.GetSentBytes()), label{Name: "Direction", Value: "SENT"})
 	page.Counter("ray_object_transfer_bytes_total", transferred, float64(store.GetReceivedBytes()), label{Name: "Direction", Value: "RECEIVED"})
-	page.Gauge("ray_objects", "Objects that somebody holds, small ones too.", float64(r.GetObjects()))
+	page.Gauge("ray_objects", "Objects that are still referenced, including small ones.", float64(r.GetObjects()))
 
-	const workers = "Worker processes, by what they do."
+	const workers = "Worker processes, by state."
 	for _, w := range []struct {
 		state string
 		count uint32
 	}{{"STARTING", r.GetWorkers().GetStarting()}, {"IDLE", r.GetWorkers().GetIdle()}, {"BUSY", r.GetWorkers().GetBusy()}} {
 		page.Gauge("ray_workers", workers, float64(w.count), label{Name: "State", Value: w.state})
 	}
-	page.Gauge("ray_running_jobs", "Programs that are connected, or whose work goes on.", float64(r.GetJobs()))
+	page.Gauge("ray_running_jobs", "Programs that are connected, or whose work is still running.", float64(r.GetJobs()))
 	page.Gauge("ray_component_rss_bytes", "Memory of the node manager in bytes, without the object store.", float64(r.GetResidentBytes()), label{Name: "Component", Value: "raylet"})
 }
 
@@ -103,7 +103,7 @@ func addTasks(page *exposition.Page, rows []*mobulav1.TaskSummary) {
 	for _, r := range rows {
 		counts[[2]string{r.GetFunction(), rayState(r.GetState())}] += r.GetCount()
 	}
-	addCounts(page, "ray_tasks", "Tasks and calls of actors, by name and state; of those that have ended the last 10,000.", counts, label{Name: "IsRetry", Value: "0"}, label{Name: "Source", Value: "owner"})
+	addCounts(page, "ray_tasks", "Unfinished tasks and actor calls, and the last 10,000 finished ones, by name and state.", counts, label{Name: "IsRetry", Value: "0"}, label{Name: "Source", Value: "owner"})
 }
 
 // addActors counts actors by class and state.

@@ -135,7 +135,7 @@ func (s *Server) fold() {
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case s.loopback && !ownHost(r.Host):
-		http.Error(w, "metrics are for clients of this machine, who name it by its address or localhost", http.StatusForbidden)
+		http.Error(w, "metrics are served only to clients on this machine, which must use its address or localhost as the host", http.StatusForbidden)
 	case r.Method != http.MethodGet && r.Method != http.MethodHead:
 		w.Header().Set("Allow", "GET, HEAD")
 		http.Error(w, "metrics can only be read", http.StatusMethodNotAllowed)

@@ -115,7 +115,7 @@ type part struct {
 	err       error // why the call has failed; the other fields are then unset
 }
 
-var errMalformed = errors.New("the replica's answer is malformed: are the mobula program and the Python package of one version?")
+var errMalformed = errors.New("the replica's answer is malformed: are the mobula program and the Python package of the same version?")
 
 func decodePart(b []byte) (part, error) {
 	if len(b) == 0 {

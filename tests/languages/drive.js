@@ -81,7 +81,7 @@ const things = {
       const echoed = await echo(cycle);
       assert.equal(echoed[0], echoed);
     } else {
-      assert.throws(() => echo(cycle), /args\[0\]\[0\] is a value that lies inside itself/);
+      assert.throws(() => echo(cycle), /args\[0\]\[0\] is a value that contains itself/);
     }
   },
   async misspelt({ of }) {

@@ -201,7 +201,7 @@ func lackMain(t *testing.T, m *module.Module) {
 	}
 	before := lines(t, m, "main.log")
 	r := m.Run(t, "Ada\n", nil, "go", "run", ".")
-	if r.Err != nil || !strings.Contains(r.Stdout, ", Ada; elsewhere: true") || !strings.Contains(r.Stderr, "lacks its generated takeover") {
+	if r.Err != nil || !strings.Contains(r.Stdout, ", Ada; elsewhere: true") || !strings.Contains(r.Stderr, "lacks the generated file") {
 		t.Errorf("go run: %v; it printed\n%s%s\nwant a greeting and a warning", r.Err, r.Stdout, r.Stderr)
 	}
 	if got := lines(t, m, "main.log") - before; got < 3 || got > 5 {

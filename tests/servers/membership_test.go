@@ -129,7 +129,7 @@ func TestTokensExpireAndAreRevokedAtAllServers(t *testing.T) {
 	forMembers := create("--lifetime=1h")
 	member := newNode(t, joinIn(forMembers)...).start()
 	refused(t, "for members only", newNode(t, joinIn(forMembers, "--control")...).args()...)
-	refused(t, "the token has expired at", newNode(t, joinIn(create("--lifetime=1ns"))...).args()...)
+	refused(t, "the token expired at", newNode(t, joinIn(create("--lifetime=1ns"))...).args()...)
 	third := newNode(t, joinIn(create("--control"), "--control")...).start()
 	tokens := ask[struct{ Tokens []struct{ ID string } }](third, "token", "list").Tokens
 	if len(tokens) != 3 {

@@ -253,7 +253,7 @@ func public(err error) error {
 	case errors.As(err, &refused):
 		e = fromValue(core.FromValue(refused.Value))
 	case errors.Is(err, session.ErrQueueFull):
-		e.Kind, e.Hint = QueueFull, "get or release results before more work is submitted, or give the call more time"
+		e.Kind, e.Hint = QueueFull, "get or release results before you submit more work, or give the call more time"
 	default:
 		e.Kind = localKind(err)
 	}

@@ -45,7 +45,7 @@ func (h Handle) WaitReady(ctx context.Context) error {
 	return public(err)
 }
 
-var errNoActor = errors.New("the actor handle is empty: it came neither from a constructor's stub nor from a value")
+var errNoActor = errors.New("the actor handle is empty: get one from a constructor's stub, or receive one in a value")
 
 func (h Handle) check() error {
 	switch {

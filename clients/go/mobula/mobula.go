@@ -170,8 +170,8 @@ const closeTimeout = 10 * time.Second
 // StaleStubs.
 func Init(ctx context.Context, options ...InitOption) (_ context.Context, stop func(), err error) {
 	if os.Getenv(takeover.EnvRole) != "" { // generated code would have taken over before main
-		core.Warn("this program lacks its generated takeover, zz_mobula_main_gen.go, so its main runs up to Init in every node and worker: run go generate; " +
-			"without remote functions of its own, call mobula.Takeover first thing in main")
+		core.Warn("this program lacks the generated file zz_mobula_main_gen.go, so its main runs up to Init in every node and worker: run go generate or, if " +
+			"the program has no remote functions, call mobula.Takeover at the start of main")
 		Takeover()
 	}
 	c := initConfig{output: os.Stderr, workerEnv: make(map[string]string)}
@@ -179,11 +179,11 @@ func Init(ctx context.Context, options ...InitOption) (_ context.Context, stop f
 		o(&c)
 	}
 	if rt := core.Default(); rt != nil && rt.Worker != nil {
-		return ctx, func() {}, public(errors.New("this process is a worker, which has a session: use the context that the task was given, or any other"))
+		return ctx, func() {}, public(errors.New("this process is a worker, which already has a session: do not call Init, and use the task's context or any other context"))
 	}
 	c.address = chooseAddress(ctx, &c)
 	if unused := c.ofNode(); c.address != "" && len(unused) > 0 && !c.quiet {
-		core.Warn(fmt.Sprintf("%s is for a node that Init starts; this program uses the one at %s, which has what mobula up was told", strings.Join(unused, ", "), c.address))
+		core.Warn(fmt.Sprintf("%s is for a node that Init starts; this program uses the one at %s, which got its settings from mobula up", strings.Join(unused, ", "), c.address))
 	}
 	if err := cause.Of(ctx); err != nil {
 		return ctx, func() {}, public(fmt.Errorf("start a session: %w", err))

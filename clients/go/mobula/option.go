@@ -23,7 +23,7 @@ func units(name string, q float64) (int64, error) {
 	u := math.Round(q * unitsPerOne)
 	switch {
 	case math.IsNaN(q) || q < 0 || u > maxUnits:
-		return 0, fmt.Errorf("option %s: quantity %v is not a number from 0 up", name, q)
+		return 0, fmt.Errorf("option %s: quantity %v must be a non-negative number", name, q)
 	case q > 0 && u == 0:
 		return 0, fmt.Errorf("option %s: quantity %v is below 0.0001", name, q)
 	}
@@ -51,7 +51,7 @@ func plain(set func(*mobulav1.Options)) Option {
 func count(name string, n int, set func(*mobulav1.Options, int32)) Option {
 	return Option{Apply: func(o *mobulav1.Options) error {
 		if n < -1 || n > math.MaxInt32 {
-			return fmt.Errorf("option %s: %d is not a count; -1 is without limit", name, n)
+			return fmt.Errorf("option %s: %d must be a count, or -1 for no limit", name, n)
 		}
 		set(o, int32(n))
 		return nil
@@ -72,7 +72,7 @@ func GPU(n float64) Option {
 func Memory(bytes int64) Option {
 	return Option{Apply: func(o *mobulav1.Options) error {
 		if bytes < 0 {
-			return fmt.Errorf("option Memory: %d bytes", bytes)
+			return fmt.Errorf("option Memory: %d bytes is not a valid amount", bytes)
 		}
 		o.Memory = &bytes
 		return nil
@@ -126,7 +126,7 @@ func MaxPendingCalls(n int) Option {
 func MaxConcurrency(n int) Option {
 	return Option{Apply: func(o *mobulav1.Options) error {
 		if n < 1 || n > math.MaxInt32 {
-			return fmt.Errorf("option MaxConcurrency: %d is not at least 1", n)
+			return fmt.Errorf("option MaxConcurrency: %d must be at least 1", n)
 		}
 		o.MaxConcurrency = int32(n)
 		return nil
@@ -138,7 +138,7 @@ func MaxConcurrency(n int) Option {
 func Backpressure(items int) Option {
 	return Option{Apply: func(o *mobulav1.Options) error {
 		if items < 1 || items > math.MaxInt32 {
-			return fmt.Errorf("option Backpressure: %d is not at least 1", items)
+			return fmt.Errorf("option Backpressure: %d must be at least 1", items)
 		}
 		o.GeneratorBackpressure = int32(items)
 		return nil

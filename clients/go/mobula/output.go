@@ -77,7 +77,7 @@ func (p *printer) write(x printed) {
 	}
 	_, _ = io.WriteString(p.output, wire.NoticeText(x.notice))
 	if d := p.dropped.Swap(0); d > 0 {
-		_, _ = fmt.Fprintf(p.output, "mobula: %d messages of workers were dropped because the output did not take them\n", d)
+		_, _ = fmt.Fprintf(p.output, "mobula: %d messages from workers were dropped because the output was too slow\n", d)
 	}
 }
 

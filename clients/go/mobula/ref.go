@@ -218,7 +218,7 @@ func (r Ref[T]) MobulaEncodeRef() (codec.Ref, error) {
 		if r.local.err != nil {
 			return codec.Ref{}, r.local.err
 		}
-		return codec.Ref{}, errors.New("a ref made by Val cannot be sent inside a value: put the value, or send it itself")
+		return codec.Ref{}, errors.New("a ref made by Val cannot be sent inside a value: use Put, or send the plain value")
 	}
 	if r.object == nil {
 		return codec.Ref{}, nil

@@ -75,7 +75,7 @@ func (s Stream[T]) Close() {
 	}
 }
 
-var errNoStream = errors.New("the stream is empty: it was not made by a call")
+var errNoStream = errors.New("the stream is empty: it was not returned by a call")
 
 func (s Stream[T]) check() error {
 	if s.err == nil && s.stream == nil {

@@ -78,7 +78,7 @@ var lateInits = sync.OnceFunc(func() {
 	defer f.Close() //nolint:errcheck // it is only read
 	if file := takeover.Late(f); file != "" {
 		core.Warn("workers take over in " + file + ", so they do not run the init functions in files that the go command compiles after it: " +
-			"run go generate, which gives that file a name behind all others")
+			"run go generate, which renames that file so that it sorts last")
 	}
 })
 

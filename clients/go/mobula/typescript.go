@@ -30,7 +30,7 @@ func TypeScriptMethod[T any](actor Actor, name string, options ...Option) TypeSc
 	h := actor.handle()
 	err := h.check()
 	if err == nil && name == "" {
-		err = fmt.Errorf("a method of %s is needed by its name", h.Class())
+		err = fmt.Errorf("the name of the %s method is empty", h.Class())
 	}
 	f := core.TypeScript(mobulav1.TemplateKind_TEMPLATE_KIND_METHOD, h.Class()+"."+name, h.Class())
 	return TypeScriptFunc[T]{f: f, actor: h, options: options, err: err}

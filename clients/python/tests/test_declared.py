@@ -112,5 +112,5 @@ def test_a_time_keeps_its_zone_without_a_change_of_the_metadata() -> None:
     meta, buffers, refs = msgpack.encode([bytes(5000), times])
     assert repr(msgpack.decode(meta, buffers, refs)) == repr([bytes(5000), times])
     assert meta == msgpack.encode([bytes(5000), [t.astimezone(UTC) for t in times]])[0]
-    with pytest.raises(msgpack.FormatError, match="time zones is cut short"):
+    with pytest.raises(msgpack.FormatError, match="time zones is truncated"):
         msgpack.decode(meta, [buffers[0], buffers[1][:-1]], refs)

@@ -215,7 +215,7 @@ def test_exceptions_come_with_all_that_they_carry(error: BaseException, attribut
 
 def test_what_had_to_be_left_behind_is_said() -> None:
     e = sent(lambda: throw(Locked("m")))
-    assert "(mobula: attribute 'lock' of the exception was left behind: cannot pickle '_thread.lock' object)" in str(e)
+    assert "(mobula: attribute 'lock' of the exception was not sent: cannot pickle '_thread.lock' object)" in str(e)
     e = sent(lambda: throw(ValueError(threading.Lock(), 2)))
     assert e.args[0].startswith("<unlocked _thread.lock")
     assert "argument of the exception was replaced by its text" in str(e)
@@ -606,7 +606,7 @@ MADE: list[tuple[Any, str]] = [
     (exceptions.RayChannelTimeoutError("m"), "System error: m"),
     (exceptions.RuntimeEnvSetupError(), "Failed to set up runtime environment."),
     (exceptions.RuntimeEnvSetupError("pip"), "Failed to set up runtime environment.\npip"),
-    (exceptions.ObjectLostError("ab", None, "a.py:3"), "Failed to retrieve object ab. It was made at a.py:3."),
+    (exceptions.ObjectLostError("ab", None, "a.py:3"), "Failed to retrieve object ab. It was created at a.py:3."),
     (exceptions.ObjectReconstructionFailedError("ab", reason_message="why"), "Failed to retrieve object ab."),
     (exceptions.ReferenceCountingAssertionError("ab", None, ""), "Failed to retrieve object ab."),
     (exceptions.ObjectStoreFullError("1 GB"), "The object store is full of objects that are in use.\n1 GB"),

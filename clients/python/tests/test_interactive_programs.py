@@ -218,7 +218,7 @@ def test_a_finaliser_that_runs_too_late_is_told_so(here: Place) -> None:
                     try:
                         use()
                     except SessionClosedError as e:
-                        print("interpreter is ending" in str(e))
+                        print("interpreter is shutting down" in str(e))
 
         sys.modules["kept"] = Late()
         """,

@@ -293,7 +293,7 @@ def test_nests_a_thousand_levels_and_no_more() -> None:
         decode(b"\x91" + meta)
     cycle: list[Any] = []
     cycle.append(cycle)
-    with pytest.raises(NotPortableError, match="holds itself"):
+    with pytest.raises(NotPortableError, match="contains itself"):
         encode(cycle)
 
 

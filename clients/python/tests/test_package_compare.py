@@ -109,7 +109,7 @@ def test_bench_measures_what_only_a_new_process_shows(binary: str) -> None:
 
 
 def test_bench_says_why_a_new_process_failed() -> None:
-    with pytest.raises(RuntimeError, match=r"(?s)line.*ended with status 1 on no_such_ray.*ModuleNotFoundError"):
+    with pytest.raises(RuntimeError, match=r"(?s)line.*exited with status 1 on no_such_ray.*ModuleNotFoundError"):
         bench._measure_program("no_such_ray", ("line",), "first_result", 1)
 
 

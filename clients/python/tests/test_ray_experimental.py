@@ -88,5 +88,5 @@ def test_objects_say_where_they_lie(node: None) -> None:
 
 @pytest.mark.parametrize("debugger", [pdb, rpdb])
 def test_debugger_says_what_to_do_instead(debugger: object) -> None:
-    with pytest.raises(NotImplementedError, match="Attach one"):
+    with pytest.raises(NotImplementedError, match="Attach a debugger"):
         debugger.set_trace()  # type: ignore[attr-defined]

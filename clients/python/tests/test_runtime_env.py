@@ -440,7 +440,7 @@ def test_tasks_can_have_archives_by_uri(tmp_path: Path) -> None:
         return only_here.H, files
 
     assert mobula.get(f.remote()) == ("here", ["only_here.py"])
-    with pytest.raises(RuntimeEnvSetupError, match="there is nothing of that name"):
+    with pytest.raises(RuntimeEnvSetupError, match="no such file or directory"):
         mobula.get(look.options(runtime_env={"working_dir": "file:///nonexistent.zip"}).remote())
     with pytest.raises(RuntimeEnvSetupError, match="not s3://"):
         mobula.get(look.options(runtime_env={"working_dir": "s3://bucket/a.zip"}).remote())

@@ -54,7 +54,7 @@ def test_refs_whose_values_are_many_go_together() -> None:
     [
         (lambda: total.options(runtime_env={"env_vars": {"X": "y" * 10_000_000}}).remote(), "runtime_env of .*total has 10,000,0"),
         (lambda: total.options(runtime_env={"env_vars": {"LONG": "y" * 200_000}}).remote(), "variable LONG has 200000 bytes"),
-        (lambda: Box.options(name="é" * 200).remote(), "name of the actor has 400 bytes; it can have 256"),
+        (lambda: Box.options(name="é" * 200).remote(), "name of the actor has 400 bytes; the limit is 256"),
     ],
 )
 def test_what_is_too_long_is_named(call: Callable[[], Any], named: str) -> None:

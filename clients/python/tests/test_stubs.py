@@ -74,7 +74,7 @@ def test_what_is_missing_is_the_zero_value_and_a_nil_structure_is_none() -> None
     order = read({"Mood": "good"})
     assert (order.name, order.levels, order.next, order.by_name, order.photo) == ("", [], None, {}, b"")
     assert read(None) is None
-    with pytest.raises(BadValueError, match="a int has come where a Order was declared"):
+    with pytest.raises(BadValueError, match="a int was received where a Order was declared"):
         read(5)
 
 
@@ -116,7 +116,7 @@ def test_programs_are_found_by_package(tmp_path: Path, monkeypatch: pytest.Monke
     @shop.function("Buy")
     def buy(item: Arg[str]) -> None: ...
 
-    with pytest.raises(InvalidArgumentError, match=r"nothing says which program serves the functions of example\.com/shop"):
+    with pytest.raises(InvalidArgumentError, match=r"no program is set to serve the functions of example\.com/shop"):
         buy.remote("x")
     stubs.go_program(one)
     stubs.go_program(other, "example.com/shop")

@@ -168,7 +168,7 @@ def test_a_rank_that_does_not_come_is_named() -> None:
             collective.recv(np.zeros(1), 0, "alone")
 
     actor = Impatient.remote()
-    with pytest.raises(TimeoutError, match=r"ranks \[0, 2\] did not come"):
+    with pytest.raises(TimeoutError, match=r"ranks \[0, 2\] did not call"):
         mobula.get(actor.alone.remote(), timeout=60)
     with pytest.raises(TimeoutError, match="rank 0 sent nothing"):
         mobula.get(actor.receive.remote(), timeout=60)

@@ -104,7 +104,7 @@ def test_a_task_whose_worker_died_has_a_log(node: None) -> None:
     task = state.get_task(ref)
     assert (task.state, task.error_type) == ("FAILED", "WORKER_DIED")
     assert lines_of("dying\n", task_id=task.task_id) == "dying\n"
-    with pytest.raises(StateApiException, match="attempt 0 is known"):
+    with pytest.raises(StateApiException, match="that is attempt 0"):
         text(task_id=task.task_id, attempt_number=3)
 
 
@@ -153,7 +153,7 @@ def test_bytes_and_colours(node: None) -> None:
 @pytest.mark.parametrize(
     ("which", "error", "message"),
     [
-        ({}, ValueError, "say whose log"),
+        ({}, ValueError, "no log was selected"),
         ({"filename": "../token"}, StateApiException, "no log"),
         ({"filename": "nothing"}, StateApiException, "no log"),
         ({"actor_id": "00" * 16}, StateApiException, "does not know actor"),

@@ -147,7 +147,7 @@ export function setSession(session: Session | undefined): void {
 export function session(): Session {
   const load = loading();
   if (current) return load?.hasCalledInit ? placeholderSession(load, current) : current;
-  throw new MobulaError("SESSION_CLOSED", "there is no node to call: await init() first", { execution: "not executed" });
+  throw new MobulaError("SESSION_CLOSED", "this program is not connected to a node: await init() first", { execution: "not executed" });
 }
 
 function kindOf(className: string, language: Language): ActorKind {

@@ -66,7 +66,7 @@ export class Contract {
     const rest = parameters.findIndex(({ name }) => name.startsWith("..."));
     const places = rest < 0 ? parameters.length : rest;
     return (args) => {
-      if (rest < 0 && args.length > places) throw refuse(`${args.length} arguments are given, and it takes ${places}`);
+      if (rest < 0 && args.length > places) throw refuse(`${args.length} arguments were given, but it takes ${places}`);
       for (let i = 0; i < places || i < args.length; i++) {
         const { name, check } = parameters[Math.min(i, places)] as Field;
         const wrong = args[i] instanceof Ref ? undefined : check(args[i]);

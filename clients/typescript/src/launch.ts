@@ -53,7 +53,7 @@ function workerScript(hasArguments: boolean, project: string | undefined): strin
   const url = JSON.stringify(workerModule(project));
   const file = programFile();
   const program = project && file ? `process.cwd() + ${JSON.stringify(`/${relative(project, file)}`)}` : JSON.stringify(file);
-  const tooLong = JSON.stringify(`the arguments of the program have more than ${ARGUMENT_BYTES >> 10} KiB, so workers do not have them`);
+  const tooLong = JSON.stringify(`the arguments of the program have more than ${ARGUMENT_BYTES >> 10} KiB, so they are not passed to workers`);
   const statements = [
     'process.execArgv.splice(process.execArgv.lastIndexOf("-e"));',
     hasArguments ? "" : `Object.defineProperty(process.argv, 2, { get() { throw new Error(${tooLong}); } });`,

@@ -23,15 +23,19 @@ export function noteResult(): void {
 export function register(name: string, code: AnyFunction, caller: AnyFunction): string {
   const file = definingFile(caller);
   if (file === undefined) {
-    throw new MobulaError("INVALID_ARGUMENT", `${name} is in no module that a worker could import: it was typed in, or made from text`, {
-      execution: "not executed",
-      hint: "put it into a file of its own, and import that",
-    });
+    throw new MobulaError(
+      "INVALID_ARGUMENT",
+      `${name} is in no module that a worker could import: it was entered interactively, or evaluated from a string`,
+      {
+        execution: "not executed",
+        hint: "put it into a file of its own, and import that",
+      },
+    );
   }
   if ((lookUp(file, name) ?? code) !== code) {
     throw new MobulaError("ALREADY_EXISTS", `${file} already has another remote function or class named ${name}`, {
       execution: "not executed",
-      hint: "workers find a function by its module and its name: give each its own name, or define it once and pass what differs as an argument",
+      hint: "workers find a function by its module and its name: give each its own name, or define it once and pass the differences as arguments",
     });
   }
   registered.set(`${file}#${name}`, code);

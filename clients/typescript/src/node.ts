@@ -185,7 +185,7 @@ function takenOver(child: ChildProcess, socket: Socket, message: Uint8Array): Pr
       if (error) reject(error);
       else resolve();
     };
-    const ended = () => done(new Error("it ended at once"));
+    const ended = () => done(new Error("it exited immediately"));
     const read = () => {
       // If the first byte is a confirmation, read only that byte: the rest belongs to the session.
       for (;;) {
@@ -224,7 +224,7 @@ export function findProgram(): string {
   const program = found.find(isProgram);
   if (program) return program;
   throw new MobulaError("NOT_FOUND", `the mobula program is neither on PATH nor in the package ${beside}`, {
-    hint: `install that package if there is one for this platform (npm leaves it out with --omit=optional), build the program with \`make build\` and set MOBULA_BINARY to it, or name a node that runs in MOBULA_ADDRESS`,
+    hint: `install that package if there is one for this platform (npm leaves it out with --omit=optional), build the program with \`make build\` and set MOBULA_BINARY to it, or set MOBULA_ADDRESS to a running node`,
   });
 }
 

@@ -198,5 +198,5 @@ export function units(name: string, n: number): bigint {
 /** Converts an option that must be an integer of at least 0. */
 export function whole(name: string, n: number): bigint {
   if (Number.isInteger(n) && n >= 0) return BigInt(n);
-  throw invalid(`the option ${name} is no number from 0`);
+  throw invalid(`the option ${name} must be a non-negative number`);
 }

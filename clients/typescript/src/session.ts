@@ -172,7 +172,7 @@ export class Session {
   submit(templateInit: TemplateInit, call: Call, uses: readonly Entry[], makeSink?: (first: Entry) => ResultSink): Entry {
     if (call.args.length > ARGS_BYTES) {
       const what = `the arguments have ${call.args.length} bytes, not counting large ones, and a call can carry ${ARGS_BYTES}`;
-      throw new MobulaError("BAD_VALUE", what, { execution: "not executed", hint: "put them, and pass their refs" });
+      throw new MobulaError("BAD_VALUE", what, { execution: "not executed", hint: "store them with put(), and pass their refs" });
     }
     const template = this.#number(templateInit);
     const entry = this.#hold(this.#newEntry());
@@ -583,7 +583,7 @@ function readable(format: number, parts: Packed): Packed {
   if (format === ValueFormat.MSGPACK) return parts;
   if (format === ValueFormat.ERROR) throw fromErrorValue(fromBinary(ErrorValueSchema, parts.meta));
   throw new MobulaError("BAD_VALUE", "the value is a pickle, which only Python can read", {
-    hint: "give the Python task or put that made it the option portable=True",
+    hint: "give the Python task or put that created it the option portable=True",
   });
 }
 

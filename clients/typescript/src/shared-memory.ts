@@ -98,6 +98,6 @@ function unreachable(size: number, verb: string, cause: unknown): MobulaError {
   const why = `the value has ${size} bytes, and this process cannot ${verb} the shared memory where it belongs: ${(cause as Error).message}`;
   return new MobulaError("BAD_VALUE", why, {
     cause,
-    hint: "run this program on Linux, as the node's user, and where it sees the node's process; or keep values below 100 KiB",
+    hint: "run this program on Linux, as the node's user, and in the node's PID namespace; or keep values below 100 KiB",
   });
 }

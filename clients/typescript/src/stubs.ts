@@ -135,7 +135,7 @@ function programOf(goPackage: string): string {
   const programs = goPrograms();
   const program = programs.get(goPackage) ?? programs.get("");
   if (program) return program;
-  throw new MobulaError("INVALID_ARGUMENT", `nothing says which program serves the functions of ${goPackage}`, {
+  throw new MobulaError("INVALID_ARGUMENT", `no program is set to serve the functions of ${goPackage}`, {
     execution: "not executed",
     hint: "build it and call stubs.goProgram('./program'), or set the environment variable MOBULA_GO_PROGRAM",
   });
@@ -433,7 +433,7 @@ export function structure<T>(fields: { readonly [K in keyof T]-?: string | reado
   const read = (value: unknown) => {
     if (value === null) return null;
     if (typeof value !== "object") {
-      throw new MobulaError("BAD_VALUE", `${value} has come where an object with the fields ${Object.keys(fields).join(", ")} was declared`);
+      throw new MobulaError("BAD_VALUE", `${value} was received where an object with the fields ${Object.keys(fields).join(", ")} was declared`);
     }
     const made: Fields = {};
     for (const { name, there, shape } of all) {

@@ -144,7 +144,7 @@ test("what cannot cross is refused with the path to it", () => {
   cycle.list.push({ again: cycle });
   const deep = (n: number): unknown => (n ? [deep(n - 1)] : 1);
   const refused: [unknown, RegExp][] = [
-    [cycle, /value\.list\[1\]\.again is a value that lies inside itself/],
+    [cycle, /value\.list\[1\]\.again is a value that contains itself/],
     [{ a: { "b c": [0, () => 1] } }, /value\.a\["b c"\]\[1\] is a function/],
     [[new Set()], /value\[0\] is a Set/],
     ["\ud800", /value is text with half a character/],
@@ -154,7 +154,7 @@ test("what cannot cross is refused with the path to it", () => {
         [1, "a"],
         [1n, "b"],
       ]),
-      /two keys that are the same/,
+      /two keys that are equal/,
     ],
     [new Map([[{ f: Symbol() }, 1]]), /a key of value\.f is a symbol/],
     [deep(1001), /nested deeper than 1000 levels/],

@@ -105,7 +105,7 @@ test("what cannot be called says what to do", async () => {
     message: /neither exports nor registers sqare .* it has .*square/,
     hint: /^export the function/,
   });
-  await assert.rejects(call(here, "notCallable"), { code: "NOT_FOUND", message: /exports notCallable, which is no function/ });
+  await assert.rejects(call(here, "notCallable"), { code: "NOT_FOUND", message: /exports notCallable, which is not a function/ });
   await assert.rejects(call("./nowhere.js", "f"), { code: "NOT_FOUND", message: /\.\/nowhere\.js cannot be imported/ });
   const inside = mobula.remote("inside", () => 1);
   assert.throws(() => new Function("mobula", "return mobula.remote('f', () => 1)")(mobula), { code: "INVALID_ARGUMENT", hint: /file/ });

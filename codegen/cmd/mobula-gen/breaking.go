@@ -65,10 +65,10 @@ func breaks(changes []schema.Change) bool {
 // noSchema is the problem of a file that is none.
 func noSchema(path string, err error) parse.Problem {
 	return parse.Problem{
-		Path: path, Code: parse.NoSchema, What: "the file is no schema", Why: err.Error(),
+		Path: path, Code: parse.NoSchema, What: "the file is not a schema", Why: err.Error(),
 		Fix: "write it with mobula-gen -schema, or with the generator of the functions' own language",
 	}
 }
 
 // errNoOld is returned for a comparison with nothing.
-var errNoOld = fmt.Errorf("breaking needs the schema with which to compare: write one with -schema old.json at the version that is in use")
+var errNoOld = fmt.Errorf("breaking needs a schema to compare with: write one with -schema old.json at the version that is in use")

@@ -46,7 +46,7 @@ func TestNamesThatGoCannotHaveAreRefused(t *testing.T) {
 	dir := t.TempDir()
 	for what, functions := range map[string]string{
 		"both be SizeOfRemote": `{"name": "size_of", "id": "size_of"}, {"name": "sizeOf", "id": "sizeOf"}`,
-		"no identifier":        `{"name": "größe!", "id": "x"}`,
+		"not an identifier":    `{"name": "größe!", "id": "x"}`,
 		"unknown option":       `{"name": "f", "id": "f", "options": {"cpus": "2"}}`,
 	} {
 		writeFile(t, filepath.Join(dir, "s.json"), `{"language": "LANGUAGE_PYTHON", "module": "m", "name": "m", "functions": [`+functions+`]}`)

@@ -136,7 +136,7 @@ func parseArgs(args []string) (command, error) {
 		c.patterns = []string{"./..."}
 	}
 	if len(c.schemas) > 0 && c.targets == (targets{}) && !compares {
-		return c, fmt.Errorf("%s is a schema: say with -go, -python or -ts what to write from it", c.schemas[0])
+		return c, fmt.Errorf("%s is a schema: choose its output with -go, -python or -ts", c.schemas[0])
 	}
 	return c, nil
 }

@@ -40,7 +40,7 @@ func plan(dir string, packages []*parse.Package) ([]change, []parse.Problem) {
 		files, err := generate(p)
 		if err != nil {
 			problems = append(problems, parse.Problem{
-				Path: parse.Relative(root, p.Dir), Code: parse.GeneratorBroken, What: "what was generated is not Go", Why: err.Error(),
+				Path: parse.Relative(root, p.Dir), Code: parse.GeneratorBroken, What: "the generated code is not valid Go", Why: err.Error(),
 				Fix: "please report this with the declarations of the package",
 			})
 			continue

@@ -69,7 +69,7 @@ type Config struct {
 var (
 	ErrFull        = errors.New("too many requests are waiting for a replica")
 	ErrClosed      = errors.New("the deployment was deleted")
-	ErrUnavailable = errors.New("the deployment has no replica that works")
+	ErrUnavailable = errors.New("the deployment has no healthy replica")
 )
 
 // tick is how often a pool checks its load and its pending starts.

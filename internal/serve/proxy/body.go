@@ -40,7 +40,7 @@ func (p *Proxy) readBody(w *Response, r *http.Request) (body []byte, err error) 
 			_ = w.control.SetReadDeadline(time.Time{}) // from here on a failed read means that the client has gone
 			return body, nil
 		case errors.Is(err, os.ErrDeadlineExceeded):
-			return refuse(http.StatusRequestTimeout, "The body came too slowly.")
+			return refuse(http.StatusRequestTimeout, "The body arrived too slowly.")
 		case err != nil:
 			return refuse(http.StatusBadRequest, "The body was cut off or is malformed.")
 		}

@@ -185,7 +185,7 @@ func TestSlowClientsAndSlowHandlersAreGivenUp(t *testing.T) {
 		var clients sync.WaitGroup // A pipe has no buffer, so each answer must be read when it is written.
 		for conn, want := range map[net.Conn]string{
 			send("GET /a HTTP/1.1\r\n"): "no answer",
-			send(post(3, "1")):          "408 The body came too slowly.",
+			send(post(3, "1")):          "408 The body arrived too slowly.",
 			send(post(1, "1")):          "408 The request timed out after 4s.",
 		} {
 			clients.Go(func() {

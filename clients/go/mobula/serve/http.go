@@ -36,7 +36,7 @@ func HTTP(ctx context.Context, l net.Listener, c HTTPConfig, routes Routes) erro
 	table, pools := map[string]proxy.Route{}, map[string]func() Counts{}
 	for path, endpoint := range routes {
 		if !strings.HasPrefix(path, "/") || strings.HasPrefix(path, "/-/") {
-			return errors.Join(fmt.Errorf("route %q: a path begins with a slash, and those below /-/ are the server's", path), l.Close())
+			return errors.Join(fmt.Errorf("route %q: a path must begin with a slash, and paths below /-/ are reserved for the server", path), l.Close())
 		}
 		route, counts := endpoint.route()
 		table[path], pools[route.Name] = route, counts

@@ -64,7 +64,7 @@ func (c *Config) validate() error {
 	case c.Name == "":
 		return errors.New("a deployment needs a Name")
 	case min(c.Replicas, c.MaxOngoing, c.MaxQueued) < 0 || min(c.Drain, c.StartTimeout) < 0:
-		return fmt.Errorf("deployment %s: a number of its Config is negative", c.Name)
+		return fmt.Errorf("deployment %s: its Config has a negative number", c.Name)
 	case a != nil && (a.Min < 0 || a.Max < max(a.Min, 1) || !(a.Target > 0) || min(a.UpFactor, a.DownFactor) < 0):
 		return fmt.Errorf("deployment %s: Autoscale needs 0 <= Min <= Max, a Max and a Target above 0, and no negative factor", c.Name)
 	default:

@@ -70,7 +70,7 @@ func Grid[T any](d *Draw, values ...T) (value T) {
 	case len(values) == 0:
 		d.err = errNoValues
 	case len(values) != at.size:
-		d.err = errors.New("a grid depends on something else than earlier grids")
+		d.err = errors.New("a grid depends on something other than earlier grids")
 	default:
 		value = values[at.index]
 	}

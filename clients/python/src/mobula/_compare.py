@@ -148,7 +148,7 @@ def _run(on: str, command: Sequence[str], quiet: bool) -> Run:
         if not quiet:
             print(f" {wall:.2f} s", file=sys.stderr)
         if process.returncode:
-            print(f"on {on} it ended with status {process.returncode}; the end of its standard error:", file=sys.stderr)
+            print(f"on {on} it exited with status {process.returncode}; the end of its standard error:", file=sys.stderr)
             print("\n".join(_text(errors).splitlines()[-_LINES_SHOWN:]), file=sys.stderr)
     cpu = after.children_user + after.children_system - before.children_user - before.children_system
     known = _LINUX

@@ -143,7 +143,7 @@ class ClusterNode:
         Raises RuntimeError if the node has already exited, unless ``check_alive`` is False.
         """
         if check_alive and self._node.poll() is not None:
-            raise RuntimeError(f"the node {self.node_id} has ended already, with exit status {self._node.poll()}")
+            raise RuntimeError(f"the node {self.node_id} has already exited, with exit status {self._node.poll()}")
         self._node.process.kill()
         self._node.process.wait()
 

@@ -149,7 +149,7 @@ class NodeDiedError(RayError):
 class OutOfMemoryError(RayError):
     """The worker was killed because its machine or container ran out of memory."""
 
-    def __init__(self, message: str = "The worker was ended for lack of memory.") -> None:
+    def __init__(self, message: str = "The worker was killed for lack of memory.") -> None:
         super().__init__(message)
         self.message = message
 
@@ -208,7 +208,7 @@ class ObjectLostError(RayError):
         self.call_site = call_site
 
     def _default(self) -> str:
-        made = f" It was made at {self.call_site}." if self.call_site else ""
+        made = f" It was created at {self.call_site}." if self.call_site else ""
         return f"Failed to retrieve object {self.object_ref_hex}.{made} {self._words}"
 
 

@@ -26,7 +26,7 @@ def test_n01_deaths_say_how(two: Site) -> None:
     other = two.start()
     two.far.end()
     other.end(signal.SIGTERM)
-    assert "shut down" in death_of(other) and "nothing was heard" in death_of(two.far)
+    assert "shut down" in death_of(other) and "sent no heartbeat" in death_of(two.far)
 
 
 def test_n02_one_event_for_a_death(two: Site) -> None:
@@ -34,7 +34,7 @@ def test_n02_one_event_for_a_death(two: Site) -> None:
     two.start().end(signal.SIGTERM)
     two.far.end()
     death_of(two.far)
-    assert ["nothing was heard" in event.message for event in state.list_cluster_events() if event.severity != "INFO"] == [True]
+    assert ["sent no heartbeat" in event.message for event in state.list_cluster_events() if event.severity != "INFO"] == [True]
 
 
 def test_n03_draining_may_be_repeated(two: Site) -> None:

@@ -55,7 +55,7 @@ export class Types {
     if (known) return known;
     const f = this.#flags.TypeFlags;
     if (type.flags & (f.Any | f.Unknown)) {
-      if (type.isErrorType()) throw new Refusal("its type cannot be resolved", "correct what the compiler says of it");
+      if (type.isErrorType()) throw new Refusal("its type cannot be resolved", "fix the compiler's errors first");
       return { kind: "KIND_ANY" };
     }
     if (type.flags & f.BooleanLike) return { kind: "KIND_BOOL" };
@@ -133,10 +133,10 @@ export class Types {
     if (own) return own;
     if (symbol && (symbol.name === "Set" || symbol.name === "ReadonlySet")) throw new Refusal("sets have no form in other languages", "use an array");
     if (symbol?.name === "Promise") throw new Refusal("a promise does not cross processes", "await it, or use a Ref");
-    if (symbol && streams.has(symbol.name)) throw new Refusal("a stream is the result of a function, and no part of a value", "use an array");
+    if (symbol && streams.has(symbol.name)) throw new Refusal("a stream is the result of a function, and cannot be part of a value", "use an array");
     const { Call, Construct } = this.#flags.SignatureKind;
     if (checker.getSignaturesOfType(type, Call).length + checker.getSignaturesOfType(type, Construct).length > 0) {
-      throw new Refusal("functions do not cross processes", "name what is to be called");
+      throw new Refusal("functions do not cross processes", "send the function's name instead");
     }
     return this.#structure(type, called, name);
   }

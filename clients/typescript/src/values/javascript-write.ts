@@ -121,7 +121,7 @@ class Writer {
     if (named) return this.#tagged(Tag.REF, this.#parts.numberOf(value) ?? this.#parts.addRef(value, named.id), named.className);
     if (this.#container(value) || this.#leaf(value)) return;
     const name = value.constructor?.name || "object without a class";
-    throw refusal(this.#path, `a ${name}`, "send a plain object, an array or a Map with what it holds");
+    throw refusal(this.#path, `a ${name}`, "send a plain object, an array or a Map with its contents");
   }
 
   /** Writes an object that holds other values; false if it is none. */

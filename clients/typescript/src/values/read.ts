@@ -147,7 +147,7 @@ class Reader {
     for (let i = 0; i < length; i++) {
       const key = this.#item();
       named &&= typeof key === "string";
-      if (map.has(key)) throw malformed(`a map has two keys that are ${String(key)} here`);
+      if (map.has(key)) throw malformed(`a map has two keys that both become ${String(key)} in JavaScript`);
       map.set(key, this.#item());
     }
     this.#depth--;
@@ -301,6 +301,6 @@ function time(payload: Buffer): Time {
   }
   if (nanoseconds > 999_999_999) throw malformed("a time has a second of more than 999,999,999 nanoseconds");
   const made = new Time(Number(seconds), nanoseconds);
-  if (Number.isNaN(made.getTime())) throw malformed("a time is outside of what a Date can say");
+  if (Number.isNaN(made.getTime())) throw malformed("a time is outside the range of a Date");
   return made;
 }

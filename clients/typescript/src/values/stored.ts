@@ -14,7 +14,7 @@ export function open(block: Uint8Array): Packed {
   const broken = (why: string) => new MobulaError("BAD_VALUE", `the stored value cannot be read: ${why}`);
   if (data.length < HEADER) throw broken("it is shorter than its header");
   if (!data.subarray(0, 8).equals(MAGIC)) throw broken("it is of another version, or no value at all");
-  if (data.readBigUInt64LE(8) !== BigInt(data.length)) throw broken("it has another length than it says");
+  if (data.readBigUInt64LE(8) !== BigInt(data.length)) throw broken("its length does not match its header");
   if (data.subarray(32, HEADER).some((b) => b !== 0)) throw broken("a reserved byte is set");
 
   const metaLength = Number(data.readBigUInt64LE(16));

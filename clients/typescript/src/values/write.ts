@@ -126,7 +126,7 @@ class Writer {
     }
     if (this.#scalar(value)) return;
     const name = value.constructor?.name || "object without a class";
-    throw this.#refuse(`a ${name}`, "send a plain object, an array or a Map with what it holds");
+    throw this.#refuse(`a ${name}`, "send a plain object, an array or a Map with its contents");
   }
 
   /** Reports whether an object occurs in the value for the first time. */
@@ -166,7 +166,7 @@ class Writer {
 
   /** Writes something that holds values, unless it holds itself. */
   #within(value: object, write: () => void): void {
-    if (this.#open.includes(value)) throw this.#refuse("a value that lies inside itself", "break the cycle");
+    if (this.#open.includes(value)) throw this.#refuse("a value that contains itself", "break the cycle");
     if (this.#open.length >= DEPTH) throw this.#refuse(`nested deeper than ${DEPTH} levels`, "flatten it");
     this.#open.push(value);
     write();
@@ -192,7 +192,7 @@ class Writer {
       const before = sorted[i - 1];
       if (key !== entries[i]?.[0]) this.isExact = false;
       if (anyKeys && before && Buffer.compare(before[0], encoded) === 0) {
-        throw this.#refuse("a Map with two keys that are the same elsewhere", `look at the key ${String(key)}`);
+        throw this.#refuse("a Map with two keys that are equal in other languages", `look at the key ${String(key)}`);
       }
       this.#out.raw(encoded);
       this.#path.push(typeof key === "string" ? key : `<${String(key)}>`);

@@ -73,7 +73,7 @@ export class Contracts {
     }
     if (gone.length === 0) return;
     throw new MobulaError("STALE_STUBS", `the caller's stubs were generated for another version of ${module}:\n${gone.join("\n")}`, {
-      hint: "generate them again with mobula-gen, or go back to the version that they were made for",
+      hint: "generate them again with mobula-gen, or go back to the version that they were generated for",
     });
   }
 

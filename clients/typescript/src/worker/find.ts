@@ -36,7 +36,7 @@ export class Finder {
     const known = this.#found.get(fullName);
     if (known) return known;
     const at = fullName.lastIndexOf("#");
-    if (at < 0) throw missing(`${fullName} names no function of TypeScript: that is "module#name"`);
+    if (at < 0) throw missing(`${fullName} is not the name of a TypeScript function, which has the form "module#name"`);
     const [module, name] = [fullName.slice(0, at), fullName.slice(at + 1)];
     const found = await this.lookUp(module, name);
     if (typeof found === "function") {
@@ -49,7 +49,7 @@ export class Finder {
       .map((one) => one.slice(at + 1));
     const others = nearestFirst(name, new Set([...own, ...Object.keys(exported).filter((key) => typeof exported[key] === "function")]));
     const has = others.length > 0 ? `it has ${others.slice(0, 10).join(", ")}` : "it has no function at all";
-    const what = found === undefined ? `neither exports nor registers ${name} when it is imported` : `exports ${name}, which is no function`;
+    const what = found === undefined ? `neither exports nor registers ${name} when it is imported` : `exports ${name}, which is not a function`;
     throw missing(
       `${module} ${what}; ${has}`,
       "export the function, or call remote() for it at the top level of the module, before the module first waits for a result",

@@ -26,8 +26,7 @@ export async function takeOver(): Promise<Role> {
     delete process.env[name];
     return value;
   });
-  if (kind !== "worker" || !number || !proof)
-    throw new Error("this module is for processes that a node of Mobula starts; import mobula in its place");
+  if (kind !== "worker" || !number || !proof) throw new Error("this module is for processes that a Mobula node starts; import mobula instead");
   const socket = new Socket({ fd: Number(number), readable: true, writable: true });
   const message = JSON.parse((await read(socket, (await read(socket, 4)).readUInt32BE())).toString()) as Message;
   const secret = Buffer.from(message.secret, "hex");

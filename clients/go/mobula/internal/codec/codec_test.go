@@ -359,7 +359,7 @@ func TestUnsafeConversionsAreTypedErrors(t *testing.T) {
 	_, err = decode[[3]int](encode(t, []int{1}), Options{})
 	fails(err, "cannot be read as [3]int: want 3 elements, got 1")
 	_, err = decode[[]float64](encode(t, Tensor{Float64, []int{1, 1}, make([]byte, 8)}), Options{})
-	fails(err, "cannot be read as []float64: want an array of one dimension, got one of 2; take it as a Tensor")
+	fails(err, "cannot be read as []float64: want an array of one dimension, got one of 2; read it as a Tensor")
 	_, err = decode[*durationpb.Duration](encode(t, wrapperspb.String("x")), Options{})
 	fails(err, "cannot be read as durationpb.Duration: want protobuf message google.protobuf.Duration, got google.protobuf.StringValue")
 	_, err = decode[complex64](encode(t, complex(1, 2)), Options{})
@@ -422,7 +422,7 @@ func TestUnexportedFieldsAreNeverLostSilently(t *testing.T) {
 	for _, x := range []any{v, []any{v}, node{secret: 7}, pair[node]{Second: node{secret: 7}}, []node{{}, {secret: 7}}} {
 		var e Encoder
 		var te *TypeError
-		if err := Encode(&e, x); !errors.As(err, &te) || !strings.Contains(err.Error(), "it is not exported, and what it holds would be lost") {
+		if err := Encode(&e, x); !errors.As(err, &te) || !strings.Contains(err.Error(), "it is not exported, so its value would be lost") {
 			t.Errorf("encode %T: %v", x, err)
 		}
 		e.ExportedOnly(true)

@@ -232,7 +232,7 @@ func signed(v uint64, w int) token {
 // payload checks that the bytes that t announces are there.
 func (d *Decoder) payload(t token) (token, error) {
 	if t.n > len(d.data)-d.pos {
-		return token{}, d.malformed("%s of %d bytes, of which %d are there", t, t.n, len(d.data)-d.pos)
+		return token{}, d.malformed("%s of %d bytes, but only %d remain", t, t.n, len(d.data)-d.pos)
 	}
 	return t, nil
 }

@@ -22,7 +22,7 @@ func (c *compiler) mapping(pl *plan) *TypeError {
 		return err
 	}
 	if bad := unfitKey(key.typ, key.special); bad != "" {
-		return unsendable("its keys hold " + bad + ", by which nobody could find an entry again; use strings or numbers")
+		return unsendable("its keys hold " + bad + ", so its entries could not be looked up after decoding; use strings or numbers")
 	}
 	if t.Key() == anyType {
 		key = &plan{typ: anyType, enc: encAnyKey, dec: decAnyKey}

@@ -149,7 +149,7 @@ func (d *Decoder) numbers(tok token, want DType) (array, error) {
 	}
 	a, err := d.array(tok)
 	if err == nil && a.dims != 1 {
-		return a, unreadable("want an array of one dimension, got one of %d; take it as a Tensor", a.dims)
+		return a, unreadable("want an array of one dimension, got one of %d; read it as a Tensor", a.dims)
 	}
 	return a, err
 }
@@ -167,7 +167,7 @@ func bools(data []byte) bool {
 // convert stores each element of a at to, as elem reads that number.
 func (d *Decoder) convert(a *array, elem *plan, to unsafe.Pointer) error {
 	if elem.set == nil || a.dtype == Float16 || a.dtype == BFloat16 || a.dtype >= Complex64 {
-		return unreadable("want an array of another element type, got %s; take it as a Tensor", a.dtype)
+		return unreadable("want an array of another element type, got %s; read it as a Tensor", a.dtype)
 	}
 	size := elem.typ.Size()
 	for i := range a.count {

@@ -156,7 +156,7 @@ func (c *compiler) byKind(pl *plan) *TypeError {
 	case reflect.Pointer:
 		return c.pointer(pl)
 	case reflect.Interface:
-		return unsendable("its reader cannot know which type to make; use a concrete type, or any for plain data")
+		return unsendable("its reader cannot know which type to create; use a concrete type, or any for plain data")
 	case reflect.Func, reflect.Chan:
 		return unsendable("functions and channels do not cross processes; make it a string name or mark it mobula:\"-\"")
 	default: // uintptr, unsafe.Pointer

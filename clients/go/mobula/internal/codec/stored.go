@@ -110,7 +110,7 @@ func OpenStored(src []byte) (Encoded, error) {
 		pad := alignUp(at) - at
 		n := binary.LittleEndian.Uint64(lengths[8*i:])
 		if pad > len(rest) || n > uint64(len(rest)-pad) {
-			return Encoded{}, &FormatError{Offset: storedHeader + 8*i, Reason: fmt.Sprintf("buffer %d of %d bytes ends behind the stored value", i, n)}
+			return Encoded{}, &FormatError{Offset: storedHeader + 8*i, Reason: fmt.Sprintf("buffer %d of %d bytes extends beyond the stored value", i, n)}
 		}
 		v.Buffers[i], rest = part(rest[pad:], int(n))
 	}

@@ -110,7 +110,7 @@ type hidden struct {
 }
 
 // ErrHidden is what a TypeError wraps when an unexported field holds something.
-var ErrHidden = errors.New("it is not exported, and what it holds would be lost; export it, or mark it mobula:\"-\" to leave it behind")
+var ErrHidden = errors.New("it is not exported, so its value would be lost; export it, or mark it mobula:\"-\" to omit it")
 
 // losesNothing returns an error if a hidden field of the struct at p holds something.
 func (e *Encoder) losesNothing(fields []hidden, p unsafe.Pointer) error {

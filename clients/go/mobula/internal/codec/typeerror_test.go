@@ -50,7 +50,7 @@ func TestTypesThatCannotBeSentAreRefusedWithThePath(t *testing.T) {
 	t.Parallel()
 	_, _ = embedsMarshaler{}.zone, embedsMessage{}.note
 	const lost = "it has only unexported fields, which would be lost; export them, or implement encoding.TextMarshaler and TextUnmarshaler"
-	const interfaces = "its reader cannot know which type to make; use a concrete type, or any for plain data"
+	const interfaces = "its reader cannot know which type to create; use a concrete type, or any for plain data"
 	const address = `an address means nothing in another process; make it a number or mark it mobula:"-"`
 	const functions = `functions and channels do not cross processes; make it a string name or mark it mobula:"-"`
 	for _, c := range []struct {
@@ -67,9 +67,9 @@ func TestTypesThatCannotBeSentAreRefusedWithThePath(t *testing.T) {
 		{reflect.TypeFor[sync.Mutex](), "sync.Mutex cannot be sent: " + lost},
 		{reflect.TypeFor[pair[atomic.Int64]](), "field pair.First: atomic.Int64 cannot be sent: " + lost},
 		{reflect.TypeFor[big.Float](), "big.Float cannot be sent: its text form loses the precision; send a string and the precision"},
-		{reflect.TypeFor[map[*int]int](), "map[*int]int cannot be sent: its keys hold pointers, by which nobody could find an entry again; use strings or numbers"},
-		{reflect.TypeFor[map[Ref]int](), "map[codec.Ref]int cannot be sent: its keys hold codec.Ref, by which nobody could find an entry again; use strings or numbers"},
-		{reflect.TypeFor[map[[2]any]int](), "map[[2]interface {}]int cannot be sent: its keys hold interfaces, by which nobody could find an entry again; use strings or numbers"},
+		{reflect.TypeFor[map[*int]int](), "map[*int]int cannot be sent: its keys hold pointers, so its entries could not be looked up after decoding; use strings or numbers"},
+		{reflect.TypeFor[map[Ref]int](), "map[codec.Ref]int cannot be sent: its keys hold codec.Ref, so its entries could not be looked up after decoding; use strings or numbers"},
+		{reflect.TypeFor[map[[2]any]int](), "map[[2]interface {}]int cannot be sent: its keys hold interfaces, so its entries could not be looked up after decoding; use strings or numbers"},
 		{reflect.TypeFor[hiddenPointer](), `codec.hiddenPointer cannot be sent: it embeds *codec.base, an unexported pointer, whose fields would be lost; embed it by value or mark it mobula:"-"`},
 		{reflect.TypeFor[embedsMarshaler](), "codec.embedsMarshaler cannot be sent: it embeds netip.Addr, whose methods may encode that field alone and lose zone; give the embedded field a name"},
 		{reflect.TypeFor[embedsMessage](), "codec.embedsMessage cannot be sent: it embeds protoreflect.ProtoMessage, whose methods may encode that field alone and lose note; give the embedded field a name"},

@@ -63,7 +63,7 @@ func (d *Decoder) inZone(t time.Time) (time.Time, error) {
 		d.zones = map[uint64]zone{}
 		for len(table) > 0 {
 			if len(table) < zoneEntryHead || len(table) < zoneEntryHead+int(table[zoneEntryHead-1]) {
-				return t, d.malformed("the table of time zones is cut short")
+				return t, d.malformed("the table of time zones is truncated")
 			}
 			end := zoneEntryHead + int(table[zoneEntryHead-1])
 			d.zones[binary.LittleEndian.Uint64(table)] = zone{int(int32(binary.LittleEndian.Uint32(table[8:]))), string(table[zoneEntryHead:end])}

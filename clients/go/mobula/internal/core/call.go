@@ -66,7 +66,7 @@ func Begin(ctx context.Context, f *Func, args int, options []Option) *Call {
 		return c
 	}
 	if args > argsMax {
-		c.err = fmt.Errorf("%s: %d arguments; the most is %d", f.Name, args, argsMax)
+		c.err = fmt.Errorf("%s: %d arguments; the limit is %d", f.Name, args, argsMax)
 		return c
 	}
 	c.enc, _ = encoders.Get().(*codec.Encoder)
@@ -82,7 +82,7 @@ func BeginMethod(ctx context.Context, a *session.Actor, f *Func, args int, optio
 	switch {
 	case c.err != nil:
 	case a == nil:
-		c.err = errors.New("the actor handle is empty: it came neither from a constructor's stub nor from a value")
+		c.err = errors.New("the actor handle is empty: get one from a constructor's stub, or receive one in a value")
 	case a.Object.Session() != c.rt.Session:
 		c.err = errors.New("the actor handle belongs to another session")
 	default:

@@ -125,7 +125,7 @@ func TestAMistakeInACallIsItsErrorAndNamesTheArgument(t *testing.T) {
 			Arg(c, []any{codec.Ref{ID: ofOtherSession.ID(), Session: other.Session}})
 			return c
 		}, "belongs to another session"},
-		"too many arguments": {func() *Call { return Begin(ctx, work, argsMax+1, nil) }, "the most is 10000"},
+		"too many arguments": {func() *Call { return Begin(ctx, work, argsMax+1, nil) }, "the limit is 10000"},
 		"no actor":           {func() *Call { return BeginMethod(ctx, nil, work, 0, nil) }, "the actor handle is empty"},
 		"another's actor":    {func() *Call { return BeginMethod(ctx, &session.Actor{Object: ofOtherSession}, work, 0, nil) }, "belongs to another session"},
 		"an option": {func() *Call {

@@ -16,7 +16,7 @@ func encode[T any](e *codec.Encoder, v T) error {
 		return err
 	}
 	warnHidden.Do(func() {
-		Warn(err.Error() + ". It stays behind, as this program's generated files are of an earlier version: run go generate, which names all such fields")
+		Warn(err.Error() + ". It is not sent, because this program's generated files are from an earlier version: run go generate, which names all such fields")
 	})
 	e.ExportedOnly(true)
 	defer e.ExportedOnly(false)

@@ -18,7 +18,7 @@ func DecodeRef(src codec.RefSource, from codec.Ref) (*session.Object, error) {
 	case !ok:
 		return nil, errNoSource
 	case from.Kind != codec.RefObject:
-		return nil, errors.New("the value has an actor handle where a ref is wanted")
+		return nil, errors.New("the value has an actor handle where a ref is expected")
 	}
 	return s.Object(from.ID), nil
 }
@@ -30,7 +30,7 @@ func DecodeActor(src codec.RefSource, from codec.Ref) (*session.Actor, error) {
 	case !ok:
 		return nil, errNoSource
 	case from.Kind != codec.RefActor:
-		return nil, errors.New("the value has a ref where an actor handle is wanted")
+		return nil, errors.New("the value has a ref where an actor handle is expected")
 	}
 	return &session.Actor{Object: s.Object(from.ID), Class: from.Class}, nil
 }

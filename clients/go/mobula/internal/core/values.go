@@ -131,8 +131,8 @@ func (rt *Runtime) awaitFinalOutput(e *mobulav1.ErrorValue) {
 }
 
 // errPickled is the error of a pickled value, which only Python can read.
-var errPickled = errors.New("the value cannot be read here: it is pickled, and only Python opens pickles; in Python, make it with" +
-	" put(value, portable=True) or in a task with the option portable=True")
+var errPickled = errors.New("the value cannot be read here: it is pickled, and only Python opens pickles; in Python, create it " +
+	"with put(value, portable=True) or in a task with the option portable=True")
 
 // RefSource creates handles for the refs inside one value.
 type RefSource struct {
@@ -215,12 +215,12 @@ func (rt *Runtime) waitError(ctx context.Context, o *session.Object, err error) 
 	what, ends := "the caller's context was cancelled before the result came", ", and the task is cancelled with it"
 	if errors.Is(err, context.DeadlineExceeded) {
 		v.Kind = mobulav1.ErrorKind_ERROR_KIND_DEADLINE_EXCEEDED
-		what, ends = "the caller's deadline passed before the result came", ", which was the task's too"
+		what, ends = "the caller's deadline passed before the result came", ", and the task has the same deadline"
 	}
 	if o.TaskEnds() {
 		v.Message, v.Execution = what+ends, mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED
 	} else {
-		v.Message = what + "; the task goes on unless the context with which it was submitted ends too"
+		v.Message = what + "; the task keeps running until the context with which it was submitted is done"
 	}
 	return &Error{Value: v, Cause: err}
 }

@@ -401,7 +401,7 @@ func (s *Session) lostError() *mobulav1.ErrorValue {
 		Kind:      mobulav1.ErrorKind_ERROR_KIND_NODE_LOST,
 		Message:   fmt.Sprintf("the connection to the node manager (pid %d) ended: %v", s.welcome.GetNodePid(), cmp.Or(s.err, s.conn.Err())),
 		Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
-		Hint:      "the node's log says why it ended; start a node and run the program again",
+		Hint:      "the node's log says why it stopped; start a node and run the program again",
 	}
 }
 

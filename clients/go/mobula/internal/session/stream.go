@@ -41,7 +41,7 @@ func (s *Session) SubmitStream(ctx context.Context, sub *Submission, b Blocker) 
 func (st *Stream) End() *Object { return st.end }
 
 // ErrStreamClosed means that a stream is read that was closed.
-var ErrStreamClosed = errors.New("the stream has been read or closed: it is read once")
+var ErrStreamClosed = errors.New("the stream has been read or closed: a stream can be read only once")
 
 // Next waits for the next item and returns it; nil when there is none any more. A nil Blocker is allowed.
 func (st *Stream) Next(ctx context.Context, b Blocker) (*Object, error) {

@@ -61,7 +61,7 @@ func Define(kind Kind, name, help string, bounds []float64, labels []string) *Me
 func (m *Metric) validate() error {
 	valid := regexp.MustCompile(`^[a-zA-Z_][a-zA-Z0-9_]*$`)
 	if !valid.MatchString(strings.ReplaceAll(m.name, ":", "_")) {
-		return errors.New("a name consists of letters, digits, underscores and colons, and does not start with a digit")
+		return errors.New("a name must consist of letters, digits, underscores and colons, and must not start with a digit")
 	}
 	for i, label := range m.labels {
 		if !valid.MatchString(label) || slices.Contains(m.labels[:i], label) {

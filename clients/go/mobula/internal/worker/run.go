@@ -34,7 +34,7 @@ type outcome struct {
 }
 
 // errGoexit is the outcome of a function that neither returned nor panicked.
-var errGoexit = errors.New("the function ended its goroutine and returned nothing: it called runtime.Goexit, as FailNow of package testing does")
+var errGoexit = errors.New("the function exited its goroutine without returning: it called runtime.Goexit, as FailNow of package testing does")
 
 // run executes one call and appends its outcome. If user code panics or exits the goroutine, the task fails and the worker continues. In the second case
 // run does not return, but it still appends the outcome.
@@ -116,8 +116,8 @@ func (p *panicked) Unwrap() error {
 }
 
 // errLent is the panic of a function that wrote to a borrowed argument, or used it after returning.
-var errLent = errors.New("memory of an argument that is read in place was written to, or was used after its call had returned: the annotation of that" +
-	" call says view=, which lends the argument until the function returns; copy what is to be kept or changed, or take the parameter out of view=")
+var errLent = errors.New("an argument that is read in place was modified, or was used after its call had returned: view= in the annotation makes the " +
+	"argument read-only and valid only until the function returns; copy the data to keep or change it, or remove the parameter from view=")
 
 // explain returns the value of a panic. It replaces a fault in borrowed memory with errLent.
 func (w *Worker) explain(v any) any {

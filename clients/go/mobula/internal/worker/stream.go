@@ -36,7 +36,7 @@ var _ core.Yielder = (*stream)(nil)
 // by then, Yield waits again.
 func (s *stream) Yield(encode func() ([]byte, error)) error {
 	if s.items == math.MaxUint32 {
-		return errors.New("a stream has 4,294,967,295 items at most")
+		return errors.New("a stream can have at most 4,294,967,295 items")
 	}
 	if err := s.await(s.mayYield); err != nil {
 		return err

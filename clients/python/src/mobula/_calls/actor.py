@@ -106,7 +106,7 @@ class ActorClass(Generic[T]):
             if name == "":
                 raise ValueError("Actor name cannot be an empty string.")
             if len(name.encode()) > NAME_MAX:
-                raise ValueError(f"the name of the actor has {len(name.encode()):,} bytes; it can have {NAME_MAX}")
+                raise ValueError(f"the name of the actor has {len(name.encode()):,} bytes; the limit is {NAME_MAX}")
             check_namespace(namespace)
             existing = _existing(options, name, namespace)
             if existing is not None:

@@ -144,7 +144,7 @@ def put(value: T, *, portable: bool = False, _owner: Any = None, _tensor_transpo
             "call 'put' on it."
         )
     if _owner is not None:
-        raise ValueError("_owner is not supported: objects do not belong to processes, so they outlive whoever put them")
+        raise ValueError("_owner is not supported: objects do not belong to processes, so they outlive the process that put them")
     s = process.session or session()
     packed = _values.pack(value, portable=portable)
     return ObjectRef(s.put(packed, call_site=call_site(s, sys._getframe(1))), s)

@@ -338,7 +338,7 @@ class _Structure:
             if type(value) is tuple:  # a structure that is the key of a map
                 return self(dict(value))
             if self.generated and value is not None and not isinstance(value, self.cls):
-                raise BadValueError(f"a {type(value).__name__} has come where a {self.cls.__name__} was declared")
+                raise BadValueError(f"a {type(value).__name__} was received where a {self.cls.__name__} was declared")
             return value
         given, other = {}, None
         for name, sent, read, zero in self.fields:

@@ -195,7 +195,7 @@ TASK = {
     "_generator_backpressure_num_objects": Option((int, _NONE), _bad_backpressure),
     "_num_objects_per_yield": Option(
         (int, _NONE),
-        lambda x: None if x in (None, 1) else "Mobula makes one object per yield: _num_objects_per_yield can only be 1",
+        lambda x: None if x in (None, 1) else "Mobula creates one object per yield: _num_objects_per_yield can only be 1",
         1,
     ),
 }

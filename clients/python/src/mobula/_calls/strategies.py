@@ -47,7 +47,7 @@ class NodeAffinitySchedulingStrategy:
         try:
             bytes.fromhex(self.node_id)
         except ValueError:
-            raise ValueError(f"Invalid node_id '{node_id}'. Node ID must be a valid hex string: ray.nodes() has them.") from None
+            raise ValueError(f"Invalid node_id '{node_id}'. Node ID must be a valid hex string: ray.nodes() lists the ids.") from None
         self.soft = soft
         self._spill_on_unavailable = _spill_on_unavailable
         self._fail_on_unavailable = _fail_on_unavailable
@@ -120,10 +120,10 @@ class NodeLabelSchedulingStrategy:
             raise ValueError("The `hard` and `soft` parameter of NodeLabelSchedulingStrategy cannot both be empty.")
         for conditions in (hard, soft or {}):
             if not isinstance(conditions, Mapping):
-                raise ValueError(f"conditions are a map of labels to In, NotIn, Exists or DoesNotExist, not a {type(conditions).__name__}")
+                raise ValueError(f"conditions must be a map of labels to In, NotIn, Exists or DoesNotExist, not a {type(conditions).__name__}")
             for label, condition in conditions.items():
                 if not isinstance(label, str) or not isinstance(condition, _Condition):
-                    raise ValueError(f"conditions map labels to In, NotIn, Exists or DoesNotExist, not {label!r}: {condition!r}")
+                    raise ValueError(f"conditions must map labels to In, NotIn, Exists or DoesNotExist, not {label!r}: {condition!r}")
         self.hard = dict(hard)
         self.soft = dict(soft or {})
 

@@ -237,7 +237,7 @@ def call_hook(hook: str) -> None:
 
     module, _, name = hook.partition(":")
     if not module or not name:
-        raise ValueError(f'the tracing hook is "module:function", not {hook!r}')
+        raise ValueError(f'the tracing hook must be "module:function", not {hook!r}')
     getattr(importlib.import_module(module), name)()
 
 
@@ -326,7 +326,7 @@ def _timeout_s() -> float:
     try:
         return float(_env("TIMEOUT") or 10_000) / 1000
     except ValueError:
-        raise ValueError(f"OTEL_EXPORTER_OTLP_TIMEOUT is {_env('TIMEOUT')!r}: it is a number of milliseconds") from None
+        raise ValueError(f"OTEL_EXPORTER_OTLP_TIMEOUT is {_env('TIMEOUT')!r}: it must be a number of milliseconds") from None
 
 
 def begin_submit(function: str, task: Task | None, name: str = "") -> tuple[protocols.Span | None, str, str]:

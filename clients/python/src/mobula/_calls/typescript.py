@@ -43,5 +43,5 @@ def typescript_actor(name: str, /, **options: Unpack[typed.ActorOptions]) -> For
 def _checked(name: str) -> str:
     module, _, short = name.rpartition("#")
     if not module or not short:
-        raise ValueError(f'{name!r} names no function or class of TypeScript: that is "module#name", as in "./tools.js#square"')
+        raise ValueError(f'{name!r} is not the name of a TypeScript function or class, which has the form "module#name", as in "./tools.js#square"')
     return name

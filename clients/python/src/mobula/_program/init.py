@@ -146,7 +146,7 @@ def init(
                 return Context(process.info)
             raise RuntimeError(
                 "Maybe you called ray.init twice by accident? This error can be suppressed by passing in 'ignore_reinit_error=True' or by "
-                "calling 'ray.shutdown()' prior to 'ray.init()'. The first call of a remote function opens the session too: init comes before it."
+                "calling 'ray.shutdown()' prior to 'ray.init()'. The first call of a remote function also opens the session, so call init before it."
             )
         if process.worker is not None:
             raise RuntimeError("the session of this worker has ended")

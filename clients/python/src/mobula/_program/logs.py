@@ -155,7 +155,7 @@ class Printer:
             try:
                 self._print(notices, closed)
                 if dropped:
-                    sys.stderr.write(f"mobula: {dropped} messages of workers were dropped because the output did not take them\n")
+                    sys.stderr.write(f"mobula: {dropped} messages from workers were dropped because the output was too slow\n")
             except (OSError, ValueError, AttributeError):  # the output is closed
                 pass
             if closed:
@@ -178,7 +178,7 @@ class Printer:
             return []
         out = [f"Unhandled error (suppress with 'MOBULA_IGNORE_UNHANDLED_ERRORS=1'): {text.rstrip()}"]
         if self._errors == _ERRORS_MAX:
-            out.append(f"More unhandled errors of the next {_WINDOW_S:g} seconds are not shown.")
+            out.append(f"Further unhandled errors in the next {_WINDOW_S:g} seconds are not shown.")
         return out
 
     def _print(self, notices: list[session_pb2.Notice | bytes], closed: bool) -> None:

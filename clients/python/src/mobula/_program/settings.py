@@ -44,7 +44,7 @@ def spilling(directory: str | None, config: Mapping[str, Any]) -> dict[str, obje
 
             spilling = json.loads(spilling)
         if spilling.get("type") != "filesystem":
-            raise ValueError(f"object_spilling_config of type {spilling.get('type')!r}: values can be moved to a file system only")
+            raise ValueError(f"object_spilling_config of type {spilling.get('type')!r}: objects can be spilled only to a file system")
         paths = spilling.get("params", {}).get("directory_path")
         directory = paths if isinstance(paths, str) or not paths else paths[0]
     settings: dict[str, object] = {}

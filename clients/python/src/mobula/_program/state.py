@@ -42,7 +42,7 @@ class Listing:
     ) -> None:
         check_address(address)
         if not 0 < limit <= LIMIT_MAX:
-            raise ValueError(f"limit is between 1 and {LIMIT_MAX}, not {limit}")
+            raise ValueError(f"limit must be between 1 and {LIMIT_MAX}, not {limit}")
         self.filters = list(filters or ())
         self.limit = limit
         self.timeout = timeout
@@ -79,7 +79,7 @@ class Listing:
                 break
             request.page_token = page.next_page_token
         if self.filters and len(rows) >= SCAN_MAX and page.total > len(rows):
-            self._missing(f"the filters were applied to {len(rows)} of {page.total} rows: more cannot be looked at")
+            self._missing(f"the filters were applied to {len(rows)} of {page.total} rows: no more rows can be fetched")
         return rows
 
     def covers(self, coverage: state_pb2.Coverage) -> None:
@@ -90,7 +90,7 @@ class Listing:
 
     def _missing(self, what: str) -> None:
         if self._strict:
-            raise StateApiException(f"{what}; raise_on_missing_output=False returns what there is")
+            raise StateApiException(f"{what}; raise_on_missing_output=False returns the partial result")
         warnings.warn(what, stacklevel=4)
 
     def keep(self, rows: list[R], kind: type[R]) -> list[R]:
@@ -99,7 +99,7 @@ class Listing:
             if name not in kind.__dataclass_fields__:
                 raise ValueError(f"{kind.__name__} has no column {name!r}: it has {', '.join(kind.__dataclass_fields__)}")
             if operator not in ("=", "!="):
-                raise ValueError(f"a filter compares with '=' or '!=', not {operator!r}")
+                raise ValueError(f"a filter's operator must be '=' or '!=', not {operator!r}")
             rows = [row for row in rows if _equal(row[name], value) == (operator == "=")]
         return rows[: self.limit]
 
@@ -113,7 +113,7 @@ def _equal(have: Any, want: Any) -> bool:
 def check_address(address: str | None) -> None:
     """Refuses the address of another cluster."""
     if address not in (None, "auto"):
-        raise ValueError("the state is that of the cluster to which this program is connected: leave address out")
+        raise ValueError("the state API reads only the cluster to which this program is connected: leave address out")
 
 
 def id_bytes(text: Any, size: int) -> bytes | None:
@@ -130,4 +130,4 @@ def parse_id(what: str, text: str) -> str:
     try:
         return bytes.fromhex(text).hex()
     except (TypeError, ValueError):
-        raise StateApiException(f"the id of {what} is in hexadecimal, not {text!r}") from None
+        raise StateApiException(f"the id of {what} must be hexadecimal, not {text!r}") from None

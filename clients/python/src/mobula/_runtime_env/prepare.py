@@ -67,7 +67,7 @@ def _fetch(uri: str, *, keep_name: bool) -> str:
             return _unpacked(os.path.join(rest, wheels[0]), strip=False) if keep_name and wheels else rest
         if os.path.isfile(rest):
             return _unpacked(rest, strip=True)
-        raise SetupError(f"{uri}: there is nothing of that name")
+        raise SetupError(f"{uri}: no such file or directory")
     if scheme not in ("http", "https"):
         raise SetupError(f"{uri}: Mobula fetches file://, http:// and https:// URIs, not {scheme}://")
     import tempfile

@@ -54,7 +54,9 @@ def _pickled_hook(hook: Any) -> str:
     except Exception as e:
         raise RuntimeEnvSetupError("Failed to export the setup function.") from e
     if len(data) > _HOOK_MAX:
-        raise RuntimeEnvSetupError(f"Failed to export the setup function: it has {len(data)} bytes with what it refers to, and may have {_HOOK_MAX}.")
+        raise RuntimeEnvSetupError(
+            f"Failed to export the setup function: it has {len(data)} bytes including the objects that it refers to, and the limit is {_HOOK_MAX}."
+        )
     return base64.b64encode(data).decode()
 
 

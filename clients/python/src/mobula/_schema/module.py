@@ -153,7 +153,13 @@ class _Module:
             return {}
         if isinstance(count, int) and count > 1:
             if origin is not tuple or len(args) != count:
-                self.problem(where, "return", f"{what} is not a tuple of {count} types", f"it has num_returns={count}", "annotate it with as many")
+                self.problem(
+                    where,
+                    "return",
+                    f"{what} is not a tuple of {count} types",
+                    f"it has num_returns={count}",
+                    "annotate it with one type for each result",
+                )
                 return {"results": [{"type": _ANY}] * count}
             parts = [self.typed(where, "return", f"result {i + 1} of {where}", a, f"{name}{i + 1}") for i, a in enumerate(args)]
             return {"results": [{"type": p} for p in parts]}

@@ -48,8 +48,8 @@ _REFUSED: dict[Any, tuple[str, str]] = {
     datetime.date: ("a date has no form in other languages", "use a datetime with a time zone, or text"),
     datetime.time: ("a time of day has no form in other languages", "use a timedelta, or text"),
     decimal.Decimal: ("a Decimal has no form in other languages", "use text, or whole numbers of the smallest unit"),
-    abc.Callable: ("functions do not cross processes", "name what is to be called"),
-    type: ("classes do not cross processes", "name what is meant"),
+    abc.Callable: ("functions do not cross processes", "send the function's name instead"),
+    type: ("classes do not cross processes", "send the class's name instead"),
 }
 
 _LISTS = (list, abc.Sequence, abc.MutableSequence, abc.Iterable, abc.Collection)
@@ -100,7 +100,7 @@ class Types:
         if origin in _MAPS:
             key = self._inside(args[0], f"{name}Key", "[key]")
             if key["kind"] not in ("KIND_ANY", "KIND_BOOL", "KIND_INT", "KIND_FLOAT", "KIND_STRING", "KIND_DECLARED"):
-                raise Refusal("other languages find no entry by such a key", "use text or numbers as keys", "[key]")
+                raise Refusal("other languages cannot look up such a key", "use text or numbers as keys", "[key]")
             return {"kind": "KIND_MAP", "key": key, "element": self._inside(args[1], name, "[]")}
         if origin is ObjectRef:
             return {"kind": "KIND_REF", "element": self._inside(args[0], name, ".get()")}
@@ -111,7 +111,7 @@ class Types:
         if f"{getattr(origin, '__module__', '')}.{getattr(origin, '__name__', '')}" == "numpy.ndarray":
             return _tensor(args)
         if origin in STREAMS:
-            raise Refusal("a stream is the result of a function, and no part of a value", "use a list")
+            raise Refusal("a stream is the result of a function, and cannot be part of a value", "use a list")
         self._refuse(origin)
         raise Refusal(f"{_text(hint)} has no form in other languages", "use built-in types, a dataclass or a TypedDict")
 
@@ -153,7 +153,7 @@ class Types:
         if isinstance(cls, ActorClass):
             return self._handle(cls)
         if not isinstance(cls, type):
-            raise Refusal(f"{_text(cls)} is no type whose values are known", "write the type")
+            raise Refusal(f"{_text(cls)} is not a type with known values", "write the type")
         self._refuse(cls)
         full = f"{cls.__module__}.{cls.__qualname__}"
         if full == "numpy.ndarray":
@@ -188,7 +188,7 @@ class Types:
             return {**doc, "form": "FORM_ENUM", **_enum(cls)}
         if dataclasses.is_dataclass(cls):
             if not all(f.init for f in dataclasses.fields(cls)):
-                raise Refusal("a field that its constructor does not take would be lost", "let it take all fields")
+                raise Refusal("a field that its constructor does not take would be lost", "make the constructor take all fields")
             optional = {
                 f.name for f in dataclasses.fields(cls) if f.default is not dataclasses.MISSING or f.default_factory is not dataclasses.MISSING
             }
@@ -211,7 +211,7 @@ class Types:
     def _literal(self, values: tuple[Any, ...], name: str) -> Json:
         """Returns the enum of a Literal: it has the name that the module gives it, or that of where it stands."""
         if not (all(type(v) is str for v in values) or all(type(v) is int for v in values)):
-            raise Refusal("other languages know enums of texts and enums of whole numbers", "use texts only, or the type of the values")
+            raise Refusal("other languages support only enums of strings and enums of integers", "use only strings, or the type of the values")
         known = self._literals.get(values)
         if known is None:
             given = [n for n, v in vars(self.module).items() if typing.get_origin(v) is Literal and typing.get_args(v) == values]
@@ -229,9 +229,7 @@ def hints_of(thing: Any, *, extras: bool = False) -> dict[str, Any]:
     try:
         return typing.get_type_hints(thing, include_extras=extras)
     except NameError as e:
-        raise Refusal(
-            f"its annotation mentions {e.name}, which is not there when the program runs", "import it outside of TYPE_CHECKING too"
-        ) from None
+        raise Refusal(f"its annotation mentions {e.name}, which is not defined at run time", "import it outside of TYPE_CHECKING too") from None
     except Exception as e:  # they are the user's expressions
         raise Refusal(f"its annotations cannot be read: {e}", "write types") from None
 
@@ -264,14 +262,14 @@ def _enum(cls: Any) -> Json:
     values = {name: member.value for name, member in cls.__members__.items() if member.name == name}
     if any(issubclass(cls, t) and all(type(v) is t for v in values.values()) for t in (str, int)):
         return _values(values)
-    raise Refusal("only enums whose members are texts or whole numbers have a form in other languages", "derive it from enum.StrEnum or enum.IntEnum")
+    raise Refusal("only enums whose members are strings or integers have a form in other languages", "derive it from enum.StrEnum or enum.IntEnum")
 
 
 def _values(values: dict[str, Any]) -> Json:
     if all(type(v) is str for v in values.values()):
         return {"type": _PLAIN[str], "values": [{"name": n, "text": v} for n, v in values.items()]}
     if any(not -(1 << 63) <= v < 1 << 63 for v in values.values()):
-        raise Refusal("a value of it does not fit 64 bits", "use smaller numbers, or texts")
+        raise Refusal("a value of it does not fit 64 bits", "use smaller numbers, or strings")
     return {"type": _PLAIN[int], "values": [{"name": n, "number": str(v)} for n, v in values.items()]}
 
 

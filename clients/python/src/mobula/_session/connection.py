@@ -405,7 +405,7 @@ class Connection(Objects):
                 self._ended = error_value(
                     value_pb2.ERROR_KIND_NODE_LOST,
                     f"the connection to the node manager (pid {self.node_pid}) ended: {reason}",
-                    "the node's log says why it ended; start a node and run the program again",
+                    "the node's log says why it stopped; start a node and run the program again",
                     value_pb2.EXECUTION_MAY_HAVE_EXECUTED,
                 )
             self._lose()

@@ -84,7 +84,7 @@ def session() -> Session:
 def check_running() -> None:
     """Raises SessionClosedError in a forked child, and during interpreter shutdown, when nothing can be imported."""
     if sys.is_finalizing():
-        raise exceptions.SessionClosedError("the interpreter is ending, so a finalizer can no longer use Mobula's session")
+        raise exceptions.SessionClosedError("the interpreter is shutting down, so a finalizer can no longer use Mobula's session")
     if process.forked:
         raise exceptions.SessionClosedError(
             "this process was forked from one that uses Mobula: it has no session, and cannot share its parent's. "

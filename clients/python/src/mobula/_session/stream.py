@@ -56,7 +56,7 @@ class Stream:
                 if waiter.need > 0:
                     session.unpark(waiter, (self.task_id,))
             if not came:
-                raise GetTimeout(f"the next item of the stream did not come within {timeout} s")
+                raise GetTimeout(f"the next item of the stream did not arrive within {timeout} s")
         return self.try_next()
 
     def try_next(self) -> bytes | None:

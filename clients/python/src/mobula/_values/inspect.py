@@ -208,6 +208,6 @@ def inspect_serializability(
         report.depth = 0
         report.line("")
         report.line("was found to be non-serializable. There may be multiple other undetected variables that were non-serializable.")
-        report.line("Make it inside the function or class that uses it, leave it out with __getstate__, or register a serializer.")
+        report.line("Create it inside the function or class that uses it, leave it out with __getstate__, or register a serializer.")
     report.line(rule)
     return fine, set(report.failures)

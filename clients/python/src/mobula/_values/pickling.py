@@ -145,7 +145,7 @@ def load_code(python: str, *args: Any) -> CodeType:
             RuntimeError(
                 f"{name} was compiled by Python {python} and cannot run in this process, which is Python {_PYTHON}: functions, and classes that "
                 "are sent by value, pass only between the same versions. Run both programs on one version, or import the code from a module that "
-                "both have; plain data passes between any"
+                "both have; plain data works across versions"
             )
         )
     return CodeType(*args)
@@ -213,7 +213,7 @@ def _explain(e: Exception, value: object, what: str, names: Sequence[str]) -> No
     if explained:
         raise TypeError(f"Could not serialize {where} ({name}): {e}") from e
     raise TypeError(
-        f"Could not serialize {where} ({name}): {e}. Make it inside the task or actor, leave it out with __getstate__, or "
+        f"Could not serialize {where} ({name}): {e}. Create it inside the task or actor, leave it out with __getstate__, or "
         f"register a serializer for {name} with mobula.util.serialization.register_serializer."
     ) from e
 

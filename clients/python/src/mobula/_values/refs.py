@@ -92,7 +92,9 @@ def ref_at(number: int | bytes) -> bytes:
         return number
     refs = local.unpacking
     if refs is None or not 0 <= number < len(refs):
-        raise pickle.UnpicklingError("a ref was unpickled outside of get and of a task's arguments; the bytes of a value are not to be kept")
+        raise pickle.UnpicklingError(
+            "a ref was unpickled outside of get and of a task's arguments; do not store the pickled bytes of a value that contains refs"
+        )
     return refs[number]
 
 

@@ -83,7 +83,7 @@ def find(name: str) -> Callable[..., Any]:
         elif isinstance(found, ActorClass):
             found = found._class
         if not callable(found):
-            raise _not_found(f"module {module} has, but as neither a function nor a class, {'.'.join(tail)}")
+            raise _not_found(f"module {module} has {'.'.join(tail)}, but it is neither a function nor a class")
         return found  # type: ignore[no-any-return]
     raise _not_found(f"no module of {name} can be imported by the Python worker; its path is {sys.path}")
 

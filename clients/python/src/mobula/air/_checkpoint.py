@@ -69,7 +69,7 @@ class Checkpoint:
             try:
                 data: Metrics = pickle.load(file)
             except (EOFError, pickle.UnpicklingError) as e:
-                raise ValueError(f"the checkpoint {self.path} is cut off or damaged: {e}") from e
+                raise ValueError(f"the checkpoint {self.path} is truncated or corrupt: {e}") from e
         return data
 
     @contextlib.contextmanager

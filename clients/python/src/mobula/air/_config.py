@@ -61,7 +61,7 @@ class FailureConfig:
         if self.fail_fast not in (False, True, "raise", "RAISE"):
             raise ValueError(f'fail_fast must be True, False or "raise", not {self.fail_fast!r}')
         if self.fail_fast and self.max_failures:
-            raise ValueError("fail_fast ends the run at the first failure, so max_failures must be 0")
+            raise ValueError("fail_fast stops the run at the first failure, so max_failures must be 0")
 
 
 @dataclass

@@ -35,7 +35,7 @@ class Keeper:
         if not name or not self.kept or any(hasattr(lookup(metrics, name), "__float__") for _, metrics in reversed(self.kept)):
             return None
         reported = ", ".join(name for name in flatten({**self.kept[-1][1], "config": {}}))[:1000] or "nothing"
-        return f"checkpoint_score_attribute is {name!r}, but no checkpoint has that number, so none is deleted; the latest has {reported}"
+        return f"checkpoint_score_attribute is {name!r}, but no checkpoint has that metric, so none is deleted; the latest has {reported}"
 
     def add(self, checkpoint: Checkpoint, metrics: Metrics) -> list[Checkpoint]:
         """Notes a checkpoint, and returns those that num_to_keep has no room for. The caller deletes them once the new one is recorded."""

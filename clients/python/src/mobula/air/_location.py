@@ -33,7 +33,7 @@ def is_remote(filesystem: object) -> bool:
     if filesystem is not None and not hasattr(filesystem, "type_name"):
         raise TypeError(
             f"a file system must be a pyarrow.fs.FileSystem, not a {type(filesystem).__name__}; "
-            "wrap one of fsspec as pyarrow.fs.PyFileSystem(pyarrow.fs.FSSpecHandler(filesystem))"
+            "wrap an fsspec file system as pyarrow.fs.PyFileSystem(pyarrow.fs.FSSpecHandler(filesystem))"
         )
     return getattr(filesystem, "type_name", "local") != "local"
 

@@ -10,7 +10,7 @@ class PlacementGroupFactory:
 
     def __init__(self, bundles: Sequence[Mapping[str, float]], strategy: str = "PACK") -> None:
         if not bundles or not all(isinstance(bundle, Mapping) for bundle in bundles):
-            raise ValueError(f'bundles are a list of dicts, such as [{{"CPU": 1}}, {{"GPU": 1}}], not {bundles!r}')
+            raise ValueError(f'bundles must be a list of dicts, such as [{{"CPU": 1}}, {{"GPU": 1}}], not {bundles!r}')
         for bundle in bundles:
             for name, amount in bundle.items():
                 if not hasattr(amount, "__float__") or not amount >= 0:

@@ -119,7 +119,7 @@ def report(
     elif hasattr(metrics, "__float__"):
         named["_metric"] = metrics
     elif metrics is not None:
-        raise TypeError(f'metrics are a dict, such as {{"loss": 0.1}}, or one number, not {type(metrics).__name__}')
+        raise TypeError(f'metrics must be a dict, such as {{"loss": 0.1}}, or one number, not {type(metrics).__name__}')
     if _current is not None:
         _current.report(named, checkpoint, checkpoint_dir_name)
 

@@ -202,7 +202,7 @@ class Dataset(Writing):
         if num_blocks is None and target_num_rows_per_block and not keys:
             return self._derive(Rebatch(plan, target_num_rows_per_block))
         if num_blocks is None or target_num_rows_per_block:
-            raise ValueError("repartition needs either num_blocks or target_num_rows_per_block, and with keys the former")
+            raise ValueError("repartition needs either num_blocks or target_num_rows_per_block, and keys need num_blocks")
         if not keys:
             return self._derive(Repartition(plan, num_blocks))
         order = Order(column_names("keys", keys))
@@ -267,7 +267,7 @@ class Dataset(Writing):
     def split_at_indices(self, indices: Sequence[int]) -> list[MaterializedDataset]:
         """Runs the plan and splits its rows before each of the indices."""
         if not len(indices) or any(start > stop for start, stop in pairwise([0, *indices])):
-            raise ValueError(f"indices must be at least one, sorted and not negative, not {indices}")
+            raise ValueError(f"indices must be a non-empty, sorted list without negative numbers, not {indices}")
         kept = self.materialize()
         return kept._cut([0, *indices, max(indices[-1], kept.count())])
 

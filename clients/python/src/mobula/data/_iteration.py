@@ -173,7 +173,9 @@ def _tensors(dtypes: torch.dtype | Mapping[str, torch.dtype] | None, batch: Mapp
             array = np.array(values.tolist()) if values.dtype == object else values
             tensors[name] = torch.as_tensor(array, dtype=dtypes.get(name) if isinstance(dtypes, Mapping) else dtypes)
         except (TypeError, ValueError) as error:
-            raise TypeError(f"column {name!r} is not numbers of one shape, so it makes no tensor: drop it, or give a collate_fn") from error
+            raise TypeError(
+                f"column {name!r} does not hold numbers of one shape, so it cannot become a tensor: drop it, or give a collate_fn"
+            ) from error
     return tensors
 
 

@@ -65,7 +65,7 @@ class _Share(DataIterator):
         coming = self._coordinator.take.remote(self._reader, epoch)
         while (parts := mobula.get(coming)) is not None:
             if isinstance(parts, str):
-                raise RuntimeError(f"a pass over an iterator of streaming_split cannot go on: {parts}")
+                raise RuntimeError(f"a pass over an iterator of streaming_split cannot continue: {parts}")
             coming = self._coordinator.take.remote(self._reader, epoch)
             yield from parts
 

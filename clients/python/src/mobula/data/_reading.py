@@ -98,7 +98,7 @@ def read_csv(
     check_count("infer_bytes", infer_bytes)
     for name, mark in ("delimiter", delimiter), ("decimal_point", decimal_point):
         if mark is not None and (len(mark) != 1 or not mark.isascii()):
-            raise ValueError(f"{name} must be one character of ASCII, not {mark!r}")
+            raise ValueError(f"{name} must be one ASCII character, not {mark!r}")
     file_format = CsvFormat(read_options, parse_options, convert_options, delimiter, encoding, decimal_point)
     files = Files(paths, options, hive=True)
     return _read_files(InferredSource("ReadCSV", files, file_format, infer_bytes), files, options)

@@ -462,7 +462,7 @@ def parse(text: str) -> Expr:
     try:
         return _parsed(ast.parse(text.strip(), mode="eval").body)
     except (SyntaxError, ValueError) as error:
-        raise ValueError(f"{text!r} is no expression over columns: {error}") from None
+        raise ValueError(f"{text!r} is not a valid column expression: {error}") from None
 
 
 def _operate(op: ast.AST, *operands: Expr) -> Expr:

@@ -29,7 +29,7 @@ def main() -> int:
         except ModuleNotFoundError as e:
             if e.name is None or not f"{name}.".startswith(f"{e.name}."):
                 raise
-            lines.append(f"{name}: there is no such module; name it as Python imports it, from the folder where that works")
+            lines.append(f"{name}: there is no such module; give its import name, and run the command in a folder from which it can be imported")
         except Exception:  # of the module itself
             lines.append(f"{name} cannot be imported:\n{traceback.format_exc(limit=-1).rstrip()}")
     if lines:

@@ -33,7 +33,7 @@ def main(arguments: list[str]) -> None:
         print(_USAGE, file=sys.stdout if arguments else sys.stderr)
         sys.exit(0 if arguments else 2)
     if (arguments[0].startswith("-") and arguments[0] not in ("-m", "-c")) or (arguments[0] in ("-m", "-c") and len(arguments) < 2):
-        print(f"mobula.ray: what to run is missing after {arguments[0]}\n{_USAGE}", file=sys.stderr)
+        print(f"mobula.ray: expected a script, a module or a command after {arguments[0]}\n{_USAGE}", file=sys.stderr)
         sys.exit(2)
     os.environ[_hook.VARIABLE] = _LIBRARIES[libraries]
     # Python processes that the program starts find a package ray there that is Mobula too: by PYTHONPATH or, those that multiprocessing
@@ -59,7 +59,7 @@ def _take_libraries(arguments: list[str]) -> tuple[str, list[str]]:
         return "mobula", arguments
     rest = [*arguments[0].split("=", 1)[1:], *arguments[1:]]
     if not rest or rest[0] not in _LIBRARIES:
-        print(f"mobula.ray: --libraries is mobula or ray\n{_USAGE}", file=sys.stderr)
+        print(f"mobula.ray: --libraries must be mobula or ray\n{_USAGE}", file=sys.stderr)
         sys.exit(2)
     return rest[0], rest[1:]
 

@@ -43,7 +43,10 @@ def install() -> None:
     """Installs the hook. Calling it again does nothing. Raises ImportError when a real Ray was imported before."""
     here = sys.modules.get("ray")
     if here is not None and here.__name__ != _HOME:
-        raise ImportError(f"ray was imported from {getattr(here, '__file__', '?')} before it could become Mobula: install the hook first", name="ray")
+        raise ImportError(
+            f"ray was imported from {getattr(here, '__file__', '?')} before the import could be redirected to Mobula: install the hook first",
+            name="ray",
+        )
     if not any(isinstance(finder, _Finder) for finder in sys.meta_path):
         sys.meta_path.insert(0, _Finder())
     if _bridged():

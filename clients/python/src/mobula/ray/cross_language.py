@@ -8,7 +8,7 @@ __all__ = ["cpp_function", "java_actor_class", "java_function"]
 
 
 def _refuse(language: str) -> NoReturn:
-    raise NotImplementedError(f"Mobula runs Python and Go, and no {language}")
+    raise NotImplementedError(f"Mobula runs Python, Go and TypeScript, and no {language}")
 
 
 def java_function(class_name: str, function_name: str) -> NoReturn:

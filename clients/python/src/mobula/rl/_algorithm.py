@@ -283,7 +283,7 @@ class Algorithm(Trainable):
     def set_state(self, state: State) -> None:
         """Restores a state. This algorithm keeps its own settings, so training can resume with different settings."""
         if state["algorithm"] != self.config.algorithm_name:
-            raise ValueError(f"{self.config.algorithm_name} cannot go on from a checkpoint of {state['algorithm']}")
+            raise ValueError(f"{self.config.algorithm_name} cannot resume from a checkpoint of {state['algorithm']}")
         for name, own in state["policies"].items():
             self.get_policy(name).set_state(own)
         for name in self._learners.keys() & state["learners"].keys():

@@ -194,7 +194,7 @@ class AlgorithmConfig:
         if callable(self.policies_to_train):
             raise unsupported("a function as policies_to_train", "list the names of the policies")
         if not set(self.policies_to_train or ()) <= set(self.policies):
-            raise ValueError(f"policies_to_train must list some of {sorted(self.policies)}, not be {self.policies_to_train!r}")
+            raise ValueError(f"policies_to_train must list some of {sorted(self.policies)}, not {self.policies_to_train!r}")
 
     def _check_exploration(self) -> None:
         check_choice("exploration_config", self.exploration_config, {}, {"type": "StochasticSampling"})

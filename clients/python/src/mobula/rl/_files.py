@@ -39,7 +39,7 @@ def read(directory: StrPath, name: str) -> State:
     try:
         state: State = pickle.loads(file.read_bytes())
     except (EOFError, pickle.UnpicklingError) as e:
-        raise ValueError(f"{file} is cut off or damaged: {e}") from e
+        raise ValueError(f"{file} is truncated or corrupt: {e}") from e
     if state["format"] > FORMAT:
         raise ValueError(f"{file} has format {state['format']}, and this version of Mobula reads up to {FORMAT}")
     if state["format"] == 1 and name == ALGORITHM:

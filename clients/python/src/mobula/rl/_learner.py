@@ -55,7 +55,7 @@ class Learner(Generic[Config]):
         config, scratch = self.config, self._scratch
         norm = float(np.linalg.norm(gradient))
         if not math.isfinite(norm):
-            raise FloatingPointError(f"the gradient is {norm}: observations are not finite, or they, the rewards or lr are too large")
+            raise FloatingPointError(f"the gradient is {norm}: the observations are not finite, or the observations, the rewards or lr are too large")
         if config.grad_clip and norm > config.grad_clip:
             gradient = gradient.clip(-config.grad_clip, config.grad_clip) if config.grad_clip_by == "value" else gradient * (config.grad_clip / norm)
         rate = scheduled(config.lr_schedule or config.lr, steps)

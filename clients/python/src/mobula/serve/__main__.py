@@ -97,12 +97,12 @@ def _read_config(options: argparse.Namespace) -> dict[str, Any]:
     """Returns the content of the file that the command names, or of a file that says the same as the command."""
     named = _given(options, "name", "route_prefix")
     if _is_file(options) and (named or options.arguments):
-        raise RayServeException("with a YAML file, names, routes and arguments stand in the file")
+        raise RayServeException("with a YAML file, names, routes and arguments must be set in the file")
     entry = {"import_path": options.target, "args": dict(options.arguments), **named}
     config: dict[str, Any] = _manifest.read(options.target) if _is_file(options) else {"applications": [entry]}
     environment = options.runtime_env_json or (options.runtime_env and _manifest.read_yaml(options.runtime_env)) or {}
     if not isinstance(environment, dict):
-        raise RayServeException(f"a runtime environment is a mapping, not {environment!r}")
+        raise RayServeException(f"a runtime environment must be a mapping, not {environment!r}")
     if environment := environment | _given(options, "working_dir"):
         for entry in config["applications"]:
             entry["runtime_env"] = merge(entry.get("runtime_env") or {}, environment)

@@ -109,9 +109,9 @@ def open_serve(http: HTTPOptions | None = None, logging_config: LoggingConfig | 
     """Starts Serve with these options unless it runs. If it runs with other HTTP options, warns."""
     in_force = start_serve(http, logging_config, detached=detached)
     if http is not None and http.ssl_certfile and not in_force.ssl_certfile:
-        raise RayServeException("Serve runs already, without TLS: call serve.shutdown() first to serve HTTPS")
+        raise RayServeException("Serve is already running, without TLS: call serve.shutdown() first to serve HTTPS")
     if http is not None and http != in_force:
-        warnings.warn(f"Serve runs already, and keeps its {in_force}: call serve.shutdown() first to change them", stacklevel=3)
+        warnings.warn(f"Serve is already running, and keeps its {in_force}: call serve.shutdown() first to change them", stacklevel=3)
 
 
 def create_launcher(runtime_env: Mapping[str, Any] | None = None) -> tuple[str, ActorHandle[Any]]:

@@ -180,7 +180,7 @@ class Client:
         c = parse(BackendConfig, config or {})
         check_name(backend_tag, "a backend")
         if backend_tag in call("applications"):
-            raise ValueError(f"there is a backend {backend_tag!r} already")
+            raise ValueError(f"the backend {backend_tag!r} already exists")
         deployment = Deployment(func_or_class, {"name": backend_tag, "ray_actor_options": {"num_cpus": 0, **(ray_actor_options or {})}})
         deployment = deployment.options(num_replicas=c.num_replicas, max_ongoing_requests=_max_ongoing(c), user_config=c.user_config)
         *others, spec = flatten(deployment.bind(*init_args), backend_tag, None, routed=True)
@@ -227,7 +227,7 @@ class Client:
         if isinstance(methods, str) or not methods or not all(isinstance(method, str) for method in methods):
             raise TypeError(f"methods must be a list such as ['GET', 'POST'], not {methods!r}")
         if endpoint_name in _endpoints():
-            raise ValueError(f"there is an endpoint {endpoint_name!r} already")
+            raise ValueError(f"the endpoint {endpoint_name!r} already exists")
         _set_endpoint(endpoint_name, Endpoint(route, [method.upper() for method in methods], {backend: 1.0}))
 
     def set_traffic(self, endpoint_name: str, traffic_policy_dictionary: Mapping[str, float]) -> None:

@@ -83,7 +83,7 @@ class ReplicaContext:
 def get_replica_context() -> ReplicaContext:
     """Returns the context of the calling replica. Raises RayServeException outside a replica."""
     if ReplicaContext.current is None:
-        raise RayServeException("this is no replica of a deployment, so it has no replica context")
+        raise RayServeException("this process is not a replica of a deployment, so it has no replica context")
     return ReplicaContext.current
 
 

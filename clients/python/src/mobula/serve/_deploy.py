@@ -75,4 +75,4 @@ def _start(manifest: Manifest) -> None:
     in_force = _api.start_serve(wanted, None)  # The controller reads the logging options from the current file.
     if differing := [name for name in given if getattr(in_force, name) != getattr(wanted, name)]:
         details = ", ".join(f"{name} is {getattr(in_force, name)!r}, not {getattr(wanted, name)!r}" for name in differing)
-        raise DeployError(f"Serve runs already with other HTTP options ({details}): run `mobula serve shutdown` first to change them")
+        raise DeployError(f"Serve is already running with other HTTP options ({details}): run `mobula serve shutdown` first to change them")

@@ -71,7 +71,7 @@ class Deployment:
 
     def __init__(self, func_or_class: Callable[..., object], options: Options) -> None:
         if isinstance(func_or_class, Deployment) or not (inspect.isclass(func_or_class) or inspect.isroutine(func_or_class)):
-            raise TypeError(f"a deployment is made of a class or a function, not of {func_or_class!r}")
+            raise TypeError(f"a deployment needs a class or a function, not {func_or_class!r}")
         self.func_or_class: Callable[..., object] = func_or_class
         self.name: str = options.get("name") or func_or_class.__name__
         check_name(self.name, "a deployment")

@@ -37,7 +37,7 @@ def ingress(app: Callable[..., object]) -> Callable[[T], T]:
     def decorate(cls: T | None = None) -> T:
         cls = cast("T", type("ASGIIngressDeployment", (), {})) if cls is None else cls
         if not inspect.isclass(cls):
-            raise TypeError(f"@serve.ingress is for a class, and stands below @serve.deployment; this is {cls!r}")
+            raise TypeError(f"@serve.ingress is for a class, and must be below @serve.deployment; this is {cls!r}")
         names = {_APP: staticmethod(app), "__module__": cls.__module__, "__qualname__": cls.__qualname__, "__doc__": cls.__doc__}
         return cast("T", type(cls.__name__, (cls,), names))
 

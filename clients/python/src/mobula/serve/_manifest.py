@@ -124,7 +124,7 @@ class ApplicationEntry:
             declared = read_type_hints(app).get(next(iter(read_signature(app).parameters), ""))
             app = app(getattr(declared, "model_validate", dict)(self.args))  # the parameter may be a model of pydantic
         elif self.args:
-            raise RayServeException(f"{self.import_path} is no function that builds an application, so it takes no arguments")
+            raise RayServeException(f"{self.import_path} is not a function that builds an application, so it takes no arguments")
         if not isinstance(app, Application):
             raise RayServeException(f"{self.import_path}: an application is needed, as Deployment.bind() returns it, not {app!r}")
         with _blaming(self.import_path):
@@ -215,7 +215,7 @@ class Manifest:
         parse(LoggingConfig, self.logging_config or {})
         check_numbers(self, "target_capacity", least=0)
         if (self.target_capacity or 0) > 100:
-            raise ValueError(f"target_capacity is a percentage from 0 to 100, not {self.target_capacity:g}")
+            raise ValueError(f"target_capacity must be a percentage from 0 to 100, not {self.target_capacity:g}")
         self.entries()
 
     def given_http_options(self) -> dict[str, Any]:

@@ -106,7 +106,9 @@ class ServeProxy:
         try:
             return socket.create_server((host, port), family=socket.AF_INET6 if ":" in host else socket.AF_INET, backlog=4096)
         except (OSError, OverflowError) as e:
-            raise RayServeException(f"Serve cannot listen on port {port} of {host}: {e}. serve.start(http_options=…) takes another") from None
+            raise RayServeException(
+                f"Serve cannot listen on port {port} of {host}: {e}. Choose another port with serve.start(http_options=…)"
+            ) from None
 
     async def _run_process(self, listener: socket.socket) -> str:
         """Runs the process, and returns its exit status with its last message."""

@@ -168,7 +168,7 @@ class Router:
                     error = DeploymentUnavailableError(refusal)
                 elif self._table is not None and 0 < self._table.max_queued < len(self._queue):
                     call = next(reversed(self._queue))
-                    error = BackPressureError(f"{self._table.max_queued} calls wait for {self._key}, as many as max_queued_requests allows")
+                    error = BackPressureError(f"{self._table.max_queued} calls wait for {self._key}, which is the limit max_queued_requests")
                 else:
                     return
                 del self._queue[call]

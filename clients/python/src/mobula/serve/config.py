@@ -267,4 +267,4 @@ def check_route(path: object, option: str) -> None:
     if not path.isprintable() or set(path) & set("{}?#"):
         raise ValueError(f"{option} must be a plain path, without wildcards or a query: {path!r}")
     if f"{path}/".startswith("/-/"):
-        raise ValueError(f"{option} cannot be {path!r}: the paths below /-/ are the proxy's")
+        raise ValueError(f"{option} cannot be {path!r}: the paths below /-/ are reserved for the proxy")

@@ -101,7 +101,7 @@ class Source:
         program = program_of(self.module)
         if not program and process.worker is None:
             raise InvalidArgumentError(
-                f"nothing says which program serves the functions of {self.module}: build it and call mobula.stubs.go_program('./program'), "
+                f"no program is set to serve the functions of {self.module}: build it and call mobula.stubs.go_program('./program'), "
                 "or set the environment variable MOBULA_GO_PROGRAM"
             )
         return program

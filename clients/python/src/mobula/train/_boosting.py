@@ -83,7 +83,9 @@ class BoostingTrainer(DataParallelTrainer):
 def _check_own_function(function: Callable[..., object] | None, **options: object) -> None:
     """Raises ValueError if a trainer has both a training function and options of the built-in one."""
     if function is not None and (given := [name for name, value in options.items() if value is not None]):
-        raise ValueError(f"{', '.join(given)} would have no effect beside a training function: pass them in train_loop_config, and use them there")
+        raise ValueError(
+            f"{', '.join(given)} would have no effect together with a training function: pass them in train_loop_config, and use them there"
+        )
 
 
 def train_options(config: Metrics) -> Metrics:

@@ -23,7 +23,7 @@ class DataConfig:
 
     def __post_init__(self) -> None:
         if isinstance(self.datasets_to_split, str) and self.datasets_to_split != "all":
-            raise TypeError(f'datasets_to_split is "all" or a list of names, not {self.datasets_to_split!r}')
+            raise TypeError(f'datasets_to_split must be "all" or a list of names, not {self.datasets_to_split!r}')
 
     def shards(
         self, datasets: Datasets, world_size: int, worker_handles: Sequence[object] | None = None, worker_node_ids: Sequence[str] | None = None

@@ -29,7 +29,9 @@ def local_address(advertised: str, peer: str) -> str:
             return address
     if source := route_source(peer):
         return source
-    raise OSError(f"this node advertises {advertised}, which is no address of its machine, and has no route to the node at {peer}: check --advertise")
+    raise OSError(
+        f"this node advertises {advertised}, which is not an address of its machine, and has no route to the node at {peer}: check --advertise"
+    )
 
 
 class _InterfaceAddress(ctypes.Structure):

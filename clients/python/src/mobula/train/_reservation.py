@@ -41,7 +41,7 @@ class Demand:
         """Checks the settings. Raises ValueError."""
         sizes = scaling.num_workers if isinstance(scaling.num_workers, tuple | list) else (scaling.num_workers,) * 2
         if len(sizes) != 2 or not all(hasattr(size, "__index__") for size in sizes) or not 1 <= sizes[0] <= sizes[1]:
-            raise ValueError(f"num_workers is a count of at least 1, or a pair (least, most), not {scaling.num_workers!r}")
+            raise ValueError(f"num_workers must be a count of at least 1, or a pair (min, max), not {scaling.num_workers!r}")
         each = scaling.worker_resources
         if not all(amount > 0 for amount in each.values()):
             raise ValueError(f"resources_per_worker cannot be negative: {scaling.resources_per_worker}")

@@ -83,7 +83,7 @@ class Run:
             try:
                 if self._attempt():
                     return self._returned
-                self._say(f"there is room for {self._size} workers: the group starts again")
+                self._say(f"there is room for {self._size} workers: the group restarts")
             except WorkerGroupError as error:
                 for callback in self._callbacks:
                     callback.after_exception(self._told, error.worker_failures)

@@ -109,7 +109,7 @@ class Session:
     def report(self, metrics: Metrics, checkpoint: Checkpoint | None, checkpoint_dir_name: str | None) -> None:
         """Waits for the reports of all ranks, and until their checkpoint is stored."""
         if checkpoint_dir_name and ("/" in checkpoint_dir_name or checkpoint_dir_name.startswith(".")):
-            raise ValueError(f"checkpoint_dir_name is a name without a slash or a leading dot, not {checkpoint_dir_name!r}")
+            raise ValueError(f"checkpoint_dir_name must be a name without a slash or a leading dot, not {checkpoint_dir_name!r}")
         directory = checkpoint._directory() if checkpoint else None
         self.checkpoint = self.meet(Event("report", Report(_plain(metrics), directory, checkpoint_dir_name))) or self.checkpoint
 

@@ -42,7 +42,7 @@ def stored(directory: Location) -> list[tuple[Checkpoint, Metrics]]:
         if latest := snapshot["latest_checkpoint_result"]:  # Ray lists by score
             metrics[latest["checkpoint_dir_name"]] = metrics.pop(latest["checkpoint_dir_name"], latest["metrics"])
     except (ValueError, KeyError, TypeError) as error:
-        raise TrainingFailedError(f"{file} is damaged ({error!r}): remove it, or give the run another name, to start anew") from error
+        raise TrainingFailedError(f"{file} is damaged ({error!r}): remove it, or give the run another name, to start over") from error
     present = directory.entries()
     return [(checkpoint_at(directory / name), reported) for name, reported in metrics.items() if name in present]
 

@@ -127,7 +127,7 @@ class DataParallelTrainer:
 def _check(config: RunConfig) -> None:
     """Refuses the settings that only Tune acts on."""
     given = {
-        "a callback that is no UserCallback": not all(isinstance(callback, UserCallback) for callback in config.callbacks or ()),
+        "a callback that is not a UserCallback": not all(isinstance(callback, UserCallback) for callback in config.callbacks or ()),
         "progress_reporter": config.progress_reporter,
         "log_to_file": config.log_to_file,
     }

@@ -51,7 +51,7 @@ def _variant(trainer: DataParallelTrainer, config: Metrics) -> DataParallelTrain
     own = {name: value for name, value in config.items() if name in trainer._tunable_loop_keys}
     config = {name: value for name, value in config.items() if name not in own}
     if unknown := [name for name in config if name not in _TUNABLE]:
-        raise ValueError(f"the param_space of a trainer has {', '.join(_TUNABLE)}: move {unknown} into train_loop_config")
+        raise ValueError(f"the param_space of a trainer can only have {', '.join(_TUNABLE)}: move {unknown} into train_loop_config")
     variant = copy.copy(trainer)
     scaling = config.get("scaling_config", {})
     variant.scaling_config = dataclasses.replace(trainer.scaling_config, **scaling) if isinstance(scaling, Mapping) else scaling

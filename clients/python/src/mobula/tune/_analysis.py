@@ -75,7 +75,7 @@ class ExperimentAnalysis:
     def _goal(self, metric: str | None, mode: str | None) -> tuple[str, str]:
         metric, mode = metric or self.default_metric, mode or self.default_mode
         if not metric or not mode:
-            raise ValueError("which is best depends on metric and mode: give them here, or to TuneConfig or tune.run")
+            raise ValueError("the best trial depends on metric and mode: give them here, or to TuneConfig or tune.run")
         return metric, mode
 
     def get_best_trial(

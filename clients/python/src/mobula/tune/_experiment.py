@@ -87,7 +87,7 @@ def conduct(plan: Plan, resume: Resume | None = None) -> ExperimentAnalysis:
     )
     display.conclude(analysis)
     if interrupted:
-        warn(f"interrupted; go on with Tuner.restore({location.path!r}, {plan.name}{', storage_filesystem=...' * location.remote}).fit()")
+        warn(f"interrupted; resume with Tuner.restore({location.path!r}, {plan.name}{', storage_filesystem=...' * location.remote}).fit()")
     return analysis
 
 

@@ -49,7 +49,9 @@ def second_argument(function: Callable[..., object]) -> str | None:
     try:
         signature.bind({})
     except TypeError:
-        raise ValueError(f"a function to tune takes one argument, its configuration, not {signature}: pass others by with_parameters") from None
+        raise ValueError(
+            f"a function to tune takes one argument, its configuration, not {signature}: pass other arguments with with_parameters"
+        ) from None
     return None
 
 

@@ -141,7 +141,7 @@ def read(directory: Location) -> JournalState:
     """Returns the latest experiment of a directory, which may have been moved. Raises ValueError if there is none that can be read."""
     found = events(directory)
     if not found:
-        raise ValueError(f"{directory} is not the directory of an experiment of Mobula: {FILE} is missing or empty")
+        raise ValueError(f"{directory} is not the directory of a Mobula experiment: {FILE} is missing or empty")
     if found[0].get("format") != _FORMAT:
         raise ValueError(f"the experiment in {directory} has format {found[0].get('format')}, and this version of Mobula reads format {_FORMAT}")
     try:
@@ -172,7 +172,7 @@ def _apply(directory: Location, trials: dict[str, Trial], event: Metrics) -> Non
     if not checkpoint.location.is_dir():
         return  # num_to_keep had no room for it
     if (size := _size(checkpoint.location)) < event["size"]:
-        warn(f"the checkpoint {checkpoint.path} is cut off ({size} of {event['size']} bytes) and is not used")
+        warn(f"the checkpoint {checkpoint.path} is truncated ({size} of {event['size']} bytes) and is not used")
         return
     trial.checkpoints.add(checkpoint, event["result"])
 

@@ -67,7 +67,7 @@ class TuneConfig:
         if self.mode is not None:
             sign(self.mode)
         if not isinstance(self.metric, str | None):
-            raise TypeError(f"metric is one name, not {self.metric!r}: several objectives are given to the searcher")
+            raise TypeError(f"metric must be one name, not {self.metric!r}: give several objectives to the searcher")
         if not hasattr(self.num_samples, "__index__") or self.num_samples < -1:
             raise ValueError(f"num_samples must be a count, or -1 for no limit, not {self.num_samples!r}")
         if (self.max_concurrent_trials or 0) < 0:
@@ -87,7 +87,7 @@ def space_of(space: Space | None) -> Metrics:
     """Returns a search space as a dict."""
     found = getattr(space, "to_dict", lambda: space)()
     if not isinstance(found, Mapping | None):
-        raise TypeError(f"a search space is a dict, not {type(space).__name__}")
+        raise TypeError(f"a search space must be a dict, not {type(space).__name__}")
     return dict(found or {})
 
 
@@ -160,7 +160,9 @@ class Plan:
         stop = self.run.stop or {}
         limits = flatten(stop) if isinstance(stop, Mapping) else {}
         if isinstance(stop, type) or not (isinstance(stop, Mapping) or callable(stop)) or not all(hasattr(x, "__float__") for x in limits.values()):
-            raise TypeError(f"stop is a dict of metrics and numbers, a function of trial id and result, or an instance of a Stopper, not {stop!r}")
+            raise TypeError(
+                f"stop must be a dict of metrics and numbers, a function of trial id and result, or an instance of a Stopper, not {stop!r}"
+            )
         stopper = Stopper() if isinstance(stop, Mapping) else stop if isinstance(stop, Stopper) else FunctionStopper(stop)
         return limits, CombinedStopper(stopper, TimeoutStopper(self.tune.time_budget_s)) if self.tune.time_budget_s else stopper
 
@@ -174,4 +176,4 @@ class Plan:
                 return name, name
             case [str(out), str(err)]:
                 return out, err
-        raise ValueError(f"log_to_file is True, the name of a file, or two names, not {self.run.log_to_file!r}")
+        raise ValueError(f"log_to_file must be True, the name of a file, or two names, not {self.run.log_to_file!r}")

@@ -64,9 +64,9 @@ def _runnable(trainable: Any) -> Any:
     if hasattr(trainable, "as_trainable") and not isinstance(trainable, type):
         return trainable.as_trainable()
     if isinstance(trainable, mobula.RemoteFunction | mobula.ActorClass):
-        raise TypeError("what is tuned must not be decorated with @remote: Tune starts the processes, and with_resources says what they need")
+        raise TypeError("a trainable must not be decorated with @remote: Tune starts the processes, and with_resources sets their resources")
     if not (issubclass(trainable, Trainable) if isinstance(trainable, type) else callable(trainable)):
-        raise TypeError(f"what is tuned is a function, a subclass of Trainable, a trainer or a registered name, not {trainable!r}")
+        raise TypeError(f"a trainable must be a function, a subclass of Trainable, a trainer or a registered name, not {trainable!r}")
     return trainable
 
 
@@ -141,7 +141,7 @@ def _bundles(amounts: Any) -> PlacementGroupFactory:
     if isinstance(amounts, PlacementGroupFactory):
         return amounts
     if not isinstance(amounts, Mapping):
-        raise TypeError(f'resources are a dict such as {{"cpu": 2, "gpu": 1}} or a PlacementGroupFactory, not {amounts!r}')
+        raise TypeError(f'resources must be a dict such as {{"cpu": 2, "gpu": 1}} or a PlacementGroupFactory, not {amounts!r}')
     own = {name.upper() if name in ("cpu", "gpu") else name: amount for name, amount in amounts.items() if amount is not None}
     own.update(own.pop("custom_resources", {}))
     extra = {"CPU": own.pop("extra_cpu", 0), "GPU": own.pop("extra_gpu", 0)}

@@ -162,7 +162,7 @@ def _resume(resume: bool | str | None, config: RunConfig) -> Resume | None:
     text = "" if resume is True else resume
     which = text.removeprefix("AUTO").removeprefix("LOCAL").removeprefix("+")
     if which not in _RESUMES:
-        raise ValueError(f'resume is True, "AUTO", or "AUTO+" and one of {", ".join(filter(None, _RESUMES))}, not {resume!r}')
+        raise ValueError(f'resume must be True, "AUTO", or "AUTO+" and one of {", ".join(filter(None, _RESUMES))}, not {resume!r}')
     if config.name and _journal.events(config.storage / config.name):
         return _RESUMES[which]
     if not text.startswith("AUTO"):

@@ -132,7 +132,7 @@ class Trainable:
             try:
                 state = json.loads(file.read_bytes()) if file.exists() else {}
             except ValueError as e:
-                raise ValueError(f"the checkpoint {directory} is cut off or damaged: {e}") from e
+                raise ValueError(f"the checkpoint {directory} is truncated or corrupt: {e}") from e
             self._trial_progress = Progress.after(state)
             self.load_checkpoint(
                 Checkpoint(directory).to_dict() if Path(directory, DICT_FILE).exists() else str(Path(directory, state.get("file", "")))

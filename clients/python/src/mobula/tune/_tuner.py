@@ -36,7 +36,7 @@ class Tuner:
         self._tune = tune_config or TuneConfig()
         self._run = run_config or RunConfig()
         if not isinstance(self._tune, TuneConfig) or not isinstance(self._run, RunConfig):
-            raise TypeError(f"tune_config and run_config are a TuneConfig and a RunConfig, not {tune_config!r} and {run_config!r}")
+            raise TypeError(f"tune_config and run_config must be a TuneConfig and a RunConfig, not {tune_config!r} and {run_config!r}")
         if isinstance(own := getattr(trainable, "run_config", None), RunConfig):
             self._run = _completed(self._run, own)
         self._resume: Resume | None = None
@@ -91,7 +91,7 @@ class Tuner:
         """
         directory = locate(path, storage_filesystem)
         if not cls.can_restore(directory.path, directory.filesystem):
-            raise TuneError(f"{directory} has no experiment to restore: that is the directory with {SETTINGS_FILE} and {_journal.FILE}")
+            raise TuneError(f"{directory} has no experiment to restore: give the directory that has {SETTINGS_FILE} and {_journal.FILE}")
         try:
             space, tune, run = pickle.loads((directory / SETTINGS_FILE).read())
             param_space = pickle.loads(space) if param_space is None else param_space

@@ -94,7 +94,7 @@ class ActorPool:
         if not self.has_next():
             raise StopIteration("No more results to get")
         if self._next_return not in self._ref_of:
-            raise ValueError("get_next cannot follow get_next_unordered while calls of the same series are under way")
+            raise ValueError("get_next cannot follow get_next_unordered while calls of the same series are pending")
         ref = self._ref_of[self._next_return]
         last = ref[-1] if isinstance(ref, list) else ref  # the results of one call are ready together
         timed_out = timeout is not None and not mobula.wait([last], timeout=timeout)[0]

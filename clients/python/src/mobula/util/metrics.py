@@ -160,7 +160,7 @@ class Histogram(Metric):
             if boundary <= 0:
                 raise ValueError(f"Invalid `boundaries` argument at index {i}, {boundaries}. Use positive values for the arguments.")
         if list(boundaries) != sorted(boundaries):
-            raise ValueError(f"Invalid `boundaries` argument, {boundaries}. Each is greater than the one before.")
+            raise ValueError(f"Invalid `boundaries` argument, {boundaries}. Each must be greater than the one before.")
         self.boundaries = [float(b) for b in boundaries]
         super().__init__(name, description, tag_keys)
 

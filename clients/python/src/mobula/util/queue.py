@@ -61,7 +61,7 @@ class Queue:
     def _open(self) -> Any:
         """The actor. Raises ActorDiedError when this queue was shut down."""
         if self.actor is None:
-            raise mobula.exceptions.ActorDiedError("The queue was shut down: it takes and gives no more items.")
+            raise mobula.exceptions.ActorDiedError("The queue was shut down: it no longer accepts or returns items.")
         return self.actor
 
     def __len__(self) -> int:

@@ -80,7 +80,7 @@ def test_a_missing_private_name_is_told_with_the_version(bridged):
 
 
 def test_the_two_implementations_never_mix(bridged):
-    assert all("either those or Ray's" in said for said in failures(bridged, "import mobula.tune", "import ray.util.sgd"))
+    assert all("either Mobula's libraries or Ray's" in said for said in failures(bridged, "import mobula.tune", "import ray.util.sgd"))
     assert all("Ray 9.1.0" in said for said in failures(bridged, "import ray.air", "import ray.tune.schedulers"))
 
 

@@ -85,10 +85,10 @@ def test_what_only_looks_like_another_layout_is_left_alone(text, rows, save):
         (data.read_csv, CSV.encode("cp1252"), 'is not UTF-8: .*encoding="cp1252"'),
         (data.read_csv, CSV + "Bo,1\n", "line 4: Expected 3 columns, got 2: Bo,1"),
         (data.read_csv, b"PK\x03\x04....", "Excel workbook"),
-        (data.read_json, LINES + "\n{'a': 1}", "line 3, column 2 is no JSON"),
+        (data.read_json, LINES + "\n{'a': 1}", "line 3, column 2 is not valid JSON"),
         (data.read_json, "[1, 2]", "rows must be JSON objects"),
         (data.read_parquet, CSV, "not a parquet file"),
-        (data.read_images, CSV, "no image"),
+        (data.read_images, CSV, "not an image"),
     ],
 )
 def test_a_bad_file_is_named_with_the_cause(read, contents, words, save):

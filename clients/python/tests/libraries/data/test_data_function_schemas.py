@@ -52,7 +52,7 @@ def test_all_parquet_files_of_a_write_have_one_schema(blocks, tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("second", "partition_cols", "words"), [("a", None, "'v' has types that do not go together"), (1.0, ["v"], "'v' of partition_cols has the types")]
+    ("second", "partition_cols", "words"), [("a", None, "'v' has incompatible types"), (1.0, ["v"], "'v' of partition_cols has the types")]
 )
 def test_a_write_whose_blocks_cannot_have_one_schema_fails_and_adds_nothing(second, partition_cols, words, tmp_path):
     with pytest.raises(ValueError, match=words):

@@ -122,7 +122,7 @@ LONG = Decimal("0.12345678901234567890123")
 def test_a_union_keeps_decimals_beside_floats_and_text_beside_bytes(pair):
     first, second = (data.from_arrow(pa.table({"v": [value]})) for value in pair)
     assert repr(values(first.union(second))) == repr([[value] for value in pair])
-    with pytest.raises(ValueError, match=r"column 'v' has types that do not go together.*cast"):
+    with pytest.raises(ValueError, match=r"column 'v' has incompatible types.*cast"):
         first.union(second).repartition(1).take_all()
 
 

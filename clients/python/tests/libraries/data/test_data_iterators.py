@@ -81,7 +81,7 @@ def test_batches_of_torch():
     assert (first["image"].shape, last["list"].shape, last["y"].dtype, last["y"].device.type) == ((3, 2, 3), (2, 2), torch.float32, "meta")
     assert list(rows.iterator().iter_torch_batches(collate_fn=lambda batch: torch.as_tensor(batch["y"]).sum())) == [10]
     assert list(rows.iter_torch_batches(collate_fn=Names())) == [["image", "list", "y", "name"]]
-    with pytest.raises(TypeError, match="column 'name' is not numbers"):
+    with pytest.raises(TypeError, match="column 'name' does not hold numbers"):
         list(rows.iter_torch_batches())
     pairs = data.from_torch(torch.utils.data.TensorDataset(torch.eye(2), torch.arange(2))).take_all()
     assert [(row["item"][0].tolist(), int(row["item"][1])) for row in pairs] == [([1, 0], 0), ([0, 1], 1)]

@@ -227,19 +227,19 @@ def test_datasets_run_in_threads_and_in_tasks():
 @pytest.mark.parametrize(
     ("mistake", "words"),
     [
-        (lambda d: d.map_batches(lambda b: [1]).count(), "returned what is no batch.*not list"),
+        (lambda d: d.map_batches(lambda b: [1]).count(), "did not return a batch.*not list"),
         (lambda d: d.map_batches(lambda b: {"n": 1}).count(), "column 'n' of a batch must be a list"),
-        (lambda d: d.map_batches(lambda b: {"a": [1], "b": []}).count(), "must have one length"),
+        (lambda d: d.map_batches(lambda b: {"a": [1], "b": []}).count(), "must have the same length"),
         (lambda d: d.flat_map(lambda r: r).count(), "must return a list of rows"),
         (lambda d: d.map(lambda r: next(iter(()))).count(), "StopIteration"),
         (lambda d: d.sort("di").take(), r"no column 'di'; the columns are \['id'\]"),
         (lambda d: d.filter(col("id") > "a").count(), "cannot be computed for int64 and string"),
-        (lambda d: d.filter(expr="id >"), "no expression over columns"),
+        (lambda d: d.filter(expr="id >"), "not a valid column expression"),
         (lambda d: col("id") > 1 and col("id") < 3, "write &"),
         (lambda d: d.map(dict.copy, num_cpu=1), "no option 'num_cpu'"),
         (lambda d: d.map(dict.copy, concurrency=0), "at least 1"),
         (lambda d: d.map_batches(len, batch_format="polars"), "batch_format must be"),
-        (lambda d: d.union(data.from_items([{"id": "a"}])).to_pandas(), "'id' has types that do not go together: int64 and string"),
+        (lambda d: d.union(data.from_items([{"id": "a"}])).to_pandas(), "'id' has incompatible types: int64 and string"),
         (len, r"call count\(\)"),
     ],
 )

@@ -94,12 +94,12 @@ def test_what_does_not_fit_is_said(tmp_path):
     with pytest.raises(FileNotFoundError, match="is not a checkpoint"):
         rl.Algorithm.from_checkpoint(tmp_path)
     small().build().save(tmp_path)
-    with pytest.raises(ValueError, match="DQN cannot go on from a checkpoint of PPO"):
+    with pytest.raises(ValueError, match="DQN cannot resume from a checkpoint of PPO"):
         small("DQN").build().restore(tmp_path)
-    with pytest.raises(ValueError, match="of another network"):
+    with pytest.raises(ValueError, match="belong to another network"):
         small(model={"fcnet_hiddens": [3]}).build().restore(tmp_path)
     file = tmp_path / "algorithm.pkl"
-    for content, said in ((file.read_bytes()[:-100], "cut off"), (pickle.dumps({"format": 3}), "has format 3")):
+    for content, said in ((file.read_bytes()[:-100], "truncated"), (pickle.dumps({"format": 3}), "has format 3")):
         file.write_bytes(content)
         with pytest.raises(ValueError, match=said):
             rl.Algorithm.from_checkpoint(tmp_path)

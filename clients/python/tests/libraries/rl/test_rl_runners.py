@@ -156,7 +156,7 @@ def test_resources_that_are_missing_or_taken_are_said(build):
     tokens = {"num_env_runners": 1, "custom_resources_per_env_runner": {"token": 2}}
     holder = build(**tokens)
     holder.train()
-    with pytest.raises(TimeoutError, match=r"1 of 1 runners have not got .* stop\(\)"):
+    with pytest.raises(TimeoutError, match=r"1 of 1 runners did not get .* stop\(\)"):
         build(**tokens, env_runner_health_probe_timeout_s=0.2).train()
     holder.stop()
     build(**tokens).train()

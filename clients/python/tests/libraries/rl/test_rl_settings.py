@@ -63,7 +63,7 @@ def test_an_algorithm_has_its_own_copy():
         ({"env": "CartPol-v1"}, "was not given to register_env"),
         ({"env": None}, "observation_space of the policy 'default_policy' is not known"),
         ({"env": Count({})}, "class or function that makes an environment"),
-        ({"env": lambda: None}, "which is no environment"),
+        ({"env": lambda: None}, "which is not an environment"),
         ({"env": lambda: gymnasium.make_vec("CartPole-v1")}, "not a vector"),
         ({"env": Count, "env_config": {"pay": math.nan}}, "the reward nan at step 1"),
         ({"env": Guess, "env_config": {"signs": [7, 7]}}, "7 does not fit Discrete(2)"),

@@ -32,7 +32,7 @@ plain = serve.deployment(lambda: None)
         (lambda: serve.run(plain), r"bind\(\)"),
         (lambda: serve.run(plain.bind(), route_prefix="a/"), "begin with a slash"),
         (lambda: serve.run(plain.bind(), route_prefix="/{x}"), "wildcards"),
-        (lambda: serve.run(plain.bind(), route_prefix="/-/routes"), "the proxy's"),
+        (lambda: serve.run(plain.bind(), route_prefix="/-/routes"), "reserved for the proxy"),
         (lambda: serve.start(http_options={"middlewares": []}), "no option 'middlewares'"),
     ],
 )

@@ -123,7 +123,7 @@ def test_serve_starts_again_after_a_port_was_taken_a_shutdown_and_the_death_of_t
     assert serve.start(proxy_location="Disabled").root_url is None
     with pytest.raises(RayServeException, match="without TLS"):
         serve.start(http_options={"port": 0, "ssl_certfile": "none.pem", "ssl_keyfile": "none.pem"})
-    with pytest.warns(UserWarning, match="runs already"):
+    with pytest.warns(UserWarning, match="is already running"):
         handle = serve.run(app, port=0)
     serve.shutdown()
     serve.run(app, port=0)

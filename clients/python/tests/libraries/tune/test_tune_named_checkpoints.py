@@ -36,7 +36,7 @@ def files_of(checkpoint):
 def test_no_file_of_the_earlier_checkpoint_stays(tmp_path, storage, capsys):
     run(None, lambda config: report_latest(a="long text", b="1") or report_latest(a="2"), **storage)
     assert files_of(tune.ExperimentAnalysis(tmp_path / "e").trials[0].checkpoint) == {"a": "2"}
-    assert "cut off" not in capsys.readouterr().err
+    assert "truncated" not in capsys.readouterr().err
 
 
 def test_a_copy_that_shares_its_files_does_not_change(tmp_path):

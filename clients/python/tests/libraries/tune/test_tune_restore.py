@@ -63,10 +63,10 @@ def test_a_failed_trial_stays_goes_on_or_starts_anew(tmp_path, failed, options, 
 def test_files_that_were_cut_off_are_passed_over(tmp_path, failed, capsys):
     for path in (Path(failed.checkpoint.path, "dict_checkpoint.pkl"), Path(failed.path, "result.json"), *tmp_path.glob("e/[js]*")):
         path.write_bytes(path.read_bytes()[:-9])
-    with pytest.raises(ValueError, match="cut off"):
+    with pytest.raises(ValueError, match="truncated"):
         failed.checkpoint.to_dict()
     assert logged(run(tmp_path, counting, resume="AUTO").trials[0], "step") == [1, 2, 3, 4]
-    assert "checkpoint_000001 is cut off" in capsys.readouterr().err
+    assert "checkpoint_000001 is truncated" in capsys.readouterr().err
     assert tune.ExperimentAnalysis(tmp_path / "e").trials[0].status == "TERMINATED"
 
 

@@ -92,7 +92,7 @@ def test_the_global_seed_repeats_a_search():
         (lambda: configs({"a": {"b": grid_search([])}}), "a/b has no values"),
         (lambda: configs({"a": tune.choice([grid_search([1])])}), "use choice"),
         (lambda: configs({"a": tune.sample_from(lambda c: c["b"]), "b": tune.sample_from(lambda c: c["a"])}), "wait for each other"),
-        (lambda: OptunaSearch({"a": grid_search([1])}), "cannot follow a grid"),
+        (lambda: OptunaSearch({"a": grid_search([1])}), "does not support grid_search"),
         (lambda: OptunaSearch({"a": tune.randn()}), "no normal"),
         (lambda: OptunaSearch().suggest("0"), "needs metric and mode"),
     ],

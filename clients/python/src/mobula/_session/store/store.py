@@ -162,7 +162,7 @@ class Store:
                     kind=value_pb2.ERROR_KIND_STORE_FULL,
                     message=f"the machine has no memory for a value of {size:,} bytes: {e.strerror}",
                     execution=value_pb2.EXECUTION_NOT_EXECUTED,
-                    hint="free memory of the machine, or start the node with a smaller store",
+                    hint="free some of the machine's memory, or start the node with a smaller store",
                 ).SerializeToString()
             ) from e
 

@@ -42,7 +42,7 @@ def _whole(exc: BaseException) -> tuple[bytes, list[str]]:
         raise TypeError(f"it is unpickled as a {type(again).__name__}")
     own = type(exc).__reduce__ is not BaseException.__reduce__ and type(exc).__module__ != "builtins"
     if not own and (_text(again) != _text(exc) or vars(again).keys() != vars(exc).keys()):
-        raise TypeError("it is unpickled with another text")
+        raise TypeError("it is unpickled with a different message")
     return stream, []
 
 
@@ -54,7 +54,7 @@ def _text(exc: BaseException) -> str:
 
 
 def _too_long(stream: bytes, most: int) -> str:
-    return f"its pickle has {len(stream)} bytes, the most is {most}"
+    return f"its pickle has {len(stream)} bytes, the limit is {most}"
 
 
 def _bare(exc: BaseException, most: int) -> tuple[bytes, list[str]]:
@@ -70,7 +70,7 @@ def _bare(exc: BaseException, most: int) -> tuple[bytes, list[str]]:
         if failure is None:
             attributes[name] = value
         else:
-            left_behind.append(f"attribute {name!r} of the exception was left behind: {failure}")
+            left_behind.append(f"attribute {name!r} of the exception was not sent: {failure}")
     stream = _values.dumps((_make_bare, type(exc), args, attributes))
     made = open_exception(stream)
     if type(made) is not type(exc):

@@ -46,7 +46,7 @@ def one_line(exc: BaseException) -> str:
     try:
         text = str(exc.cause if isinstance(exc, x.RayTaskError) else exc)
     except Exception as e:
-        text = f"<its text could not be made: {type(e).__name__}>"
+        text = f"<its text could not be formatted: {type(e).__name__}>"
     cls = type(exc.cause if isinstance(exc, x.RayTaskError) else exc)
     return f"{cls.__qualname__}: {text}" if text else cls.__qualname__
 

@@ -254,7 +254,7 @@ def utf8(s: str) -> bytes:
 def timestamp(t: datetime.datetime) -> bytes:
     """Return an aware datetime as MessagePack's timestamp."""
     if t.tzinfo is None:
-        raise NotPortableError("a datetime without a time zone names no moment; add one, as in datetime.now(timezone.utc)")
+        raise NotPortableError("a datetime without a time zone is ambiguous; add one, as in datetime.now(timezone.utc)")
     since = t - EPOCH
     seconds, nanoseconds = since // _SECOND, since.microseconds * 1000 + getattr(t, "nanosecond", 0)
     if 0 <= seconds < 1 << 32 and nanoseconds == 0:

@@ -271,7 +271,7 @@ class Reader:
         try:
             t = forms.EPOCH + datetime.timedelta(seconds=seconds, microseconds=nanoseconds // 1000)
         except OverflowError:
-            self.malformed(f"a time {seconds} seconds from 1970: Python knows the years 1 to 9999 only")
+            self.malformed(f"a time {seconds} seconds from 1970: Python supports only the years 1 to 9999")
         if self.buffers:
             if self.zones is None:
                 self.zones = zones.read_table(self.buffers[-1])

@@ -65,7 +65,7 @@ class Writer:
     def enter(self) -> None:
         self.depth += 1
         if self.depth > forms.DEPTH_MAX:
-            raise NotPortableError(f"it nests more than {forms.DEPTH_MAX:,} levels deep, or holds itself")
+            raise NotPortableError(f"it nests more than {forms.DEPTH_MAX:,} levels deep, or contains itself")
         self.todo.append(_LEAVE)
 
     def put_text(self, s: str) -> None:
@@ -128,7 +128,7 @@ class Writer:
     def put_array(self, dtype: int, shape: Sequence[int], data: memoryview) -> None:
         """Write an array; data is flat bytes in row-major order."""
         if len(shape) > forms.DIMENSIONS_MAX:
-            raise NotPortableError(f"an array of {len(shape)} dimensions; the most is {forms.DIMENSIONS_MAX}")
+            raise NotPortableError(f"an array of {len(shape)} dimensions; the limit is {forms.DIMENSIONS_MAX}")
         head = bytes((dtype, len(shape))) + b"".join([forms.uvarint(n) for n in shape])
         if data.nbytes >= forms.ARRAY_OUT_OF_BAND and not self.in_key:
             self.parts.append(forms.extension(forms.EXT_ARRAY, head + self.buffer(data)))

@@ -41,7 +41,7 @@ def read_table(table: Buffer) -> dict[int, Zone]:
     while at < len(table):
         start = at + _ENTRY.size
         if start > len(table) or start + table[start - 1] > len(table):
-            raise FormatError("malformed value: the table of time zones is cut short")
+            raise FormatError("malformed value: the table of time zones is truncated")
         end, offset, length = _ENTRY.unpack_from(table, at)
         at = start + length
         zones[end] = offset, str(table[start:at], "utf-8", "replace")

@@ -80,7 +80,7 @@ def from_batch(batch: Batch, convert: Callable[[str, Any], Column] = _inferred) 
         named[str(name)] = convert(str(name), values)
     lengths = {name: len(values) for name, values in named.items()}
     if len(set(lengths.values())) > 1:
-        raise ValueError(f"the columns of a batch must have one length, not {lengths}")
+        raise ValueError(f"the columns of a batch must have the same length, not {lengths}")
     return tables.table(named)
 
 

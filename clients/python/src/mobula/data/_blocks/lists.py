@@ -12,7 +12,7 @@ def _checked(values: Column) -> Column:
     if columns.special(values.type) == columns.TENSOR and len(values.type.shape) == 1:
         return columns.whole(values).storage
     if not columns.is_list(values.type):
-        raise pa.ArrowTypeError(f"{values.type} is not a type of lists")
+        raise pa.ArrowTypeError(f"{values.type} is not a list type")
     return columns.whole(values)
 
 
@@ -53,7 +53,7 @@ def flatten(values: Column) -> Column:
 def map_part(values: Column, part: int) -> Column:
     """Returns the keys (part 0) or the values (part 1) of each map, as a list."""
     if not pa.types.is_map(values.type):
-        raise pa.ArrowTypeError(f"{values.type} is not a type of maps")
+        raise pa.ArrowTypeError(f"{values.type} is not a map type")
     maps = columns.whole(values)
     entries = pa.ListArray.from_arrays(pa.array(maps.offsets.to_numpy()), maps.values, mask=maps.is_null())
     return _like(entries, _lengths(entries), entries.flatten().field(part))

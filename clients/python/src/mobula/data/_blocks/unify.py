@@ -32,7 +32,7 @@ def common_type(name: str, first: pa.DataType, second: pa.DataType) -> pa.DataTy
 
 
 def _conflict(name: str, first: pa.DataType, second: pa.DataType) -> str:
-    return f"column {name!r} has types that do not go together: {' and '.join(sorted([str(first), str(second)]))}"
+    return f"column {name!r} has incompatible types: {' and '.join(sorted([str(first), str(second)]))}"
 
 
 def _changes_values(old: pa.DataType, new: pa.DataType) -> bool:

@@ -117,5 +117,5 @@ def _strategy(compute: object, concurrency: int | tuple[int, ...] | None, is_cla
     if not isinstance(concurrency, tuple | list):
         return ActorPoolStrategy(size=concurrency) if actors else TaskPoolStrategy(concurrency)
     if not actors or len(concurrency) not in (2, 3):
-        raise ValueError(f"concurrency is a number, or for a class (least, most) or (least, most, first), not {concurrency!r}")
+        raise ValueError(f"concurrency must be a number or, for a class, (min, max) or (min, max, initial), not {concurrency!r}")
     return ActorPoolStrategy(concurrency[0], concurrency[1], initial_size=concurrency[2] if len(concurrency) == 3 else None)

@@ -140,7 +140,7 @@ def map_batches(
             try:
                 block = trips[0].result(batch)
             except ValueError as error:
-                raise ValueError(f"{function.name} returned what is no batch: {error}") from None
+                raise ValueError(f"{function.name} did not return a batch: {error}") from None
             # A small block waits for others, and must not keep its input in the object store's memory meanwhile.
             yield tables.detached(block) if block.nbytes < context.block_bytes // 2 else block
         trips.popleft()
@@ -175,7 +175,7 @@ def _checked_rows(name: str, results: Iterable[Any], flatten: bool, sources: lis
             raise ValueError(f"{name} must return a list of rows, not {type(result).__name__}")
         for row in result if flatten else (result,):
             if type(row) is not dict and not isinstance(row, Mapping):
-                raise ValueError(f'{name} must give rows as dicts, such as {{"result": value}}, not {type(row).__name__}')
+                raise ValueError(f'{name} must return rows as dicts, such as {{"result": value}}, not {type(row).__name__}')
             sources.append(source)
             yield dict(row) if _IMMUTABLE.issuperset(map(type, row.values())) else _snapshot(dict(row))
 

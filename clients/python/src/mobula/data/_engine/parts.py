@@ -160,7 +160,7 @@ def with_schema_so_far(parts: Iterable[Part]) -> Iterator[Part]:
             continue
         if not has_warned and so_far.schema != earlier.schema and (change := _widening(earlier, so_far.schema)):
             has_warned = True
-            logger.warning("%s. Have the function return the same columns and types for all rows, or call materialize() first", change)
+            logger.warning("%s. Make the function return the same columns and types for all rows, or call materialize() first", change)
         yield part.with_schema(so_far.schema)
 
 

@@ -221,11 +221,11 @@ class Zip(Producer):
             others = right.take(part.rows)
             rows += count_rows(others)
             if count_rows(others) < part.rows:
-                raise ValueError(f"zip needs datasets of one length, but the second ends after {rows} rows")
+                raise ValueError(f"zip needs datasets of the same length, but the second ends after {rows} rows")
             if part.rows:
                 yield Work(partial(_zip, part.counted(), others), part.rows, part.ref)
         if right.take(1):
-            raise ValueError(f"zip needs datasets of one length, but the first ends after {rows} rows")
+            raise ValueError(f"zip needs datasets of the same length, but the first ends after {rows} rows")
 
 
 def _zip(left: Part, right: Sequence[Part]) -> Iterator[Block]:

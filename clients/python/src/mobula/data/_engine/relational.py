@@ -99,7 +99,7 @@ class Join:
         sides = (left, self.left_suffix), (right, self.right_suffix)
         names = [name + suffix if name in shared else name for side, suffix in sides for name in side.column_names]
         if len(set(names)) < len(names):
-            raise ValueError(f"with these suffixes a join has two columns of one name: {names}")
+            raise ValueError(f"with these suffixes a join has two columns with the same name: {names}")
         return pa.Table.from_arrays([*left.columns, *right.columns], names=names)
 
     def _pairs(self, left: Block, right: Block) -> Block:

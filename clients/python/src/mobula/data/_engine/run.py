@@ -134,7 +134,7 @@ class Run:
             self._warned = True
             self.erase_progress()
             free = {name: amount for name, amount in mobula.available_resources().items() if name in ("CPU", *waiting.needs)}
-            message = "%s has given nothing for %.0f s: it is slow, or waits for resources (it asks for %s; free are %s)"
+            message = "%s has produced no output for %.0f s: it is slow, or waits for resources (it asks for %s; free: %s)"
             logger.warning(message, waiting.stats.name, _PATIENCE_S, waiting.needs or "a CPU", free or "none")
         for stage in self.stages:
             stage.collect()

@@ -47,7 +47,7 @@ class _Input:
         if (self.rows, self.checksum) != (start.input_rows, start.input_checksum):
             raise RecomputationError(
                 "a task failed, and its source gave other rows when it was read again, so the task cannot resume without losing or repeating rows. "
-                "Run the dataset again. Have the source give its rows in a fixed order (in SQL, with ORDER BY), and draw no keys or rows at random"
+                "Run the dataset again. Make the source return its rows in a fixed order (in SQL, with ORDER BY), and draw no keys or rows at random"
             )
 
     def take(self, rows_max: int | None) -> Block | None:

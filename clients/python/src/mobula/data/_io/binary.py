@@ -34,7 +34,7 @@ def read_image(size: tuple[int, int] | None, mode: str | None, open_file: Opener
     try:
         image: Image.Image = Image.open(io.BytesIO(_contents(open_file)))
     except UnidentifiedImageError:
-        raise ValueError("it is no image of a kind that Pillow knows") from None
+        raise ValueError("it is not an image in a format that Pillow supports") from None
     if size is not None:
         image = image.resize((size[1], size[0]), Image.Resampling.BILINEAR)
     pixels = np.asarray(image if mode is None else image.convert(mode))

@@ -34,5 +34,5 @@ def _read(filesystem: FileSystem | None, given: str | None) -> bytes | None:
         with system.open_input_stream(path, compression=None) as stream:
             return bytes(stream.read())
     except FileNotFoundError:
-        logger.warning("download: there is no file %s, so its row gets null", path)
+        logger.warning("download: there is no file %s, so its value is null", path)
         return None

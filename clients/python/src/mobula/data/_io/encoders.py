@@ -135,5 +135,5 @@ def image(column: str, extension: str, stream: pa.NativeFile, first: Block) -> I
 
     kind = Image.registered_extensions().get(f".{extension.lower()}")
     if kind is None:
-        raise ValueError(f"Pillow knows no images of the format {extension!r}")
+        raise ValueError(f"Pillow does not support the image format {extension!r}")
     yield lambda block: Image.fromarray(columns.to_list(tables.column(block, column))[0]).save(stream, kind)

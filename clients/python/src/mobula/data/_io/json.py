@@ -151,7 +151,7 @@ class _JsonChunk:
                 value, at = decoder.raw_decode(text, start.start())
             except json.JSONDecodeError as error:
                 near = text[max(0, error.pos - 20) : error.pos + 20]
-                raise ValueError(f"line {self.lines_above + error.lineno}, column {error.colno} is no JSON ({error.msg}): {near!r}") from None
+                raise ValueError(f"line {self.lines_above + error.lineno}, column {error.colno} is not valid JSON ({error.msg}): {near!r}") from None
             for row in value if isinstance(value, list) else [value]:
                 if not isinstance(row, dict | None):
                     line = self.lines_above + text.count("\n", 0, start.start()) + 1

@@ -39,7 +39,7 @@ def resolve(path: Path, filesystem: FileSystem | None) -> tuple[FileSystem, str]
             text = text.removeprefix("s3://anonymous@")
             return fs.S3FileSystem(anonymous=True, region=fs.resolve_s3_region(text.partition("/")[0])), text
         if text.startswith(("http://", "https://", "example://")):
-            raise ValueError(f"{text} is in no file system: download it, and give its path")
+            raise ValueError(f"{text} is not in a supported file system: download it, and give its path")
         filesystem, text = fs.FileSystem.from_uri(text)
     system = fs.LocalFileSystem() if filesystem is None else filesystem
     if not isinstance(system, fs.FileSystem):

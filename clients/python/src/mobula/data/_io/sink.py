@@ -211,7 +211,9 @@ class FileSink(Datasink[list[str]]):
         if self._decoder is None or self._schema is not None:
             if self._extension.startswith("csv") and len({tuple(block.schema.names) for block in blocks}) > 1:
                 logger.warning(
-                    "the files in %s have different headers, because the rows have different columns: materialize() gives all one", self._folder
+                    "the files in %s have different headers, because the rows have different columns: "
+                    "call materialize() first to give them the same header",
+                    self._folder,
                 )
             return []
         schema = unify.merged(blocks).schema

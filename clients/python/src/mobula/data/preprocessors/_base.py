@@ -89,7 +89,7 @@ class Preprocessor:
 
     def _check_fitted(self) -> None:
         if self._is_fittable and not (self._fitted or getattr(self, "stats_", None)):
-            raise PreprocessorNotFittedException(f"{type(self).__name__} has not learnt anything yet: call fit or fit_transform")
+            raise PreprocessorNotFittedException(f"{type(self).__name__} has not been fitted: call fit or fit_transform")
 
     def _fit(self, ds: Dataset) -> object:
         raise NotImplementedError(f"{type(self).__name__} must define _fit, or set _is_fittable = False")

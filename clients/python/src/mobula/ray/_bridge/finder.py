@@ -38,7 +38,9 @@ def install() -> None:
 
 
 def _mixture(name: str) -> ImportError:
-    return ImportError(f"{name} is Mobula's own library, and a process uses either those or Ray's: run without --libraries=ray", name=name)
+    return ImportError(
+        f"{name} is Mobula's own library, and a process uses either Mobula's libraries or Ray's: run without --libraries=ray", name=name
+    )
 
 
 def _is_mobulas(name: str) -> bool:

@@ -25,7 +25,7 @@ class Wheel(NamedTuple):
 
     def lacks(self, name: str) -> str:
         """Returns what is said when this release asks for a name that the bridge does not have."""
-        return f"{name} is not there with the libraries of Ray {self.version} on Mobula; they are tested with Ray {' and '.join(TESTED)}"
+        return f"{name} is not available with the libraries of Ray {self.version} on Mobula; they are tested with Ray {' and '.join(TESTED)}"
 
 
 @functools.cache

@@ -47,7 +47,7 @@ def memory_summary(
     """
     check_address(address)
     if group_by not in _GROUPS or sort_by not in _ORDERS or units not in _UNITS:
-        raise ValueError(f"group_by is one of {list(_GROUPS)}, sort_by of {list(_ORDERS)}, units of {list(_UNITS)}")
+        raise ValueError(f"group_by must be one of {list(_GROUPS)}, sort_by one of {list(_ORDERS)}, and units one of {list(_UNITS)}")
     del line_wrap
     return ("" if stats_only else _tables(group_by, sort_by, units, num_entries)) + _store()
 

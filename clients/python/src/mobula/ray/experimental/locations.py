@@ -21,7 +21,7 @@ def get_object_locations(obj_refs: Sequence[mobula.ObjectRef[Any]], timeout_ms: 
     is 0.
     """
     if timeout_ms == 0 and mobula.is_initialized():
-        raise GetTimeoutError("the node cannot answer in no time")
+        raise GetTimeoutError("the node cannot answer with a timeout of 0")
     return _locations(obj_refs, cluster=True)
 
 

@@ -7,7 +7,7 @@ from typing import NoReturn
 __all__ = ["post_mortem", "set_trace"]
 
 _WHY = (
-    "Mobula has no debugger of its own, as `ray debug` is one. Attach one to the worker, for example with debugpy.listen() and "
+    "Mobula has no debugger like `ray debug`. Attach a debugger to the worker, for example with debugpy.listen() and "
     "debugpy.wait_for_client() in the task, or call the function without .remote()"
 )
 

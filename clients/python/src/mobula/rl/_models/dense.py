@@ -77,7 +77,7 @@ class DenseNetwork:
 
     def set_buffers(self, buffers: Mapping[str, Array]) -> None:
         if buffers:
-            raise ValueError(f"the weights are of another network: this one has no {', '.join(buffers)}")
+            raise ValueError(f"the weights belong to another network: this one has no {', '.join(buffers)}")
 
     def act(self, rows: Array, explore: bool) -> tuple[Array, None]:
         return self.infer(rows), None

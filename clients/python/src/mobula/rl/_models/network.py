@@ -137,7 +137,7 @@ def _activation(name: str | None) -> str:
 
 def _dense(inputs: int, sizes: Sequence[int], activation: str | None) -> list[Layer]:
     if np.ndim(sizes) != 1:
-        raise ValueError(f"the sizes of layers are a list, such as [64, 64], not {sizes!r}")
+        raise ValueError(f"the sizes of layers must be a list, such as [64, 64], not {sizes!r}")
     widths = [inputs, *(whole("the size of a layer", size, 1) for size in sizes)]
     return [Layer(widths[i], widths[i + 1], _activation(activation)) for i in range(len(sizes))]
 
@@ -148,7 +148,7 @@ def _convolutions(image: Sequence[int], filters: Sequence[Sequence[int]], activa
     layers = []
     for described in filters:
         if len(described) != 3:
-            raise ValueError(f"each of conv_filters is [channels, kernel, stride], not {described!r}")
+            raise ValueError(f"each entry of conv_filters must be [channels, kernel, stride], not {described!r}")
         kernel, stride = (tuple(np.broadcast_to(size, 2).tolist()) for size in described[1:])
         layers.append(Layer(channels, described[0], _activation(activation), kernel=kernel, stride=stride))
         channels, sides = described[0], [(side - k % 2) // s + 1 for side, k, s in zip(sides, kernel, stride, strict=True)]

@@ -144,7 +144,7 @@ class Policy:
         """Replaces the weights and the buffers. Raises ValueError if they belong to a different network."""
         shapes = {name: tuple(np.shape(part)) for name, part in weights.items()}
         if any(shapes.get(name) != shape for name, shape in self.network.shapes.items()):
-            raise ValueError(f"the weights are of another network: they have the shapes {shapes}, and this one has {self.network.shapes}")
+            raise ValueError(f"the weights belong to another network: they have the shapes {shapes}, and this one has {self.network.shapes}")
         missing = [name for name in self.network.get_buffers() if name not in weights and not name.endswith("num_batches_tracked")]
         self.network.set_buffers({name: part for name, part in weights.items() if name not in self.network.shapes})
         if missing:  # checkpoints of format 1 have no buffers of integers

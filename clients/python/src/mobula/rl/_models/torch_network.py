@@ -71,7 +71,7 @@ class TorchNetwork:
         places = {name: (modules.get(name.rpartition(".")[0]), name.rpartition(".")[2]) for name in buffers}
         # A buffer that was registered as None is not among those present.
         if unknown := [name for name, (owner, key) in places.items() if name not in present and key not in getattr(owner, "_buffers", ())]:
-            raise ValueError(f"the weights are of another network: this one has no {', '.join(unknown)}")
+            raise ValueError(f"the weights belong to another network: this one has no {', '.join(unknown)}")
         for name, array in buffers.items():
             new, old = torch.tensor(np.asarray(array), device=self._device), present.get(name)
             if old is not None and old.shape == new.shape and old.is_contiguous() and not old.requires_grad:

@@ -188,7 +188,7 @@ class EnvRunnerGroup:
         if late:
             self._end_actors(0)
             raise TimeoutError(
-                f"{len(late)} of {self.size} runners have not got {runner_resources(config)} in {patience:g} s (env_runner_health_probe_timeout_s): "
+                f"{len(late)} of {self.size} runners did not get {runner_resources(config)} in {patience:g} s (env_runner_health_probe_timeout_s): "
                 "stop() the algorithms that are no longer trained, or lower num_env_runners"
             )
         return self._actors
@@ -235,5 +235,5 @@ def check_room(configs: Sequence[AlgorithmConfig]) -> None:
         if round(needed, 4) > room.get(name, 0):
             raise ValueError(
                 f"{len(runners)} runners need {needed:g} {name}, and {place} has {room.get(name, 0):g}: lower num_env_runners or "
-                "evaluation_num_env_runners (0 plays in this process), or what each runner holds, such as num_cpus_per_env_runner"
+                "evaluation_num_env_runners (0 samples in this process), or the resources of each runner, such as num_cpus_per_env_runner"
             )

@@ -243,7 +243,7 @@ class EnvRunner:
         self._failures += 1
         if not self.config.restart_failed_sub_environments or self._failures > FAILURES_MAX:
             raise error
-        _logger.warning("environment %d of runner %d is made anew after %r", index, self.worker_index, error)
+        _logger.warning("environment %d of runner %d is created again after %r", index, self.worker_index, error)
         self._episodes.pop(index, None)
         if self.config.seed is not None:
             self._unseeded.add(index)

@@ -26,7 +26,7 @@ class VectorEnv:
         if isinstance(first, gymnasium.vector.VectorEnv):
             raise ValueError("env must make one environment, not a vector of them: num_envs_per_env_runner says how many a runner has")
         if not (hasattr(first, "reset") and hasattr(first, "step")):
-            raise ValueError(f"env has made {first!r}, which is no environment: it has no reset() or no step()")
+            raise ValueError(f"env has created {first!r}, which is not an environment: it has no reset() or no step()")
         self._inner = getattr(first, "unwrapped", first)
         self.is_multi_agent = isinstance(self._inner, MultiAgentEnv)
         self._resets = [tolerant(env.reset) for env in self.envs]

@@ -30,7 +30,7 @@ def prepare_model(
     import torch
 
     if parallel_strategy not in ("ddp", "fsdp", None):
-        raise ValueError(f'parallel_strategy is "ddp", "fsdp" or None, not {parallel_strategy!r}')
+        raise ValueError(f'parallel_strategy must be "ddp", "fsdp" or None, not {parallel_strategy!r}')
     device = get_device() if isinstance(move_to_device, bool) else torch.device(move_to_device)
     if move_to_device:
         model = model.to(device)

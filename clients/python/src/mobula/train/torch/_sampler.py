@@ -149,8 +149,8 @@ class Share:
         rows = sum(one.row_count for one in self._passes)
         if self._rank == 0 and self._dataset_size and rows > 1.5 * self._dataset_size:
             say(
-                f"{self._name} gives each rank other rows, so it is not divided, and an epoch has {rows} rows from a dataset of "
-                f"{self._dataset_size}. To have it divided, give its random generator the same seed on every rank."
+                f"{self._name} gives each rank different rows, so it is not divided, and an epoch has {rows} rows from a dataset of "
+                f"{self._dataset_size}. To divide it, give its random generator the same seed on every rank."
             )
         return _Agreement.DIFFERENT_ROWS
 

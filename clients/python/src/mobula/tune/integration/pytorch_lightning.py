@@ -28,7 +28,7 @@ class TuneReportCheckpointCallback(_Callback):  # type: ignore[misc]
         self._warned = False
         for hook in [on] if isinstance(on, str) else on:
             if not hasattr(_Callback, f"on_{hook}"):
-                raise ValueError(f'Lightning has no hook on_{hook}: on is a name such as "validation_end"')
+                raise ValueError(f'Lightning has no hook on_{hook}: on must be a name such as "validation_end"')
             setattr(self, f"on_{hook}", self._handle)
 
     def _handle(self, trainer: Any, *_args: object, **_kwargs: object) -> None:

@@ -76,7 +76,7 @@ class PopulationBasedTraining(Ranking):
         reward_attr: str | None = None,
     ) -> None:
         if not hyperparam_mutations and not custom_explore_fn:
-            raise ValueError("PopulationBasedTraining needs hyperparam_mutations or custom_explore_fn: what to vary")
+            raise ValueError("PopulationBasedTraining needs hyperparam_mutations or custom_explore_fn, which say what to vary")
         if not 0 <= quantile_fraction <= 0.5:
             raise ValueError(f"quantile_fraction must be between 0 and 0.5, not {quantile_fraction}")
         if perturbation_interval <= 0:

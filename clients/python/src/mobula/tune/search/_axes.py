@@ -43,7 +43,7 @@ def axes(space: Metrics) -> dict[str, Span | Categorical]:
     found: dict[str, Span | Categorical] = {}
     for path, domain in _space.variables(space).items():
         if _space.is_grid(domain):
-            raise ValueError(f"{_space.name_of(path)}: a searcher cannot follow a grid; use choice")
+            raise ValueError(f"{_space.name_of(path)}: a searcher does not support grid_search; use choice")
         if isinstance(domain, Float | Integer | Categorical):
             found[_space.name_of(path)] = domain if isinstance(domain, Categorical) else Span.of(domain)
     return found

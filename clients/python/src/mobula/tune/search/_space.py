@@ -172,7 +172,7 @@ def drawn(space: Metrics, rng: random.Random) -> Metrics:
         before = space
         for path, domain in waiting.items():
             if is_grid(domain):
-                raise ValueError(f"{name_of(path)}: a grid cannot be part of what is drawn at random or chosen by a searcher; use choice")
+                raise ValueError(f"{name_of(path)}: a grid cannot be part of a value that is sampled or chosen by a searcher; use choice")
             try:
                 value = domain.draw(rng, _View(space))
             except _NotYetError:

@@ -107,7 +107,7 @@ class BayesOptSearch(Searcher):
             return kinds.UpperConfidenceBound(kappa=utility["kappa"])
         if utility["kind"] in ("ei", "poi"):
             return (kinds.ExpectedImprovement if utility["kind"] == "ei" else kinds.ProbabilityOfImprovement)(xi=utility["xi"])
-        raise ValueError(f'the kind in utility_kwargs is "ucb", "ei" or "poi", not {utility["kind"]!r}')
+        raise ValueError(f'the kind in utility_kwargs must be "ucb", "ei" or "poi", not {utility["kind"]!r}')
 
     def set_search_properties(self, metric: str | None, mode: str | None, config: Metrics, **spec: object) -> bool:
         """Adopts the experiment's metric and mode, and its space unless the searcher has its own."""

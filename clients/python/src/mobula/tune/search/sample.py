@@ -193,7 +193,7 @@ class Integer(_Range):
     class _Uniform(Uniform):
         def draw(self, domain: Integer, rng: random.Random) -> int:
             if domain.lower == domain.upper:
-                raise ValueError(f"randint{domain.domain_str} has no values: the upper bound is left out")
+                raise ValueError(f"randint{domain.domain_str} has no values: the upper bound is exclusive")
             return rng.randrange(int(domain.lower), int(domain.upper))
 
     class _LogUniform(LogUniform):  # pyright: ignore[reportIncompatibleVariableOverride]

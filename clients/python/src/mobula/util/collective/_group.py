@@ -42,7 +42,7 @@ class Hub:
         timeout = self._timeout
         items, complete = self._rounds.setdefault(number, ({}, asyncio.Event()))
         if rank in items:
-            raise ValueError(f"rank {rank} came twice to operation {number}: two processes have the same rank")
+            raise ValueError(f"rank {rank} arrived twice at operation {number}: two processes have the same rank")
         items[rank] = call, offer[0]
         if len(items) == self._world_size:
             complete.set()
@@ -51,15 +51,17 @@ class Hub:
                 await complete.wait()
         except TimeoutError:
             missing = sorted(set(range(self._world_size)) - set(items))
-            raise TimeoutError(f"ranks {missing} did not come to {call[0]} within {timeout:g} s") from None
+            raise TimeoutError(f"ranks {missing} did not call {call[0]} within {timeout:g} s") from None
         self._left[number] = self._left.get(number, 0) + 1
         if self._left[number] == self._world_size:
             del self._left[number], self._rounds[number]
         for other, (theirs, _) in items.items():
             if theirs[0] != call[0]:
-                raise ValueError(f"rank {other} calls {theirs[0]}, this one {call[0]}: all ranks must make the same calls in the same order")
+                raise ValueError(
+                    f"rank {other} calls {theirs[0]}, but this rank calls {call[0]}: all ranks must make the same calls in the same order"
+                )
             if theirs[1] != call[1]:
-                raise ValueError(f"rank {other} has an array of {theirs[1]}, this one of {call[1]}: they must be the same")
+                raise ValueError(f"rank {other} has an array of {theirs[1]}, but this rank has one of {call[1]}: they must be the same")
         return [items[source][1] for source in sources]
 
     def _slot(self, key: tuple[int, int, int]) -> asyncio.Future[Any]:

@@ -45,7 +45,7 @@ def is_backend_available(backend: str) -> bool:
 
 def _hub(group_name: str, world_size: int, rank_of: dict[str, int], timeout_ms: int, encrypt: bool) -> Any:
     if timeout_ms <= 0:
-        raise ValueError(f"the timeout is above 0 milliseconds, not {timeout_ms}")
+        raise ValueError(f"the timeout must be above 0 milliseconds, not {timeout_ms}")
     options: dict[str, Any] = {
         "name": group_name,
         "namespace": _NAMESPACE,
@@ -63,7 +63,7 @@ def _enter(group: Group) -> Group:
 
 def _check_size(world_size: int) -> None:
     if world_size <= 0:
-        raise ValueError(f"a group has at least one rank, not {world_size}")
+        raise ValueError(f"a group needs at least one rank, not {world_size}")
 
 
 def init_collective_group(
@@ -83,7 +83,7 @@ def init_collective_group(
     if not 0 <= rank < world_size:
         raise ValueError(f"rank {rank} is not between 0 and {world_size - 1}")
     if group_name in _groups:
-        raise RuntimeError(f"this process is in a group {group_name!r} already")
+        raise RuntimeError(f"this process is already in the group {group_name!r}")
     hub = _hub(group_name, world_size, {}, gloo_timeout, encrypt)
     size, timeout, _, _ = mobula.get(hub.join.remote(None))
     if size != world_size:
@@ -113,9 +113,9 @@ def create_collective_group(
     if len(actors) != len(ranks) or len(actors) != world_size:
         raise ValueError(f"{len(actors)} actors, {len(ranks)} ranks and a group of {world_size} do not fit together")
     if sorted(ranks) != list(range(world_size)):
-        raise ValueError(f"ranks are a permutation of 0 to {world_size - 1}, not {ranks}")
+        raise ValueError(f"ranks must be a permutation of 0 to {world_size - 1}, not {ranks}")
     if group_name in _declared:
-        raise RuntimeError(f"group {group_name!r} is declared already")
+        raise RuntimeError(f"group {group_name!r} is already declared")
     rank_of = {actor._actor_id.hex(): rank for actor, rank in zip(actors, ranks, strict=True)}
     hub = _hub(group_name, world_size, rank_of, gloo_timeout, encrypt)
     mobula.get(hub.join.remote(None))
@@ -178,7 +178,7 @@ def _array(tensor: Any) -> Any:
         if tensor.device.type != "cpu":
             raise ValueError("this version of Mobula has collectives on the CPU only: move the tensor with .cpu()")
         return tensor.detach().numpy()
-    raise ValueError(f"a tensor is a numpy array or a torch tensor, not a {type(tensor).__name__}")
+    raise ValueError(f"a tensor must be a numpy array or a torch tensor, not a {type(tensor).__name__}")
 
 
 def _target(tensor: Any) -> Any:
@@ -191,7 +191,7 @@ def _target(tensor: Any) -> Any:
 
 def _alike(arrays: list[Any], like: Any, group: Group) -> list[Any]:
     if len(arrays) != group.world_size:
-        raise RuntimeError(f"the list has {len(arrays)} tensors, the group {group.world_size} ranks")
+        raise RuntimeError(f"the list has {len(arrays)} tensors, but the group has {group.world_size} ranks")
     for array in arrays:
         if form(array) != form(like):
             raise ValueError(f"the list has an array of {form(array)}, the tensor is of {form(like)}: they must be the same")
@@ -266,5 +266,5 @@ def recv(tensor: Any, src_rank: int, group_name: str = "default") -> None:
         raise RuntimeError(f"rank {src_rank} cannot receive from itself")
     source = group.receive(src_rank)
     if form(source) != form(array):
-        raise ValueError(f"rank {src_rank} has an array of {form(source)}, this one of {form(array)}: they must be the same")
+        raise ValueError(f"rank {src_rank} has an array of {form(source)}, but this rank has one of {form(array)}: they must be the same")
     np.copyto(array, source)

@@ -273,7 +273,7 @@ class Processes:
             for having in self._having:
                 having.clear()
             for batch in batches:
-                batch.end(mobula.exceptions.SessionClosedError("the session of the pool was closed before this call had ended"))
+                batch.end(mobula.exceptions.SessionClosedError("the session of the pool was closed before this call had finished"))
         return True
 
     def _leave(self, number: int) -> None:

@@ -363,5 +363,5 @@ def _all(rows: Callable[..., list[R]], address: str | None, timeout: float, stri
     """Returns all rows of a list, for a summary."""
     found = rows(address=address, limit=LIMIT_MAX, timeout=timeout, raise_on_missing_output=strict)
     if strict and len(found) == LIMIT_MAX:
-        raise StateApiException(f"there are more than {LIMIT_MAX} rows to sum up; raise_on_missing_output=False sums up the first ones")
+        raise StateApiException(f"there are more than {LIMIT_MAX} rows to summarize; raise_on_missing_output=False summarizes the first ones")
     return found

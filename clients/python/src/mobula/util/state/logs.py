@@ -33,7 +33,7 @@ def _find_node(address: str | None, node_id: str | None, node_ip: str | None) ->
         if node_id in (None, found.hex()) and node_ip in (None, address_of(node)[0]):
             return found
     what = f"node {node_id}" if node_id is not None else f"node at {node_ip}"
-    raise StateApiException(f"there is no {what}: this program's is {here.hex()}, at {own_address()}")
+    raise StateApiException(f"there is no {what}: this program's node is {here.hex()}, at {own_address()}")
 
 
 def list_logs(
@@ -138,7 +138,7 @@ def get_log(
 def _request(filename: str | None, actor_id: str | None, task_id: str | None, pid: int | None, suffix: str) -> state_pb2.ReadLogRequest:
     """Returns the first question: of what is given the first, in this order."""
     if suffix not in _STREAMS:
-        raise ValueError(f"suffix is 'out' or 'err', not {suffix!r}")
+        raise ValueError(f"suffix must be 'out' or 'err', not {suffix!r}")
     request = state_pb2.ReadLogRequest(stream=_STREAMS[suffix])
     if actor_id is not None:
         request.actor_id = bytes.fromhex(parse_id("actor", actor_id))
@@ -149,7 +149,7 @@ def _request(filename: str | None, actor_id: str | None, task_id: str | None, pi
     elif pid is not None:
         request.pid = pid
     else:
-        raise ValueError("say whose log: give filename, actor_id, task_id or pid")
+        raise ValueError("no log was selected: give filename, actor_id, task_id or pid")
     return request
 
 
@@ -158,4 +158,4 @@ def _check_attempt(task_id: str, attempt_number: int, timeout: float) -> None:
 
     task = get_task(task_id, timeout=timeout)
     if task is not None and task.attempt_number != attempt_number:
-        raise StateApiException(f"of task {task_id} the output of attempt {task.attempt_number} is known, the latest, not of {attempt_number}")
+        raise StateApiException(f"only the latest attempt of task {task_id} has a log: that is attempt {task.attempt_number}, not {attempt_number}")
