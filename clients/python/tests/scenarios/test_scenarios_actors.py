@@ -34,7 +34,7 @@ def test_a02_wrong_calls_stay_with_the_caller(one: Site) -> None:
 
 
 def test_a06_calls_outlive_the_node(two: Site, runs: RunLog, gate: RunLog) -> None:
-    """A node dies under 100 calls of a detached actor; it goes on elsewhere, and none fails."""
+    """A detached actor's node dies while 100 calls are pending. The actor restarts on another node, and no call fails."""
     counter = Counter.options(name="counter", lifetime="detached", **FAR, **RESTARTABLE).remote()
     held = counter.call.remote(lambda: (runs.add(), gate.wait()))
     calls = [counter.add.remote() for _ in range(100)]
@@ -45,7 +45,7 @@ def test_a06_calls_outlive_the_node(two: Site, runs: RunLog, gate: RunLog) -> No
 
 
 def test_a07_restart_without_a_call(one: Site, runs: RunLog) -> None:
-    """An actor restarts though nobody calls it, and has its resources again."""
+    """An actor restarts even if nobody calls it, and gets its resources again."""
     counter = Counter.options(num_cpus=3, max_restarts=1).remote(starts=runs)
     kill(get(counter.pid.remote()))
     runs.wait(2)
@@ -61,7 +61,7 @@ def test_a08_a_caller_restarts(one: Site) -> None:
 
 
 def test_a09_many_actors_restart(two: Site) -> None:
-    """18 actors lose five nodes in turn; each result is the one before plus one, or the first of a new incarnation."""
+    """18 actors lose their node five times. Each result is the previous result plus one, or the first result of a new incarnation."""
     calls = [(Counter.options(**FAR, **RESTARTABLE).remote(), []) for _ in range(18)]
     for _ in range(5):
         for counter, refs in calls:
@@ -93,7 +93,7 @@ def test_a11_an_actor_outlives_its_creator(one: Site, runs: RunLog, gate: RunLog
 
 
 def test_a12_an_actor_outlives_its_creators_node(two: Site, runs: RunLog, gate: RunLog) -> None:
-    """The same when the creator's node dies."""
+    """The node of an actor's creator dies while the constructor waits for an argument. The actor still starts."""
     made = get(call.options(**FAR).remote(lambda refs: Counter.options(**RESTARTABLE).remote(refs[0]), [hold.remote(runs, gate, 7)]))
     two.far.end()
     gate.add()
@@ -101,7 +101,7 @@ def test_a12_an_actor_outlives_its_creators_node(two: Site, runs: RunLog, gate: 
 
 
 def test_a14_only_unfinished_calls_are_repeated(one: Site, runs: RunLog, gate: RunLog) -> None:
-    """Of the calls of an async actor that dies, only those that had not ended run again."""
+    """If an async actor dies, only its unfinished calls run again."""
 
     @mobula.remote(**RESTARTABLE)
     class Async:
@@ -134,7 +134,7 @@ def test_a15_callbacks_may_call_the_dying(one: Site, gate: RunLog) -> None:
 
 
 def test_a16_calls_do_not_wait_for_a_stuck_restart(two: Site, runs: RunLog, gate: RunLog) -> None:
-    """A call without retries fails with its actor's node, though the restart finds no other."""
+    """A call without retries fails when its actor's node dies, even if the actor cannot restart on another node."""
     counter = Counter.options(max_restarts=-1, **FAR).remote()
     ref = counter.call.remote(lambda: (runs.add(), gate.wait()))
     runs.wait()
@@ -155,7 +155,7 @@ def test_a17_an_actor_is_restarted_to_reconstruct_its_results(two: Site) -> None
 
 
 def test_a18_orderly_ends_are_silent(one: Site, capfd: pytest.CaptureFixture[str]) -> None:
-    """The driver hears no error of an actor that is dropped, or asked to exit."""
+    """The driver sees no error when an actor is dropped or is asked to exit."""
     dropped, asked = Counter.remote(), Counter.remote()
     pids = get([dropped.pid.remote(), asked.pid.remote()])
     asked.__ray_terminate__.remote()
@@ -166,7 +166,7 @@ def test_a18_orderly_ends_are_silent(one: Site, capfd: pytest.CaptureFixture[str
 
 
 def test_a20_calls_under_kills(two: Site) -> None:
-    """16 actors have 300 calls each while their nodes are killed; all calls end."""
+    """16 actors get 300 calls each while their nodes are killed, and no call hangs."""
     counters = [Counter.options(**FAR, **RESTARTABLE).remote() for _ in range(16)]
     refs = [counter.call.remote(lambda n: time.sleep(0.002) or n, i) for i in range(300) for counter in counters]
     for reached in (1000, 3000):

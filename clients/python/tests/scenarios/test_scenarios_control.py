@@ -22,7 +22,7 @@ def states() -> dict[str, str]:
 
 
 def test_g01_restart(served: Site) -> None:
-    """After a restart of all servers old actors have their state and names, and new actors and tasks work."""
+    """After all servers restart, existing actors keep their state and names, and new actors and tasks work."""
     old = Counter.options(name="old").remote()
     get(old.add.remote())
     with served.down():
@@ -31,7 +31,7 @@ def test_g01_restart(served: Site) -> None:
 
 
 def test_g02_restart_during_creation(served: Site, runs: RunLog, gate: RunLog) -> None:
-    """20 named actors that are being made at the restart all become ready."""
+    """20 named actors that are being created while the servers restart all become ready."""
     argument = hold.remote(runs, gate)
     counters = [Counter.options(name=str(i)).remote(argument) for i in range(20)]
     until(lambda: len(mobula.util.list_named_actors()) == 20)
@@ -51,7 +51,7 @@ def test_g03_a_node_dies_meanwhile(served: Site) -> None:
 
 
 def test_g04_an_actor_dies_meanwhile(served: Site) -> None:
-    """The caller of an actor that dies meanwhile hears of it at once, and the list afterwards."""
+    """If an actor dies while the servers are down, its caller is told at once, and the list shows the death afterwards."""
     served.start_far()
     counter = Counter.options(name="counter", **FAR).remote()
     pid = get(counter.pid.remote())
@@ -63,7 +63,7 @@ def test_g04_an_actor_dies_meanwhile(served: Site) -> None:
 
 
 def test_g05_a_handle_is_dropped_afterwards(served: Site) -> None:
-    """An actor whose handle is dropped after the restart is dead, and its name free."""
+    """If an actor's handle is dropped after the servers restart, the actor dies and its name becomes free."""
     counter = Counter.options(name="counter").remote()
     get(counter.add.remote())
     with served.down():
@@ -74,7 +74,7 @@ def test_g05_a_handle_is_dropped_afterwards(served: Site) -> None:
 
 
 def test_g06_a_parent_dies_afterwards(served: Site, runs: RunLog, gate: RunLog) -> None:
-    """A task whose submitter dies after the restart goes on, and its ref resolves."""
+    """If a task's submitter dies after the servers restart, the task continues and its ref resolves."""
     parent = Counter.remote()
     child = get(parent.call.remote(lambda: hold.remote(runs, gate, 7)))
     with served.down():
@@ -85,7 +85,7 @@ def test_g06_a_parent_dies_afterwards(served: Site, runs: RunLog, gate: RunLog) 
 
 
 def test_g07_an_actor_becomes_ready_meanwhile(served: Site, runs: RunLog, gate: RunLog) -> None:
-    """An actor that becomes ready meanwhile serves at once."""
+    """An actor that becomes ready while the servers are down serves calls at once."""
     counter = Counter.options(name="counter").remote(hold.remote(runs, gate))
     until(mobula.util.list_named_actors)
     with served.down():
@@ -95,7 +95,7 @@ def test_g07_an_actor_becomes_ready_meanwhile(served: Site, runs: RunLog, gate: 
 
 
 def test_g08_a_detached_actor_restarts_meanwhile(served: Site) -> None:
-    """A detached actor that dies meanwhile restarts at once."""
+    """A detached actor that dies while the servers are down restarts at once."""
     counter = Counter.options(name="counter", lifetime="detached", max_restarts=1, max_task_retries=1).remote()
     pid = get(counter.pid.remote())
     with served.down():
@@ -105,7 +105,7 @@ def test_g08_a_detached_actor_restarts_meanwhile(served: Site) -> None:
 
 
 def test_g09_reads_wait(served: Site) -> None:
-    """A key that is asked for meanwhile is read when the servers are back."""
+    """A key that is requested while the servers are down is read when they are back."""
     internal_kv._internal_kv_put(b"key", b"value")
     with ThreadPoolExecutor() as threads:
         with served.down():
@@ -114,7 +114,7 @@ def test_g09_reads_wait(served: Site) -> None:
 
 
 def test_g10_work_goes_on(served: Site) -> None:
-    """Tasks, objects and actors, in a group at another node too, work meanwhile in the same processes."""
+    """While the servers are down, tasks, objects and actors keep working in the same processes, even in a group on another node."""
     served.start_far()
     group = placement_group([{"far": 1}])
     counter = Counter.options(scheduling_strategy=PlacementGroupSchedulingStrategy(group), **FAR).remote()
@@ -125,13 +125,13 @@ def test_g10_work_goes_on(served: Site) -> None:
 
 
 def test_g11_a_lookup_does_not_hang(served: Site) -> None:
-    """`get_actor` fails meanwhile, and says why."""
+    """While the servers are down, `get_actor` fails and says why."""
     with served.down(), pytest.raises(exceptions.UnavailableError, match="majority"):
         mobula.get_actor("counter")
 
 
 def test_g13_nodes_end_with_their_cluster(two: Site) -> None:
-    """A member whose head comes back without its state ends, and leaves no process."""
+    """If the head comes back without its state, a member stops and leaves no process behind."""
     counter, head = Counter.options(**FAR).remote(), two.nodes[0]
     pid = get(counter.pid.remote())
     with two.down():
@@ -141,7 +141,7 @@ def test_g13_nodes_end_with_their_cluster(two: Site) -> None:
 
 
 def test_g14_identity_goes_with_the_state(site: Site) -> None:
-    """A cluster is the same after a restart, and another one without its directory."""
+    """A cluster keeps its identity after a restart, and gets a new identity if its directory was deleted."""
     head = site.start()
     before = head.id, (head.directory / "join-token").read_text()
     with site.down():
@@ -153,7 +153,7 @@ def test_g14_identity_goes_with_the_state(site: Site) -> None:
 
 
 def test_g15_the_job_of_a_lost_head_fails(served: Site) -> None:
-    """The job of a head that is lost for good is marked as failed by the others."""
+    """If a server is permanently lost, the other servers mark its job as failed."""
     served.drive(served.nodes[0], "mobula.util.list_named_actors()")
     served.nodes[0].end()
     until(lambda: sum(node["Alive"] for node in mobula.nodes()) == 3)
@@ -161,7 +161,7 @@ def test_g15_the_job_of_a_lost_head_fails(served: Site) -> None:
 
 
 def test_g16_the_right_actors_stay(served: Site) -> None:
-    """Of a job that dies meanwhile, exactly the detached actors live afterwards."""
+    """If a driver dies while the servers are down, only its detached actors are alive afterwards."""
     code = "from scenarios.work import Counter\nboth = [Counter.options(name=kind, lifetime=kind).remote() for kind in ('detached', 'non_detached')]"
     driver = served.drive(served.nodes[3], code + "\nmobula.get([actor.add.remote() for actor in both])")
     with served.down():
@@ -170,7 +170,7 @@ def test_g16_the_right_actors_stay(served: Site) -> None:
 
 
 def test_g17_a_group_is_removed_meanwhile(served: Site) -> None:
-    """The resources of a group that is removed meanwhile come back."""
+    """If a placement group is removed while the servers are down, its resources are released."""
     served.start_far()
     group = placement_group([{"far": 1}])
     assert group.wait(TIMEOUT_S)
@@ -180,7 +180,7 @@ def test_g17_a_group_is_removed_meanwhile(served: Site) -> None:
 
 
 def test_g18_a_job_ends_once(site: Site) -> None:
-    """The end of a job is recorded once, though every write comes twice."""
+    """The end of a job is recorded once, even if every write is duplicated."""
     head = site.start("--fault=ApplyCommands:duplicate")
     for _ in range(3):
         mobula.shutdown()
@@ -190,9 +190,9 @@ def test_g18_a_job_ends_once(site: Site) -> None:
 
 
 def test_g19_loads_are_known_again(served: Site) -> None:
-    """What the nodes have and have free is known again after the restart.
+    """After the servers restart, they know each node's total and free resources again.
 
-    There is no autoscaler; this is the view that it would have.
+    There is no autoscaler, so the test checks the resources that one would read.
     """
     served.start_far()
     counter = Counter.options(resources={"far": 0.25}).remote()
@@ -203,7 +203,7 @@ def test_g19_loads_are_known_again(served: Site) -> None:
 
 
 def test_p02_restart_while_a_group_is_placed_again(served: Site) -> None:
-    """A group that has lost a node when the servers restart gets another."""
+    """A group that loses a node just before the servers restart gets another node."""
     served.start_far()
     group = placement_group([{"far": 1}])
     assert group.wait(TIMEOUT_S)

@@ -36,14 +36,14 @@ def test_r01_a_copy_avoids_reconstruction(two: Site, runs: RunLog) -> None:
 
 
 def test_r02_only_the_lost_step_runs(two: Site, runs: RunLog) -> None:
-    """When the argument is still there, only the lost step runs again."""
+    """If a lost result's argument still exists, only the lost task runs again."""
     ref = make.options(**FAR).remote(runs, make.options(num_cpus=2).remote(runs))
     lose(two, ref)
     assert (get(ref), runs.count()) == (large(2), 3)
 
 
 def test_r03_losses_use_retries(two: Site, runs: RunLog) -> None:
-    """With one retry a result survives one loss; the second is an error that says so."""
+    """With one retry, a result survives one loss. A second loss is an error that names the reason."""
     ref = make.options(max_retries=1, **FAR).remote(runs)
     lose(two, ref)
     assert first_byte(ref) == 1
@@ -71,7 +71,7 @@ def test_r05_method_results_are_reconstructed(two: Site) -> None:
 
 
 def test_r06_calls_without_retries_are_not(two: Site, runs: RunLog) -> None:
-    """The result of a call without retries is lost, and its actor goes on."""
+    """The result of a call without retries is lost, and its actor keeps working."""
     counter = Counter.options(max_restarts=1, **FAR).remote(starts=runs)
     ref = counter.call.remote(large)
     lose(two, ref)
@@ -91,7 +91,7 @@ def test_r07_arguments_of_constructors(two: Site, runs: RunLog) -> None:
 
 
 def test_r08_dependents_share_a_run(two: Site, runs: RunLog) -> None:
-    """Four results of one source survive two losses, and the source runs once for each."""
+    """Four results that share one argument survive two losses, and the argument's task runs once for each loss."""
     source = make.options(**FAR).remote(runs)
     refs = [make.options(**FAR).remote(runs, source) for _ in range(4)]
     for total in (10, 15):
@@ -100,7 +100,7 @@ def test_r08_dependents_share_a_run(two: Site, runs: RunLog) -> None:
 
 
 def test_r09_a_chain_is_reconstructed(two: Site, runs: RunLog) -> None:
-    """A chain of 20 is reconstructed from its root."""
+    """A chain of 20 tasks is reconstructed from its root."""
     ref = b"\0"
     for _ in range(20):
         ref = make.options(**FAR).remote(runs, ref)
@@ -109,7 +109,7 @@ def test_r09_a_chain_is_reconstructed(two: Site, runs: RunLog) -> None:
 
 
 def test_r10_a_thousand_results(two: Site) -> None:
-    """1,000 results, three times what a store holds, survive three losses."""
+    """1,000 results, which are three times the size of a store, survive three losses."""
     far = call.options(num_cpus=1, resources=FAR["resources"])
     refs = [far.remote(large, i % 256) for i in range(1000)]
     for _ in range(3):
@@ -153,7 +153,7 @@ def test_r15_nested_and_spilled(two: Site) -> None:
 def test_r16_a_dropped_argument(two: Site, runs: RunLog) -> None:
     """A result is reconstructed although the program has released its argument.
 
-    Objects cannot be freed by hand, so lineage keeps what it needs.
+    Objects cannot be freed explicitly, so the lineage keeps the arguments that it needs.
     """
     argument = make.options(**FAR).remote(runs)
     ref = make.options(**FAR).remote(runs, argument)
@@ -184,7 +184,7 @@ def items(runs: RunLog, gate: RunLog, fails: bool = False) -> Iterator[bytes]:
 
 
 def test_s01_a_stream_outlives_its_node(two: Site, runs: RunLog, gate: RunLog) -> None:
-    """A stream that was read in part loses its node twice, and all items are right."""
+    """A partly read stream loses its node twice, and all its items are correct."""
     stream = items.options(max_retries=2).remote(runs, gate)
     assert get(next(stream)) == large(0)
     for attempt in (1, 2):
@@ -195,7 +195,7 @@ def test_s01_a_stream_outlives_its_node(two: Site, runs: RunLog, gate: RunLog) -
 
 
 def test_s02_the_reconstruction_fails(two: Site, runs: RunLog, gate: RunLog) -> None:
-    """The reconstruction of a stream fails at its fourth item: three are good, then comes the error."""
+    """If the reconstruction of a stream fails at the fourth item, the reader gets three items and then the error."""
     stream = items.remote(runs, gate, fails=True)
     runs.wait()
     two.replace_far()
@@ -205,7 +205,7 @@ def test_s02_the_reconstruction_fails(two: Site, runs: RunLog, gate: RunLog) -> 
 
 
 def test_s04_dropped_streams_leave_nothing(one: Site) -> None:
-    """A stream that is dropped leaves no object behind: of a plain, a threaded and an async actor."""
+    """A dropped stream leaves no object behind, whether it comes from a plain, a threaded or an async actor."""
 
     @mobula.remote
     class Plain:

@@ -22,7 +22,7 @@ def death_of(node: Node) -> str:
 
 
 def test_n01_deaths_say_how(two: Site) -> None:
-    """A node that got SIGTERM is listed as shut down, one that was killed as fallen silent."""
+    """A node that got SIGTERM is listed as shut down, and a killed node is listed as having missed its heartbeats."""
     other = two.start()
     two.far.end()
     other.end(signal.SIGTERM)
@@ -30,7 +30,7 @@ def test_n01_deaths_say_how(two: Site) -> None:
 
 
 def test_n02_one_event_for_a_death(two: Site) -> None:
-    """A killed node makes one event that is not mere information, and one that ends in order none."""
+    """A killed node causes one warning or error event, and a node that shuts down gracefully causes none."""
     two.start().end(signal.SIGTERM)
     two.far.end()
     death_of(two.far)
@@ -38,14 +38,14 @@ def test_n02_one_event_for_a_death(two: Site) -> None:
 
 
 def test_n03_draining_may_be_repeated(two: Site) -> None:
-    """Two nodes are drained ten times over, and leave once."""
+    """Draining is idempotent: two nodes are each drained ten times, and each leaves once."""
     for node in (two.far, two.start()) * 10:
         assert "has left" in two.nodes[0].run("drain", node.id).stdout
     assert sorted(node.state for node in state.list_nodes()) == ["ALIVE", "DEAD", "DEAD"]
 
 
 def test_n06_a_busy_node_says_what_it_has(two: Site, runs: RunLog, gate: RunLog) -> None:
-    """A busy node says why it has not left, and leaves when it is idle."""
+    """A draining node that is busy says why it has not left, and leaves when it is idle."""
     ref = hold.options(**FAR).remote(runs, gate, 7)
     runs.wait()
     assert "it still has 1 task" in two.nodes[0].run("drain", two.far.id, "--timeout=1ms").stderr
@@ -54,7 +54,7 @@ def test_n06_a_busy_node_says_what_it_has(two: Site, runs: RunLog, gate: RunLog)
 
 
 def test_n07_a_deadline_ends_a_busy_node(two: Site, runs: RunLog, gate: RunLog) -> None:
-    """A negative deadline is refused; at a proper one a busy node ends."""
+    """A drain with a negative timeout is refused. With a valid timeout and `--force`, a busy node stops."""
     ref = hold.options(max_retries=0, **FAR).remote(runs, gate)
     runs.wait()
     assert "above zero" in two.nodes[0].run("drain", two.far.id, "--timeout=-1s", "--force").stderr
@@ -64,7 +64,7 @@ def test_n07_a_deadline_ends_a_busy_node(two: Site, runs: RunLog, gate: RunLog) 
 
 
 def test_n08_a_draining_node_gets_nothing(two: Site) -> None:
-    """What must run at a draining node fails, and what would like to runs elsewhere."""
+    """Work that requires a draining node fails, and work that only prefers it runs on another node."""
     keeper = Counter.options(**FAR).remote()
     get(keeper.pid.remote())
     two.nodes[0].run("drain", two.far.id, "--timeout=1ms")
@@ -75,7 +75,7 @@ def test_n08_a_draining_node_gets_nothing(two: Site) -> None:
 
 
 def test_n09_a_death_by_draining_says_so(two: Site) -> None:
-    """The error of an actor that has ended with a drained node says that."""
+    """If an actor stops with a drained node, its error says so."""
     counter = Counter.options(**FAR).remote()
     get(counter.pid.remote())
     two.nodes[0].run("drain", two.far.id, "--timeout=1ms", "--force")
@@ -84,7 +84,7 @@ def test_n09_a_death_by_draining_says_so(two: Site) -> None:
 
 
 def test_n10_the_driver_hears_of_a_death(two: Site, capfd: pytest.CaptureFixture[str]) -> None:
-    """The driver is told of a node that was declared dead."""
+    """The driver is warned when a node is declared dead."""
     two.far.end()
     until(lambda: f"node {two.far.id}" in capfd.readouterr().err)
 
@@ -98,7 +98,7 @@ def test_z01_the_list_names_who_was_killed(one: Site) -> None:
 
 
 def test_p01_bundles_are_placed_again(site: Site) -> None:
-    """Three of a group's four nodes die while placing is slow; its actors run again on new ones."""
+    """Three of a group's four nodes die while placement is slow. The group's actors restart on new nodes."""
     site.start("--fault=PlaceBundles:delay=500ms").connect()
     nodes = [site.start_far() for _ in range(4)]
     group = placement_group([{"far": 1}] * 4)
@@ -112,7 +112,7 @@ def test_p01_bundles_are_placed_again(site: Site) -> None:
 
 
 def test_p03_slow_placing(site: Site) -> None:
-    """A group whose placing is delayed is ready later, and gives all back."""
+    """A group whose placement is delayed becomes ready later, and releases all its resources when it is removed."""
     site.start("--fault=PlaceBundles:delay=2s").connect()
     site.start_far()
     group = placement_group([{"far": 1}])
@@ -133,14 +133,14 @@ def faulty(site: Site) -> Iterator[Site]:
 
 
 def test_x01_room_is_granted_once(faulty: Site, runs: RunLog) -> None:
-    """With RPCs lost and repeated, each task runs once and all resources come back."""
+    """With lost and repeated RPCs, each task runs once and all resources are released."""
     get([call.options(resources={"far": 1}).remote(runs.add) for _ in range(50)])
     assert runs.count() == 50
     until(lambda: faulty.far.status()["resources"]["far"]["free"] == 1)
 
 
 def test_x02_effects_happen_once(faulty: Site) -> None:
-    """Likewise, groups give their bundles back, and a drained node leaves."""
+    """With lost and repeated RPCs, placement groups release their bundles, and a drained node leaves."""
     for _ in range(3):
         group = placement_group([{"far": 1}])
         assert group.wait(TIMEOUT_S)
@@ -150,7 +150,7 @@ def test_x02_effects_happen_once(faulty: Site) -> None:
 
 
 def test_x03_a_kill_ends_the_process(faulty: Site) -> None:
-    """Likewise, the process of a killed actor ends and its name is free."""
+    """With lost and repeated RPCs, a killed actor's process exits and its name becomes free."""
     for _ in range(3):
         counter = Counter.options(name="counter", **FAR).remote()
         pid = get(counter.pid.remote())
@@ -159,7 +159,7 @@ def test_x03_a_kill_ends_the_process(faulty: Site) -> None:
 
 
 def test_x04_calls_keep_their_order(faulty: Site) -> None:
-    """Likewise, calls that are lost on their way, with the node that they went to, run in their order."""
+    """With lost and repeated RPCs, calls that were in flight to a lost node are retried in their order."""
     counter = Counter.options(max_restarts=1, max_task_retries=1, **FAR).remote()
     get(counter.pid.remote())
     faulty.far.process.send_signal(signal.SIGSTOP)
@@ -169,7 +169,7 @@ def test_x04_calls_keep_their_order(faulty: Site) -> None:
 
 
 def test_x05_objects_are_found_and_actors_collected(faulty: Site) -> None:
-    """Likewise, a borrowed ref resolves at another node, and an actor ends with its handle."""
+    """With lost and repeated RPCs, a borrowed ref resolves on another node, and an actor stops when its handle is dropped."""
     counter = Counter.options(**FAR).remote()
     assert get(counter.call.remote(get, [call.remote(large, 5)])) == [large(5)]
     del counter

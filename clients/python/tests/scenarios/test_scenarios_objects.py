@@ -28,7 +28,7 @@ def press() -> None:
 
 
 def test_o03_pressure_evicts_nothing_that_is_held(one: Site, runs: RunLog, gate: RunLog) -> None:
-    """A full store loses neither what a ref holds nor the argument of a waiting task."""
+    """A full store loses neither a referenced object nor the argument of a waiting task."""
     held, waiting = mobula.put(large(1)), call.remote(lambda value, _: value[0], mobula.put(large(2)), hold.remote(runs, gate))
     press()
     gate.add()
@@ -36,14 +36,14 @@ def test_o03_pressure_evicts_nothing_that_is_held(one: Site, runs: RunLog, gate:
 
 
 def test_o04_a_pickled_ref_holds(one: Site) -> None:
-    """A ref that a program has pickled itself keeps its object."""
+    """A ref that a program has pickled itself keeps its object alive."""
     text = cloudpickle.dumps(mobula.put(large()))
     press()
     assert get(cloudpickle.loads(text)) == large()
 
 
 def test_o05_a_captured_ref_holds(one: Site) -> None:
-    """A ref that a function has captured keeps its object."""
+    """A ref that a function has captured keeps its object alive."""
     ref = mobula.put(large(1))
     task = mobula.remote(lambda: get(ref)[0])
     assert get(task.remote()) == 1
@@ -53,7 +53,7 @@ def test_o05_a_captured_ref_holds(one: Site) -> None:
 
 
 def test_o06_a_nested_ref_is_held_for_its_task(one: Site, runs: RunLog, gate: RunLog) -> None:
-    """A ref inside an argument holds through a retry, and no longer when the task has died for good."""
+    """A ref inside an argument keeps its object through a retry, and releases it when the task has failed permanently."""
 
     def use(refs: list[Any]) -> None:
         assert get(refs[0]) == large()
@@ -68,7 +68,7 @@ def test_o06_a_nested_ref_is_held_for_its_task(one: Site, runs: RunLog, gate: Ru
 
 
 def test_o07_a_ref_is_handed_down(two: Site, gate: RunLog) -> None:
-    """A ref that is handed down five tasks lives until the last has ended."""
+    """An object whose ref is passed down through five tasks lives until the last task has finished."""
 
     def hand(refs: list[Any], depth: int) -> Any:
         return call.options(**FAR).remote(hand, refs, depth - 1) if depth else gate.wait() and get(refs[0])[0]
@@ -82,7 +82,7 @@ def test_o07_a_ref_is_handed_down(two: Site, gate: RunLog) -> None:
 
 
 def test_o08_an_actor_keeps_a_ref(one: Site) -> None:
-    """What an actor keeps lives until it drops it, or dies."""
+    """An object that an actor refers to lives until the actor drops the ref or dies."""
     keeper = Counter.remote([mobula.put(large(1))] * 2)
     assert get(get(keeper.swap.remote([mobula.put(large(2))]))) == [large(1)] * 2
     until(lambda: one.nodes[0].stored() == 1)
@@ -103,14 +103,14 @@ def test_o11_a_ref_is_returned_upwards(one: Site) -> None:
 
 
 def test_o12_the_middleman_dies(two: Site) -> None:
-    """A process dies as it hands a ref on; the receiver gets the value."""
+    """A process dies while it passes a ref on, and the receiver still gets the value."""
     keeper = Counter.options(**FAR).remote()
     finish(call.options(max_retries=0).remote(lambda refs: (get(keeper.swap.remote(refs)), os._exit(1)), [mobula.put(large())]))
     assert get(get(keeper.swap.remote(None))) == [large()]
 
 
 def test_o13_stores_become_empty(two: Site) -> None:
-    """The store is empty when the holders are gone: a ref dropped, an actor killed, a node dead."""
+    """The store is empty when all holders are gone, whether a ref was dropped, an actor was killed or a node died."""
     head = two.nodes[0]
     ref, near, far = mobula.put(large()), Counter.remote([mobula.put(large())]), Counter.options(**FAR).remote([mobula.put(large())])
     get([near.pid.remote(), far.pid.remote()])
@@ -122,7 +122,7 @@ def test_o13_stores_become_empty(two: Site) -> None:
 
 
 def test_o14_replies_are_lost(two: Site, runs: RunLog, gate: RunLog) -> None:
-    """A task that returns a borrowed ref loses its node three times before it can answer; the ref resolves."""
+    """A task that returns a borrowed ref loses its node three times before it can answer. The ref still resolves."""
     ref = hold.options(**FAR).remote(runs, gate, [mobula.put(large())])
     for attempt in (1, 2, 3):
         runs.wait(attempt)
@@ -132,7 +132,7 @@ def test_o14_replies_are_lost(two: Site, runs: RunLog, gate: RunLog) -> None:
 
 
 def test_o15_all_copies_go(two: Site) -> None:
-    """All copies of an object go with its last ref, though a node that had one can no longer be told."""
+    """All copies of an object are freed with its last ref, even if a node that had a copy has died."""
     ref = mobula.put(large())
     get(call.options(**FAR).remote(len, ref))
     two.replace_far()
@@ -142,9 +142,9 @@ def test_o15_all_copies_go(two: Site) -> None:
 
 
 def test_o16_a_freed_object_is_lost(one: Site) -> None:
-    """An object that was freed is lost, to `get` and to a task.
+    """Using a freed object raises `ObjectLostError`, in `get` and in a task.
 
-    It goes with its last ref, and is asked for by its id: there is no `free`, nor has Ray 2.60 one.
+    The test drops the last ref and uses the object's id, because neither Mobula nor Ray 2.60 has `free`.
     """
     known = mobula.put(large()).binary()
     until(lambda: known.hex() not in [o.object_id for o in state.list_objects()])
@@ -165,7 +165,7 @@ def test_o17_a_loss_names_the_call(two: Site, runs: RunLog) -> None:
 
 
 def test_o19_a_result_larger_than_the_store(site: Site) -> None:
-    """A result that is larger than the store is an error, and its actor lives on."""
+    """A result that is larger than the store is an error, and its actor stays alive."""
     site.start("--spill-bytes=0").connect()
     counter = Counter.remote()
     with pytest.raises(exceptions.ObjectStoreFullError):
@@ -174,13 +174,13 @@ def test_o19_a_result_larger_than_the_store(site: Site) -> None:
 
 
 def test_o20_writers_take_turns(one: Site) -> None:
-    """Five actors each return half a store, and all finish."""
+    """Five actors each return a value of half the store's size, and all finish."""
     refs = [Counter.remote().call.remote(bytes, STORE_BYTES // 2) for _ in range(5)]
     assert [len(get(ref)) for ref in refs] == [STORE_BYTES // 2] * 5
 
 
 def test_m04_lack_of_memory_is_listed(site: Site, gate: RunLog, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The list of tasks says of one that it was ended for lack of memory."""
+    """The list of tasks shows that a task was killed for lack of memory."""
     monkeypatch.setenv("MOBULA_MEMORY_THRESHOLD", "0.00001")
     site.start().connect()
     finish(call.options(max_retries=0).remote(gate.wait))
@@ -188,7 +188,7 @@ def test_m04_lack_of_memory_is_listed(site: Site, gate: RunLog, monkeypatch: pyt
 
 
 def test_m08_spilled_values_travel(two: Site) -> None:
-    """Values that another node has moved to disk are read by several threads at once."""
+    """Several threads at once read values that another node has spilled to disk."""
     refs = [call.options(**FAR).remote(lambda i: large(i) * 40, i) for i in range(24)]
     finish(*refs)
     assert two.far.status()["store"]["disk_bytes"] > 0
@@ -197,7 +197,7 @@ def test_m08_spilled_values_travel(two: Site) -> None:
 
 
 def test_m09_no_thrashing(one: Site) -> None:
-    """Reading three times the store again and again moves no byte to disk twice."""
+    """Repeatedly reading values of three times the store's size spills no byte twice."""
     refs = [mobula.put(large(i) * 40) for i in range(24)]
     for _ in range(3):
         assert [get(ref)[0] for ref in refs] == list(range(24))
@@ -205,7 +205,7 @@ def test_m09_no_thrashing(one: Site) -> None:
 
 
 def test_m12_a_full_disk_is_an_error(site: Site) -> None:
-    """With store and disk full, puts, results and arguments fail; the actor lives, and all works again when there is room."""
+    """If the store and the disk are full, puts, results and arguments fail. The actor survives, and they work again when there is room."""
     site.start("--spill-bytes=1MiB").connect()
     counter, size = Counter.remote(), STORE_BYTES * 2 // 3
     kept = mobula.put(bytes(size))

@@ -31,7 +31,7 @@ def test_t06_a_crash_uses_a_retry(one: Site, runs: RunLog) -> None:
 
 
 def test_t07_errors_are_retried_on_request(one: Site, runs: RunLog) -> None:
-    """A task's own error is retried only with `retry_exceptions`, and the option of the call wins."""
+    """An exception in a task is retried only with `retry_exceptions`, and the call's option overrides the function's."""
 
     @mobula.remote(retry_exceptions=True, max_retries=2)
     def fail() -> None:
@@ -44,7 +44,7 @@ def test_t07_errors_are_retried_on_request(one: Site, runs: RunLog) -> None:
 
 
 def test_t08_retries_are_counted_exactly(one: Site, runs: RunLog) -> None:
-    """A task runs once more than it has retries: by default, by option, and when a task calls it."""
+    """A task runs at most `max_retries` + 1 times: with the default, with the option, and when another task submits it."""
     for options, total in (({}, 4), ({"max_retries": 1}, 6)):
         with pytest.raises(exceptions.WorkerCrashedError):
             get(call.options(**options).remote(crash, runs, 99))
@@ -55,7 +55,7 @@ def test_t08_retries_are_counted_exactly(one: Site, runs: RunLog) -> None:
 
 
 def test_t10_chains_outlive_their_nodes(two: Site, runs: RunLog, gate: RunLog) -> None:
-    """A chain of 1,000 tasks and the sum of all its links are right, though nodes are ended and killed under it."""
+    """A chain of 1,000 tasks and the sum of its results are correct, although nodes are stopped and killed while it runs."""
 
     def step(n: int) -> int:
         if n % 400 == 399:
@@ -76,9 +76,9 @@ def test_t10_chains_outlive_their_nodes(two: Site, runs: RunLog, gate: RunLog) -
 
 
 def test_t11_attempts_are_listed(one: Site, runs: RunLog, gate: RunLog) -> None:
-    """A task that was killed three times is listed as finished, with its attempt and its process.
+    """A task that was killed three times is listed as finished, with its last attempt and process.
 
-    A task has one row; the failed attempts show as their workers.
+    A task has one row, and its failed attempts appear only as exited workers.
     """
     ref = hold.remote(runs, gate)
     for attempt in (1, 2, 3):
@@ -90,9 +90,9 @@ def test_t11_attempts_are_listed(one: Site, runs: RunLog, gate: RunLog) -> None:
 
 
 def test_t13_nested_waits_do_not_deadlock(one: Site) -> None:
-    """Tasks that wait for each other, ten times as many as there are CPUs, all end.
+    """Nested tasks that wait for their children all finish, although there are ten times as many as CPUs.
 
-    No warning tells of the number of workers.
+    The driver gets no warning about the number of workers.
     """
 
     def descend(n: int) -> int:
@@ -104,7 +104,7 @@ def test_t13_nested_waits_do_not_deadlock(one: Site) -> None:
 def test_t14_definitions_leave_nothing(one: Site) -> None:
     """The same function may be defined hundreds of times.
 
-    There is no warning: the node forgets a definition with its last use.
+    There is no warning, because the node forgets a definition after its last use.
     """
     for i in range(300):
         assert get(mobula.remote(lambda n=i: n).remote()) == i
@@ -119,13 +119,13 @@ def test_t15_large_closures_are_warned_of(one: Site) -> None:
 
 
 def test_t17_each_attempt_reaches_the_actor(one: Site, runs: RunLog) -> None:
-    """A task that calls an actor and dies is run again, and the actor has the calls of both attempts."""
+    """A task that calls an actor and then dies is retried, and the actor receives the calls of both attempts."""
     counter = Counter.remote()
     assert get(call.remote(lambda: (get(counter.add.remote()), crash(runs, 1)))) == (2, 2)
 
 
 def test_c01_cancellation_goes_down_a_chain(one: Site, runs: RunLog, gate: RunLog) -> None:
-    """What depends on a cancelled task fails, and what it depends on goes on."""
+    """Tasks that depend on a cancelled task fail, and the tasks that it depends on continue."""
     first = hold.remote(runs, gate, -1)
     middle = call.remote(abs, first)
     dependents = [call.remote(abs, middle) for _ in range(3)]
@@ -138,7 +138,7 @@ def test_c01_cancellation_goes_down_a_chain(one: Site, runs: RunLog, gate: RunLo
 
 
 def test_c02_cancellation_with_one_cpu(site: Site, runs: RunLog, gate: RunLog) -> None:
-    """With one CPU, a running and a queued task are cancelled, and the one behind them runs."""
+    """With one CPU, a running task and a queued task are cancelled, and the next queued task runs."""
     site.start("--cpus=1").connect()
     running, queued, other = hold.remote(runs, gate), hold.remote(runs, gate), call.remote(abs, -1)
     runs.wait()
@@ -151,7 +151,7 @@ def test_c02_cancellation_with_one_cpu(site: Site, runs: RunLog, gate: RunLog) -
 
 
 def test_c04_anybody_may_cancel(two: Site, runs: RunLog, gate: RunLog) -> None:
-    """A task at another node cancels a task that it has not submitted."""
+    """A task on another node cancels a task that it did not submit."""
     ref = hold.remote(runs, gate)
     runs.wait()
     get(call.options(**FAR).remote(lambda refs: mobula.cancel(refs[0]), [ref]))
@@ -160,7 +160,7 @@ def test_c04_anybody_may_cancel(two: Site, runs: RunLog, gate: RunLog) -> None:
 
 
 def test_c05_force_ends_the_process(two: Site, runs: RunLog, gate: RunLog) -> None:
-    """A cancellation by force, sent twice to another node, ends the task's process."""
+    """A forced cancellation that is sent twice to another node kills the task's process."""
     ref = hold.options(**FAR).remote(runs, gate)
     pid = runs.wait()
     for _ in range(2):
@@ -177,9 +177,9 @@ def exit_of(pid: int) -> Any:
 
 
 def test_e01_crashes_say_how(one: Site) -> None:
-    """A worker that was killed, or has exited with a status, is listed with that.
+    """A worker that was killed, or that exited with a status, is listed with that cause.
 
-    An exit with a status is a `USER_ERROR`.
+    An exit with a status is listed as `USER_ERROR`.
     """
     killed, exits = Counter.remote(), Counter.remote()
     pids = get([killed.pid.remote(), exits.pid.remote()])
@@ -190,7 +190,7 @@ def test_e01_crashes_say_how(one: Site) -> None:
 
 
 def test_e02_intended_ends_say_which(one: Site) -> None:
-    """An actor that exits, one that is killed and one that loses its last handle each have a cause of their own."""
+    """An actor that exits, an actor that is killed and an actor that loses its last handle each have a different cause of death."""
     exits, killed, dropped = Counter.remote(), Counter.remote(), Counter.remote()
     get([exits.pid.remote(), killed.pid.remote(), dropped.pid.remote()])
     finish(exits.__ray_terminate__.remote())
@@ -202,7 +202,7 @@ def test_e02_intended_ends_say_which(one: Site) -> None:
 
 
 def test_e03_ends_by_the_system_say_why(one: Site) -> None:
-    """An actor whose placement group is removed, and one whose constructor fails, are listed with that."""
+    """An actor whose placement group is removed, and an actor whose constructor fails, are listed with those causes."""
     group = placement_group([{"CPU": 1}])
     placed = Counter.options(num_cpus=1, scheduling_strategy=PlacementGroupSchedulingStrategy(group)).remote()
     get(placed.pid.remote())
@@ -214,7 +214,7 @@ def test_e03_ends_by_the_system_say_why(one: Site) -> None:
 
 
 def test_e04_times_are_set_once(two: Site) -> None:
-    """Workers and nodes keep the time of their start, and get that of their end."""
+    """Workers and nodes keep their start time, and get an end time when they exit."""
     actor = Counter.remote()
     pid = get(actor.pid.remote())
     worker, node = next(w for w in state.list_workers() if w.pid == pid), state.get_node(two.far.id)
