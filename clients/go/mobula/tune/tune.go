@@ -66,7 +66,7 @@ type Experiment[C, R any] struct {
 	Minimize, Maximize func(R) float64
 	// ASHA stops poor trials early. With nil, all run to their end.
 	ASHA *ASHA
-	// Concurrency is how many trials run at a time. Zero means the number of CPUs of this node.
+	// Concurrency is how many trials run at a time. Zero means the number of CPUs in the cluster.
 	Concurrency int
 	// Dir is a new directory for the results, which "mobula tune report" reads. Empty means that nothing is written.
 	Dir string
