@@ -98,7 +98,7 @@ describe("the dashboard", () => {
   test("leads from a count to its tasks, and from a task to its error, input and lines", async () => {
     await tab.go(`job/${failing}`);
     await follow("Progress", "3");
-    assert.match(tab.page.url(), /#\/tasks\?.*state=failed/);
+    await tab.page.waitForURL(/#\/tasks\?.*state=failed/);
     await tab.page.reload();
     await tab.card("Newest tasks").getByRole("row").nth(3).getByRole("link").first().click();
     await tab.sees(`Task ${MARKUP}`, tab.page.getByRole("heading"));
@@ -142,7 +142,7 @@ describe("the dashboard", () => {
     await tab.page.getByRole("searchbox", { name: "Search all nodes" }).fill("PART 1");
     const lines = tab.page.getByRole("log").locator("time");
     await eventually("the lines of the parts 1, 10 and 11", async () => (await lines.count()) === 3);
-    assert.match(tab.page.url(), /text=PART\+1/);
+    await tab.page.waitForURL(/text=PART\+1/);
     const [file] = await Promise.all([tab.page.waitForEvent("download"), tab.card("Log").getByRole("button", { name: "Download" }).click()]);
     assert.equal(readFileSync(await file.path(), "utf8").match(/parsing part 1\d? /g)?.length, 3);
 
