@@ -170,6 +170,31 @@ def test_a_program_that_is_killed_leaves_nothing_behind(run) -> None:  # type: i
         time.sleep(0.05)
 
 
+@pytest.mark.slow
+def test_shutdown_waits_for_a_stalled_node_and_prints_the_last_lines(run) -> None:  # type: ignore[no-untyped-def]
+    out, _ = run(
+        """
+        import mobula, os, signal, threading
+        from mobula._session.process import process
+        mobula.init(num_cpus=1)
+        @mobula.remote
+        def speak(node_pid):
+            with open("pipe", "w"):
+                os.kill(node_pid, signal.SIGSTOP)
+                print("last words", flush=True)
+        os.mkfifo("pipe")
+        node = process.node
+        speak.remote(node.pid)
+        with open("pipe") as pipe:
+            pipe.read()
+        threading.Timer(8, node.process.send_signal, (signal.SIGCONT,)).start()
+        mobula.shutdown()
+        print("status", node.poll())
+        """
+    )
+    assert "last words" in out and out.endswith("status 0\n"), out
+
+
 def test_import_is_light(run) -> None:  # type: ignore[no-untyped-def]
     out, _ = run("import sys, mobula; print([m for m in ('numpy', 'asyncio', 'inspect', 'logging', 'json') if m in sys.modules])")
     assert out == "[]\n"

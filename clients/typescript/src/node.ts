@@ -49,9 +49,9 @@ export interface NodeSettings {
 
 const START_MS = 60_000; // it allows for an overloaded machine; a node that exits is noticed at once
 const LOOKUP_MS = 60_000;
-const END_MS = 5_000;
+const END_MS = 15_000; // it allows for an overloaded machine
 /** A node with a history directory first writes the final record of its job. */
-const RECORDING_END_MS = 15_000;
+const RECORDING_END_MS = 25_000;
 const ROLE_FD = 3;
 
 /**

@@ -41,7 +41,7 @@ cluster_not_supported = False
 _HOST = "127.0.0.1"
 _ADDRESS = "MOBULA_ADDRESS"
 _STORE_BYTES = 150 << 20
-_GRACE_S = 10.0  # for a node to end in order
+_GRACE_S = 30.0  # for a node to end in order
 
 
 class ProcessInfo(NamedTuple):

@@ -26,6 +26,9 @@ _HARMLESS = frozenset({
     "_plasma_directory", "_redis_password", "_redis_username", "_skip_env_hook",
 })  # fmt: skip
 
+_LAST_OUTPUT_SECONDS = 15.0
+"""How long shutdown waits for the node to send the last lines of workers, and then for them to be printed. It allows for an overloaded machine."""
+
 
 class Context(Mapping[str, Any]):
     """The result of ``init``, with the addresses of the session. As a context manager, it closes the session on exit."""
@@ -388,12 +391,12 @@ def _end() -> None:
         if s is None:
             return
         try:
-            s.close()
+            s.close(timeout=_LAST_OUTPUT_SECONDS)
         finally:
             if node is not None:
                 node.stop()
             if printer is not None:
-                printer.close()
+                printer.close(_LAST_OUTPUT_SECONDS)
 
 
 def is_initialized() -> bool:

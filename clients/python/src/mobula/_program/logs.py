@@ -134,7 +134,7 @@ class Printer:
                 self._thread.start()
             self._changed.notify()
 
-    def close(self, timeout: float = 1.0) -> None:
+    def close(self, timeout: float) -> None:
         """Prints what is left, for at most ``timeout`` seconds."""
         with self._lock:
             self._closed = True

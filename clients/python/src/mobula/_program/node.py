@@ -21,8 +21,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
 _START_SECONDS = 60.0  # it allows for an overloaded machine; a node that exits is noticed at once
-_STOP_SECONDS = 5.0
-_RECORDING_STOP_SECONDS = 15.0  # the node first writes the final record of its job
+_STOP_SECONDS = 15.0  # it allows for an overloaded machine
+_RECORDING_STOP_SECONDS = 25.0  # the node first writes the final record of its job
 _NODE_SETTING = "head"
 _KEPT_SETTING = "kept"
 
@@ -51,7 +51,7 @@ class NodeProcess:
         return self.process.poll()
 
     def stop(self, timeout: float | None = None) -> None:
-        """Waits for the node to exit, which it does when the session ends. Kills it after timeout seconds, by default a few."""
+        """Waits for the node to exit, which it does when the session ends. Kills it after timeout seconds, by default 15 or more."""
         import subprocess
 
         try:

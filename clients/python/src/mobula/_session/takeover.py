@@ -24,7 +24,7 @@ VERSION = 1
 _EXIT_STATUS = 3
 _MESSAGE_MAX = 32 << 10
 _REASON_MAX = 4 << 10
-_IO_SECONDS = 5.0
+_IO_SECONDS = 60.0  # it allows for an overloaded machine
 VARIABLES = ("MOBULA_ROLE", "MOBULA_ROLE_FD", "MOBULA_ROLE_PROOF")
 
 
