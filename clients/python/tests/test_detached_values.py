@@ -201,6 +201,7 @@ def test_an_actor_waits_for_room_that_another_program_has(cluster: Cluster) -> N
     out = cluster.run(
         _FIND,
         """
+        running = mobula.remote(num_cpus=0)(lambda: time.sleep(3600)).remote()  # Without a running task, the wait for room ends after seconds.
         held = mobula.put(np.ones(10 << 20))
         result = keeper.make.remote(10 << 20)
         print(mobula.wait([result], timeout=0.3)[0])

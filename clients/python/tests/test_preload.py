@@ -9,6 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from mobula._worker import preload
+
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="workers are forked on Linux only")
 
 PACKAGES = {
@@ -26,13 +28,13 @@ PACKAGES = {
 def run(script: str, site: Path, names: str | None) -> subprocess.CompletedProcess[str]:
     """Runs a program with a node of its own and with packages installed in site.
 
-    It has a session of its own, to which the system gives its part of the CPUs: else what is imported with idle time would wait for all other tests.
+    Its imports have the usual priority, because a busy machine may have no idle time for minutes.
     """
-    env = {**os.environ, "PYTHONPATH": os.pathsep.join([str(site), *sys.path])}
+    env = {**os.environ, "PYTHONPATH": os.pathsep.join([str(site), *sys.path]), "MOBULA_CHURN": "1"}
     env.pop("MOBULA_PRELOAD", None)
     if names is not None:
         env["MOBULA_PRELOAD"] = names
-    return subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, timeout=120, check=False, env=env, start_new_session=True)
+    return subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, timeout=120, check=False, env=env)
 
 
 @pytest.fixture
@@ -56,6 +58,15 @@ print(*(name for name in {list(PACKAGES)} if name in sys.modules))
     assert done.stdout == "good good_as_well\n", done.stderr
     for name in PACKAGES:
         assert (f"workers import {name} themselves" in done.stderr) == (not name.startswith("good")), done.stderr
+
+
+@pytest.mark.parametrize(("churn", "wanted"), [("", ["SCHED_IDLE"]), ("1", [])])
+def test_imports_use_idle_time_unless_workers_come_and_go(churn: str, wanted: list[str], monkeypatch: pytest.MonkeyPatch) -> None:
+    policies: list[int] = []
+    monkeypatch.setenv(preload.CHURN_VARIABLE, churn)
+    monkeypatch.setattr(os, "sched_setscheduler", lambda _, policy, __: policies.append(policy))
+    assert preload.idly(lambda: None)
+    assert policies == [getattr(os, name) for name in wanted]
 
 
 ACTORS = """

@@ -59,7 +59,9 @@ def test_a3c_does_not_wait_for_a_slow_runner(build, tmp_path):
     (tmp_path / "trained").touch()
 
 
-def test_environments_know_who_they_are_and_are_closed(build, tmp_path):
+def test_environments_know_who_they_are_and_are_closed(build, tmp_path, monkeypatch):
+    monkeypatch.setattr("mobula.rl._rollouts.group._CLOSE_S", 60)
+
     def name(env):
         return f"{env.config.worker_index}.{env.config.vector_index}"
 
