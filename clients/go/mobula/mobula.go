@@ -254,7 +254,7 @@ func connect(ctx context.Context, c *initConfig) (*core.Runtime, func(context.Co
 	}
 	written := func(uint64) {}
 	if c.address == "" { // An embedded node writes the output that is not acknowledged when the program exits.
-		written = s.AckOutput
+		written = session.NewOutputAcker(s).Ack
 	}
 	go p.run(s.Done(), written)
 	rt.CatchUp = p.catchUp

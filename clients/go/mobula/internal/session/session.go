@@ -229,17 +229,6 @@ func (s *Session) Flush() error { return s.conn.Flush() }
 // Kick schedules a write of the pending frames.
 func (s *Session) Kick() { s.conn.Kick() }
 
-// AckOutput tells the node how many notices of output the program has written. It sends nothing after Goodbye, because the node may have
-// closed its end, and a failed write would discard the notices that have not been read yet.
-func (s *Session) AckOutput(count uint64) {
-	s.mu.Lock()
-	sent := !s.closing.Load() && s.conn.Send(mobulav1.FrameKind_FRAME_KIND_CREDIT, &mobulav1.Credit{Acked: count}) == nil
-	s.mu.Unlock()
-	if sent {
-		s.conn.TryFlush()
-	}
-}
-
 // Close closes the session gracefully. Releases and all other pending frames are sent first.
 func (s *Session) Close(ctx context.Context) error {
 	if s.closing.Swap(true) {
@@ -247,7 +236,7 @@ func (s *Session) Close(ctx context.Context) error {
 		return nil
 	}
 	s.releases.flush()
-	s.mu.Lock() // Goodbye must follow the frame of an AckOutput that is in progress.
+	s.mu.Lock() // Goodbye must follow an acknowledgement of output that is being sent.
 	err := s.conn.Send(mobulav1.FrameKind_FRAME_KIND_GOODBYE, &mobulav1.Goodbye{Reason: "closed by the client"})
 	s.mu.Unlock()
 	if err == nil {
