@@ -40,7 +40,7 @@ test("all that cannot cross is refused at once", () => {
 test("mistakes on the command line are reported", () => {
   assert.match(run().err, /name a module[\s\S]*usage:/);
   assert.match(run("--color", "x.ts").err, /--color[\s\S]*usage:/);
-  assert.match(run("-m", "a", "b.ts", "c.ts").err, /name one module/);
+  assert.match(run("-m", "a", "b.ts", "c.ts").err, /name exactly one module/);
   const { code, err } = run("-o", "missing/x.json", `${folder}/tools.ts`);
   assert.equal(code, 3);
   assert.match(err, /cannot be written/);
