@@ -36,6 +36,7 @@ var declared = map[string]map[string]Role{
 	},
 	"/mobula.v1.ActivityService/": {
 		"GetProgress": Node | User, "GetWaiting": Node | User, "GetTaskStream": Node | User, "GetTask": Node | User, "GetUsage": Node | User,
+		"GetWaitGraph": Node | User,
 	},
 	"/mobula.v1.InspectService/": {
 		"SearchLogs": Node | User, "SummarizeMemory": Node | User, "SampleStacks": Node | User, "ListLibraries": Node | User,

@@ -169,12 +169,15 @@ type JobProgress struct {
 	Edges []*FunctionEdge `protobuf:"bytes,6,rep,name=edges,proto3" json:"edges,omitempty"`
 	// How many arguments are in no edge, because a node keeps at most 2,000 edges of a job.
 	ArgumentsOmitted uint64 `protobuf:"varint,7,opt,name=arguments_omitted,json=argumentsOmitted,proto3" json:"arguments_omitted,omitempty"`
-	// The groups of failed tasks, the largest first. Those with from_argument come after all others.
+	// The groups of failed tasks, the largest first. Consequences come after all others: the groups with from_argument, and the tasks that
+	// were cancelled or whose job ended.
 	Failures []*FailureGroup `protobuf:"bytes,8,rep,name=failures,proto3" json:"failures,omitempty"`
 	// How many failed tasks are in none of these groups. A node keeps at most 50 groups of a job.
 	FailuresOmitted uint64 `protobuf:"varint,9,opt,name=failures_omitted,json=failuresOmitted,proto3" json:"failures_omitted,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// When the latest task failed whose failure was not a consequence, Unix time in nanoseconds; 0 if none has.
+	LastFailedUnixNs int64 `protobuf:"varint,10,opt,name=last_failed_unix_ns,json=lastFailedUnixNs,proto3" json:"last_failed_unix_ns,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *JobProgress) Reset() {
@@ -266,6 +269,13 @@ func (x *JobProgress) GetFailures() []*FailureGroup {
 func (x *JobProgress) GetFailuresOmitted() uint64 {
 	if x != nil {
 		return x.FailuresOmitted
+	}
+	return 0
+}
+
+func (x *JobProgress) GetLastFailedUnixNs() int64 {
+	if x != nil {
+		return x.LastFailedUnixNs
 	}
 	return 0
 }
@@ -725,7 +735,7 @@ type GetWaitingResponse struct {
 	TasksOmitted uint64 `protobuf:"varint,2,opt,name=tasks_omitted,json=tasksOmitted,proto3" json:"tasks_omitted,omitempty"`
 	// The queued tasks, actors and placement groups by the resources that they need, in the same order. Work in a placement group is left out.
 	Demands []*Demand `protobuf:"bytes,3,rep,name=demands,proto3" json:"demands,omitempty"`
-	// The deadlocks that the nodes have detected and that still last; at most 20 of each node. A cycle through several nodes is not detected.
+	// The deadlocks that the nodes have detected and that still last; at most 20 of each node.
 	Deadlocks []*Deadlock `protobuf:"bytes,4,rep,name=deadlocks,proto3" json:"deadlocks,omitempty"`
 	// The time of the answer, Unix time in nanoseconds.
 	UnixNs int64 `protobuf:"varint,5,opt,name=unix_ns,json=unixNs,proto3" json:"unix_ns,omitempty"`
@@ -1071,6 +1081,226 @@ func (x *Deadlock) GetCycle() []*ExplanationStep {
 	return nil
 }
 
+// GetWaitGraphRequest asks a node what some tasks wait for.
+type GetWaitGraphRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The tasks, 16 bytes each; at most 10,000.
+	TaskIds       [][]byte `protobuf:"bytes,1,rep,name=task_ids,json=taskIds,proto3" json:"task_ids,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetWaitGraphRequest) Reset() {
+	*x = GetWaitGraphRequest{}
+	mi := &file_mobula_v1_activity_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetWaitGraphRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetWaitGraphRequest) ProtoMessage() {}
+
+func (x *GetWaitGraphRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_activity_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetWaitGraphRequest.ProtoReflect.Descriptor instead.
+func (*GetWaitGraphRequest) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *GetWaitGraphRequest) GetTaskIds() [][]byte {
+	if x != nil {
+		return x.TaskIds
+	}
+	return nil
+}
+
+// GetWaitGraphResponse has the requested tasks, and the tasks that they wait for, directly or indirectly.
+type GetWaitGraphResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// At most 20,000 tasks. A task is left out if it can proceed, if the node does not know it, or if its get began less than two seconds ago.
+	Tasks         []*WaitingTask `protobuf:"bytes,1,rep,name=tasks,proto3" json:"tasks,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetWaitGraphResponse) Reset() {
+	*x = GetWaitGraphResponse{}
+	mi := &file_mobula_v1_activity_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetWaitGraphResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetWaitGraphResponse) ProtoMessage() {}
+
+func (x *GetWaitGraphResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_activity_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetWaitGraphResponse.ProtoReflect.Descriptor instead.
+func (*GetWaitGraphResponse) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *GetWaitGraphResponse) GetTasks() []*WaitingTask {
+	if x != nil {
+		return x.Tasks
+	}
+	return nil
+}
+
+// WaitingTask is a task that waits for other tasks, or that another node knows more about.
+type WaitingTask struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The task, 16 bytes.
+	TaskId []byte `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	// The node to ask about the task, 16 bytes. If it is set, the fields below are not.
+	AskNodeId []byte `protobuf:"bytes,2,opt,name=ask_node_id,json=askNodeId,proto3" json:"ask_node_id,omitempty"`
+	// The task can proceed when any one of these conditions is met.
+	Conditions []*WaitCondition `protobuf:"bytes,3,rep,name=conditions,proto3" json:"conditions,omitempty"`
+	// The task as a line of a deadlock's cycle.
+	Step          *ExplanationStep `protobuf:"bytes,4,opt,name=step,proto3" json:"step,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WaitingTask) Reset() {
+	*x = WaitingTask{}
+	mi := &file_mobula_v1_activity_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WaitingTask) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WaitingTask) ProtoMessage() {}
+
+func (x *WaitingTask) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_activity_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WaitingTask.ProtoReflect.Descriptor instead.
+func (*WaitingTask) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *WaitingTask) GetTaskId() []byte {
+	if x != nil {
+		return x.TaskId
+	}
+	return nil
+}
+
+func (x *WaitingTask) GetAskNodeId() []byte {
+	if x != nil {
+		return x.AskNodeId
+	}
+	return nil
+}
+
+func (x *WaitingTask) GetConditions() []*WaitCondition {
+	if x != nil {
+		return x.Conditions
+	}
+	return nil
+}
+
+func (x *WaitingTask) GetStep() *ExplanationStep {
+	if x != nil {
+		return x.Step
+	}
+	return nil
+}
+
+// WaitCondition is met when enough of some tasks have finished.
+type WaitCondition struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The tasks, 16 bytes each.
+	TaskIds [][]byte `protobuf:"bytes,1,rep,name=task_ids,json=taskIds,proto3" json:"task_ids,omitempty"`
+	// How many of them are enough.
+	Count         uint32 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WaitCondition) Reset() {
+	*x = WaitCondition{}
+	mi := &file_mobula_v1_activity_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WaitCondition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WaitCondition) ProtoMessage() {}
+
+func (x *WaitCondition) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_activity_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WaitCondition.ProtoReflect.Descriptor instead.
+func (*WaitCondition) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *WaitCondition) GetTaskIds() [][]byte {
+	if x != nil {
+		return x.TaskIds
+	}
+	return nil
+}
+
+func (x *WaitCondition) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
 // GetTaskStreamRequest asks for the task stream of a job.
 type GetTaskStreamRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1090,7 +1320,7 @@ type GetTaskStreamRequest struct {
 
 func (x *GetTaskStreamRequest) Reset() {
 	*x = GetTaskStreamRequest{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[11]
+	mi := &file_mobula_v1_activity_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1102,7 +1332,7 @@ func (x *GetTaskStreamRequest) String() string {
 func (*GetTaskStreamRequest) ProtoMessage() {}
 
 func (x *GetTaskStreamRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[11]
+	mi := &file_mobula_v1_activity_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1115,7 +1345,7 @@ func (x *GetTaskStreamRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTaskStreamRequest.ProtoReflect.Descriptor instead.
 func (*GetTaskStreamRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{11}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *GetTaskStreamRequest) GetScope() Scope {
@@ -1172,7 +1402,7 @@ type GetTaskStreamResponse struct {
 
 func (x *GetTaskStreamResponse) Reset() {
 	*x = GetTaskStreamResponse{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[12]
+	mi := &file_mobula_v1_activity_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1184,7 +1414,7 @@ func (x *GetTaskStreamResponse) String() string {
 func (*GetTaskStreamResponse) ProtoMessage() {}
 
 func (x *GetTaskStreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[12]
+	mi := &file_mobula_v1_activity_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1197,7 +1427,7 @@ func (x *GetTaskStreamResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTaskStreamResponse.ProtoReflect.Descriptor instead.
 func (*GetTaskStreamResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{12}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *GetTaskStreamResponse) GetLanes() []*TaskLane {
@@ -1254,7 +1484,7 @@ type TaskLane struct {
 
 func (x *TaskLane) Reset() {
 	*x = TaskLane{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[13]
+	mi := &file_mobula_v1_activity_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1266,7 +1496,7 @@ func (x *TaskLane) String() string {
 func (*TaskLane) ProtoMessage() {}
 
 func (x *TaskLane) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[13]
+	mi := &file_mobula_v1_activity_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1279,7 +1509,7 @@ func (x *TaskLane) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskLane.ProtoReflect.Descriptor instead.
 func (*TaskLane) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{13}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *TaskLane) GetNodeId() []byte {
@@ -1342,7 +1572,7 @@ type TaskSpan struct {
 
 func (x *TaskSpan) Reset() {
 	*x = TaskSpan{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[14]
+	mi := &file_mobula_v1_activity_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1354,7 +1584,7 @@ func (x *TaskSpan) String() string {
 func (*TaskSpan) ProtoMessage() {}
 
 func (x *TaskSpan) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[14]
+	mi := &file_mobula_v1_activity_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1367,7 +1597,7 @@ func (x *TaskSpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskSpan.ProtoReflect.Descriptor instead.
 func (*TaskSpan) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{14}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *TaskSpan) GetBegunUnixNs() int64 {
@@ -1439,7 +1669,7 @@ type GetTaskRequest struct {
 
 func (x *GetTaskRequest) Reset() {
 	*x = GetTaskRequest{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[15]
+	mi := &file_mobula_v1_activity_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1451,7 +1681,7 @@ func (x *GetTaskRequest) String() string {
 func (*GetTaskRequest) ProtoMessage() {}
 
 func (x *GetTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[15]
+	mi := &file_mobula_v1_activity_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1464,7 +1694,7 @@ func (x *GetTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTaskRequest.ProtoReflect.Descriptor instead.
 func (*GetTaskRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{15}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *GetTaskRequest) GetScope() Scope {
@@ -1508,7 +1738,7 @@ type GetTaskResponse struct {
 
 func (x *GetTaskResponse) Reset() {
 	*x = GetTaskResponse{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[16]
+	mi := &file_mobula_v1_activity_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1520,7 +1750,7 @@ func (x *GetTaskResponse) String() string {
 func (*GetTaskResponse) ProtoMessage() {}
 
 func (x *GetTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[16]
+	mi := &file_mobula_v1_activity_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1533,7 +1763,7 @@ func (x *GetTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTaskResponse.ProtoReflect.Descriptor instead.
 func (*GetTaskResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{16}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *GetTaskResponse) GetTask() *TaskInfo {
@@ -1620,7 +1850,7 @@ type TaskAttempt struct {
 
 func (x *TaskAttempt) Reset() {
 	*x = TaskAttempt{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[17]
+	mi := &file_mobula_v1_activity_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1632,7 +1862,7 @@ func (x *TaskAttempt) String() string {
 func (*TaskAttempt) ProtoMessage() {}
 
 func (x *TaskAttempt) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[17]
+	mi := &file_mobula_v1_activity_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1645,7 +1875,7 @@ func (x *TaskAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskAttempt.ProtoReflect.Descriptor instead.
 func (*TaskAttempt) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{17}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *TaskAttempt) GetNodeId() []byte {
@@ -1709,7 +1939,7 @@ type TaskArgument struct {
 
 func (x *TaskArgument) Reset() {
 	*x = TaskArgument{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[18]
+	mi := &file_mobula_v1_activity_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1721,7 +1951,7 @@ func (x *TaskArgument) String() string {
 func (*TaskArgument) ProtoMessage() {}
 
 func (x *TaskArgument) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[18]
+	mi := &file_mobula_v1_activity_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1734,7 +1964,7 @@ func (x *TaskArgument) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskArgument.ProtoReflect.Descriptor instead.
 func (*TaskArgument) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{18}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *TaskArgument) GetObjectId() []byte {
@@ -1789,7 +2019,7 @@ type GetUsageRequest struct {
 
 func (x *GetUsageRequest) Reset() {
 	*x = GetUsageRequest{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[19]
+	mi := &file_mobula_v1_activity_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1801,7 +2031,7 @@ func (x *GetUsageRequest) String() string {
 func (*GetUsageRequest) ProtoMessage() {}
 
 func (x *GetUsageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[19]
+	mi := &file_mobula_v1_activity_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1814,7 +2044,7 @@ func (x *GetUsageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUsageRequest.ProtoReflect.Descriptor instead.
 func (*GetUsageRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{19}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *GetUsageRequest) GetScope() Scope {
@@ -1858,7 +2088,7 @@ type GetUsageResponse struct {
 
 func (x *GetUsageResponse) Reset() {
 	*x = GetUsageResponse{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[20]
+	mi := &file_mobula_v1_activity_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1870,7 +2100,7 @@ func (x *GetUsageResponse) String() string {
 func (*GetUsageResponse) ProtoMessage() {}
 
 func (x *GetUsageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[20]
+	mi := &file_mobula_v1_activity_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1883,7 +2113,7 @@ func (x *GetUsageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUsageResponse.ProtoReflect.Descriptor instead.
 func (*GetUsageResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{20}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *GetUsageResponse) GetNodes() []*NodeUsage {
@@ -1920,7 +2150,7 @@ type NodeUsage struct {
 	CpusUsed []float64 `protobuf:"fixed64,7,rep,packed,name=cpus_used,json=cpusUsed,proto3" json:"cpus_used,omitempty"`
 	// The CPUs that tasks, actors and placement groups had reserved.
 	CpusReserved []float64 `protobuf:"fixed64,8,rep,packed,name=cpus_reserved,json=cpusReserved,proto3" json:"cpus_reserved,omitempty"`
-	// The GPUs that they had reserved. The load of a GPU is not measured.
+	// The GPUs that they had reserved.
 	GpusReserved []float64 `protobuf:"fixed64,9,rep,packed,name=gpus_reserved,json=gpusReserved,proto3" json:"gpus_reserved,omitempty"`
 	// The memory in use, as measured for the whole machine or container.
 	MemoryBytes []float64 `protobuf:"fixed64,10,rep,packed,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
@@ -1931,14 +2161,22 @@ type NodeUsage struct {
 	// The attempts that the node's workers returned per second.
 	TasksPerSecond []float64 `protobuf:"fixed64,13,rep,packed,name=tasks_per_second,json=tasksPerSecond,proto3" json:"tasks_per_second,omitempty"`
 	// The live workers, if they were asked for.
-	Workers       []*WorkerUsage `protobuf:"bytes,14,rep,name=workers,proto3" json:"workers,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Workers []*WorkerUsage `protobuf:"bytes,14,rep,name=workers,proto3" json:"workers,omitempty"`
+	// The CPUs that it offers. Older nodes do not set it.
+	CpusOffered *float64 `protobuf:"fixed64,15,opt,name=cpus_offered,json=cpusOffered,proto3,oneof" json:"cpus_offered,omitempty"`
+	// The memory of its GPUs. It is 0 unless nvidia-smi reports their load, and the two series below then say nothing.
+	GpuMemoryCapacityBytes float64 `protobuf:"fixed64,16,opt,name=gpu_memory_capacity_bytes,json=gpuMemoryCapacityBytes,proto3" json:"gpu_memory_capacity_bytes,omitempty"`
+	// The sum of the utilizations of its GPUs, where 1 is one busy GPU. It is measured every five seconds. Older nodes leave it empty.
+	GpusUsed []float64 `protobuf:"fixed64,17,rep,packed,name=gpus_used,json=gpusUsed,proto3" json:"gpus_used,omitempty"`
+	// The memory in use on its GPUs, likewise.
+	GpuMemoryBytes []float64 `protobuf:"fixed64,18,rep,packed,name=gpu_memory_bytes,json=gpuMemoryBytes,proto3" json:"gpu_memory_bytes,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *NodeUsage) Reset() {
 	*x = NodeUsage{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[21]
+	mi := &file_mobula_v1_activity_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1950,7 +2188,7 @@ func (x *NodeUsage) String() string {
 func (*NodeUsage) ProtoMessage() {}
 
 func (x *NodeUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[21]
+	mi := &file_mobula_v1_activity_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1963,7 +2201,7 @@ func (x *NodeUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeUsage.ProtoReflect.Descriptor instead.
 func (*NodeUsage) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{21}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *NodeUsage) GetNodeId() []byte {
@@ -2064,6 +2302,34 @@ func (x *NodeUsage) GetWorkers() []*WorkerUsage {
 	return nil
 }
 
+func (x *NodeUsage) GetCpusOffered() float64 {
+	if x != nil && x.CpusOffered != nil {
+		return *x.CpusOffered
+	}
+	return 0
+}
+
+func (x *NodeUsage) GetGpuMemoryCapacityBytes() float64 {
+	if x != nil {
+		return x.GpuMemoryCapacityBytes
+	}
+	return 0
+}
+
+func (x *NodeUsage) GetGpusUsed() []float64 {
+	if x != nil {
+		return x.GpusUsed
+	}
+	return nil
+}
+
+func (x *NodeUsage) GetGpuMemoryBytes() []float64 {
+	if x != nil {
+		return x.GpuMemoryBytes
+	}
+	return nil
+}
+
 // WorkerUsage is the present use of one worker process.
 type WorkerUsage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2081,7 +2347,7 @@ type WorkerUsage struct {
 
 func (x *WorkerUsage) Reset() {
 	*x = WorkerUsage{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[22]
+	mi := &file_mobula_v1_activity_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2093,7 +2359,7 @@ func (x *WorkerUsage) String() string {
 func (*WorkerUsage) ProtoMessage() {}
 
 func (x *WorkerUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[22]
+	mi := &file_mobula_v1_activity_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2106,7 +2372,7 @@ func (x *WorkerUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerUsage.ProtoReflect.Descriptor instead.
 func (*WorkerUsage) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{22}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *WorkerUsage) GetWorkerId() []byte {
@@ -2149,7 +2415,7 @@ const file_mobula_v1_activity_proto_rawDesc = "" +
 	"\x04jobs\x18\x01 \x03(\v2\x16.mobula.v1.JobProgressR\x04jobs\x12!\n" +
 	"\fjobs_omitted\x18\x02 \x01(\rR\vjobsOmitted\x12\x17\n" +
 	"\aunix_ns\x18\x03 \x01(\x03R\x06unixNs\x12/\n" +
-	"\bcoverage\x18\x04 \x01(\v2\x13.mobula.v1.CoverageR\bcoverage\"\x96\x03\n" +
+	"\bcoverage\x18\x04 \x01(\v2\x13.mobula.v1.CoverageR\bcoverage\"\xc5\x03\n" +
 	"\vJobProgress\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\fR\x05jobId\x12\x1e\n" +
 	"\n" +
@@ -2161,7 +2427,9 @@ const file_mobula_v1_activity_proto_rawDesc = "" +
 	"\x05edges\x18\x06 \x03(\v2\x17.mobula.v1.FunctionEdgeR\x05edges\x12+\n" +
 	"\x11arguments_omitted\x18\a \x01(\x04R\x10argumentsOmitted\x123\n" +
 	"\bfailures\x18\b \x03(\v2\x17.mobula.v1.FailureGroupR\bfailures\x12)\n" +
-	"\x10failures_omitted\x18\t \x01(\x04R\x0ffailuresOmitted\"\xa3\x06\n" +
+	"\x10failures_omitted\x18\t \x01(\x04R\x0ffailuresOmitted\x12-\n" +
+	"\x13last_failed_unix_ns\x18\n" +
+	" \x01(\x03R\x10lastFailedUnixNs\"\xa3\x06\n" +
 	"\x10FunctionProgress\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12+\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x17.mobula.v1.TemplateKindR\x04kind\x12\x1c\n" +
@@ -2247,7 +2515,21 @@ const file_mobula_v1_activity_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"S\n" +
 	"\bDeadlock\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\fR\x05jobId\x120\n" +
-	"\x05cycle\x18\x02 \x03(\v2\x1a.mobula.v1.ExplanationStepR\x05cycle\"\xad\x01\n" +
+	"\x05cycle\x18\x02 \x03(\v2\x1a.mobula.v1.ExplanationStepR\x05cycle\"0\n" +
+	"\x13GetWaitGraphRequest\x12\x19\n" +
+	"\btask_ids\x18\x01 \x03(\fR\ataskIds\"D\n" +
+	"\x14GetWaitGraphResponse\x12,\n" +
+	"\x05tasks\x18\x01 \x03(\v2\x16.mobula.v1.WaitingTaskR\x05tasks\"\xb0\x01\n" +
+	"\vWaitingTask\x12\x17\n" +
+	"\atask_id\x18\x01 \x01(\fR\x06taskId\x12\x1e\n" +
+	"\vask_node_id\x18\x02 \x01(\fR\taskNodeId\x128\n" +
+	"\n" +
+	"conditions\x18\x03 \x03(\v2\x18.mobula.v1.WaitConditionR\n" +
+	"conditions\x12.\n" +
+	"\x04step\x18\x04 \x01(\v2\x1a.mobula.v1.ExplanationStepR\x04step\"@\n" +
+	"\rWaitCondition\x12\x19\n" +
+	"\btask_ids\x18\x01 \x03(\fR\ataskIds\x12\x14\n" +
+	"\x05count\x18\x02 \x01(\rR\x05count\"\xad\x01\n" +
 	"\x14GetTaskStreamRequest\x12&\n" +
 	"\x05scope\x18\x01 \x01(\x0e2\x10.mobula.v1.ScopeR\x05scope\x12\x15\n" +
 	"\x06job_id\x18\x02 \x01(\fR\x05jobId\x12 \n" +
@@ -2313,7 +2595,7 @@ const file_mobula_v1_activity_proto_rawDesc = "" +
 	"\aworkers\x18\x04 \x01(\bR\aworkers\"o\n" +
 	"\x10GetUsageResponse\x12*\n" +
 	"\x05nodes\x18\x01 \x03(\v2\x14.mobula.v1.NodeUsageR\x05nodes\x12/\n" +
-	"\bcoverage\x18\x02 \x01(\v2\x13.mobula.v1.CoverageR\bcoverage\"\xf5\x03\n" +
+	"\bcoverage\x18\x02 \x01(\v2\x13.mobula.v1.CoverageR\bcoverage\"\xb0\x05\n" +
 	"\tNodeUsage\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\fR\x06nodeId\x12\x12\n" +
 	"\x04cpus\x18\x02 \x01(\x01R\x04cpus\x12\x12\n" +
@@ -2330,19 +2612,25 @@ const file_mobula_v1_activity_proto_rawDesc = "" +
 	"storeBytes\x12#\n" +
 	"\rspilled_bytes\x18\f \x03(\x01R\fspilledBytes\x12(\n" +
 	"\x10tasks_per_second\x18\r \x03(\x01R\x0etasksPerSecond\x120\n" +
-	"\aworkers\x18\x0e \x03(\v2\x16.mobula.v1.WorkerUsageR\aworkers\"|\n" +
+	"\aworkers\x18\x0e \x03(\v2\x16.mobula.v1.WorkerUsageR\aworkers\x12&\n" +
+	"\fcpus_offered\x18\x0f \x01(\x01H\x00R\vcpusOffered\x88\x01\x01\x129\n" +
+	"\x19gpu_memory_capacity_bytes\x18\x10 \x01(\x01R\x16gpuMemoryCapacityBytes\x12\x1b\n" +
+	"\tgpus_used\x18\x11 \x03(\x01R\bgpusUsed\x12(\n" +
+	"\x10gpu_memory_bytes\x18\x12 \x03(\x01R\x0egpuMemoryBytesB\x0f\n" +
+	"\r_cpus_offered\"|\n" +
 	"\vWorkerUsage\x12\x1b\n" +
 	"\tworker_id\x18\x01 \x01(\fR\bworkerId\x12\x10\n" +
 	"\x03pid\x18\x02 \x01(\x05R\x03pid\x12\x1b\n" +
 	"\tcpus_used\x18\x03 \x01(\x01R\bcpusUsed\x12!\n" +
-	"\fmemory_bytes\x18\x04 \x01(\x04R\vmemoryBytes2\x85\x03\n" +
+	"\fmemory_bytes\x18\x04 \x01(\x04R\vmemoryBytes2\xd6\x03\n" +
 	"\x0fActivityService\x12L\n" +
 	"\vGetProgress\x12\x1d.mobula.v1.GetProgressRequest\x1a\x1e.mobula.v1.GetProgressResponse\x12I\n" +
 	"\n" +
 	"GetWaiting\x12\x1c.mobula.v1.GetWaitingRequest\x1a\x1d.mobula.v1.GetWaitingResponse\x12R\n" +
 	"\rGetTaskStream\x12\x1f.mobula.v1.GetTaskStreamRequest\x1a .mobula.v1.GetTaskStreamResponse\x12@\n" +
 	"\aGetTask\x12\x19.mobula.v1.GetTaskRequest\x1a\x1a.mobula.v1.GetTaskResponse\x12C\n" +
-	"\bGetUsage\x12\x1a.mobula.v1.GetUsageRequest\x1a\x1b.mobula.v1.GetUsageResponseB5Z3github.com/mobula-dev/mobula/gen/mobula/v1;mobulav1b\x06proto3"
+	"\bGetUsage\x12\x1a.mobula.v1.GetUsageRequest\x1a\x1b.mobula.v1.GetUsageResponse\x12O\n" +
+	"\fGetWaitGraph\x12\x1e.mobula.v1.GetWaitGraphRequest\x1a\x1f.mobula.v1.GetWaitGraphResponseB5Z3github.com/mobula-dev/mobula/gen/mobula/v1;mobulav1b\x06proto3"
 
 var (
 	file_mobula_v1_activity_proto_rawDescOnce sync.Once
@@ -2356,7 +2644,7 @@ func file_mobula_v1_activity_proto_rawDescGZIP() []byte {
 	return file_mobula_v1_activity_proto_rawDescData
 }
 
-var file_mobula_v1_activity_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_mobula_v1_activity_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_mobula_v1_activity_proto_goTypes = []any{
 	(*GetProgressRequest)(nil),    // 0: mobula.v1.GetProgressRequest
 	(*GetProgressResponse)(nil),   // 1: mobula.v1.GetProgressResponse
@@ -2369,82 +2657,91 @@ var file_mobula_v1_activity_proto_goTypes = []any{
 	(*WaitingGroup)(nil),          // 8: mobula.v1.WaitingGroup
 	(*Demand)(nil),                // 9: mobula.v1.Demand
 	(*Deadlock)(nil),              // 10: mobula.v1.Deadlock
-	(*GetTaskStreamRequest)(nil),  // 11: mobula.v1.GetTaskStreamRequest
-	(*GetTaskStreamResponse)(nil), // 12: mobula.v1.GetTaskStreamResponse
-	(*TaskLane)(nil),              // 13: mobula.v1.TaskLane
-	(*TaskSpan)(nil),              // 14: mobula.v1.TaskSpan
-	(*GetTaskRequest)(nil),        // 15: mobula.v1.GetTaskRequest
-	(*GetTaskResponse)(nil),       // 16: mobula.v1.GetTaskResponse
-	(*TaskAttempt)(nil),           // 17: mobula.v1.TaskAttempt
-	(*TaskArgument)(nil),          // 18: mobula.v1.TaskArgument
-	(*GetUsageRequest)(nil),       // 19: mobula.v1.GetUsageRequest
-	(*GetUsageResponse)(nil),      // 20: mobula.v1.GetUsageResponse
-	(*NodeUsage)(nil),             // 21: mobula.v1.NodeUsage
-	(*WorkerUsage)(nil),           // 22: mobula.v1.WorkerUsage
-	nil,                           // 23: mobula.v1.FunctionProgress.FailedByKindEntry
-	nil,                           // 24: mobula.v1.FunctionProgress.RunHistogramEntry
-	nil,                           // 25: mobula.v1.WaitingGroup.ResourcesEntry
-	nil,                           // 26: mobula.v1.Demand.ResourcesEntry
-	(Scope)(0),                    // 27: mobula.v1.Scope
-	(*Coverage)(nil),              // 28: mobula.v1.Coverage
-	(TemplateKind)(0),             // 29: mobula.v1.TemplateKind
-	(*ErrorValue)(nil),            // 30: mobula.v1.ErrorValue
-	(WaitReason)(0),               // 31: mobula.v1.WaitReason
-	(*ExplanationStep)(nil),       // 32: mobula.v1.ExplanationStep
-	(*TaskInfo)(nil),              // 33: mobula.v1.TaskInfo
+	(*GetWaitGraphRequest)(nil),   // 11: mobula.v1.GetWaitGraphRequest
+	(*GetWaitGraphResponse)(nil),  // 12: mobula.v1.GetWaitGraphResponse
+	(*WaitingTask)(nil),           // 13: mobula.v1.WaitingTask
+	(*WaitCondition)(nil),         // 14: mobula.v1.WaitCondition
+	(*GetTaskStreamRequest)(nil),  // 15: mobula.v1.GetTaskStreamRequest
+	(*GetTaskStreamResponse)(nil), // 16: mobula.v1.GetTaskStreamResponse
+	(*TaskLane)(nil),              // 17: mobula.v1.TaskLane
+	(*TaskSpan)(nil),              // 18: mobula.v1.TaskSpan
+	(*GetTaskRequest)(nil),        // 19: mobula.v1.GetTaskRequest
+	(*GetTaskResponse)(nil),       // 20: mobula.v1.GetTaskResponse
+	(*TaskAttempt)(nil),           // 21: mobula.v1.TaskAttempt
+	(*TaskArgument)(nil),          // 22: mobula.v1.TaskArgument
+	(*GetUsageRequest)(nil),       // 23: mobula.v1.GetUsageRequest
+	(*GetUsageResponse)(nil),      // 24: mobula.v1.GetUsageResponse
+	(*NodeUsage)(nil),             // 25: mobula.v1.NodeUsage
+	(*WorkerUsage)(nil),           // 26: mobula.v1.WorkerUsage
+	nil,                           // 27: mobula.v1.FunctionProgress.FailedByKindEntry
+	nil,                           // 28: mobula.v1.FunctionProgress.RunHistogramEntry
+	nil,                           // 29: mobula.v1.WaitingGroup.ResourcesEntry
+	nil,                           // 30: mobula.v1.Demand.ResourcesEntry
+	(Scope)(0),                    // 31: mobula.v1.Scope
+	(*Coverage)(nil),              // 32: mobula.v1.Coverage
+	(TemplateKind)(0),             // 33: mobula.v1.TemplateKind
+	(*ErrorValue)(nil),            // 34: mobula.v1.ErrorValue
+	(WaitReason)(0),               // 35: mobula.v1.WaitReason
+	(*ExplanationStep)(nil),       // 36: mobula.v1.ExplanationStep
+	(*TaskInfo)(nil),              // 37: mobula.v1.TaskInfo
 }
 var file_mobula_v1_activity_proto_depIdxs = []int32{
-	27, // 0: mobula.v1.GetProgressRequest.scope:type_name -> mobula.v1.Scope
+	31, // 0: mobula.v1.GetProgressRequest.scope:type_name -> mobula.v1.Scope
 	2,  // 1: mobula.v1.GetProgressResponse.jobs:type_name -> mobula.v1.JobProgress
-	28, // 2: mobula.v1.GetProgressResponse.coverage:type_name -> mobula.v1.Coverage
+	32, // 2: mobula.v1.GetProgressResponse.coverage:type_name -> mobula.v1.Coverage
 	3,  // 3: mobula.v1.JobProgress.total:type_name -> mobula.v1.FunctionProgress
 	3,  // 4: mobula.v1.JobProgress.functions:type_name -> mobula.v1.FunctionProgress
 	4,  // 5: mobula.v1.JobProgress.edges:type_name -> mobula.v1.FunctionEdge
 	5,  // 6: mobula.v1.JobProgress.failures:type_name -> mobula.v1.FailureGroup
-	29, // 7: mobula.v1.FunctionProgress.kind:type_name -> mobula.v1.TemplateKind
-	23, // 8: mobula.v1.FunctionProgress.failed_by_kind:type_name -> mobula.v1.FunctionProgress.FailedByKindEntry
-	24, // 9: mobula.v1.FunctionProgress.run_histogram:type_name -> mobula.v1.FunctionProgress.RunHistogramEntry
-	30, // 10: mobula.v1.FailureGroup.error:type_name -> mobula.v1.ErrorValue
-	27, // 11: mobula.v1.GetWaitingRequest.scope:type_name -> mobula.v1.Scope
+	33, // 7: mobula.v1.FunctionProgress.kind:type_name -> mobula.v1.TemplateKind
+	27, // 8: mobula.v1.FunctionProgress.failed_by_kind:type_name -> mobula.v1.FunctionProgress.FailedByKindEntry
+	28, // 9: mobula.v1.FunctionProgress.run_histogram:type_name -> mobula.v1.FunctionProgress.RunHistogramEntry
+	34, // 10: mobula.v1.FailureGroup.error:type_name -> mobula.v1.ErrorValue
+	31, // 11: mobula.v1.GetWaitingRequest.scope:type_name -> mobula.v1.Scope
 	8,  // 12: mobula.v1.GetWaitingResponse.groups:type_name -> mobula.v1.WaitingGroup
 	9,  // 13: mobula.v1.GetWaitingResponse.demands:type_name -> mobula.v1.Demand
 	10, // 14: mobula.v1.GetWaitingResponse.deadlocks:type_name -> mobula.v1.Deadlock
-	28, // 15: mobula.v1.GetWaitingResponse.coverage:type_name -> mobula.v1.Coverage
-	29, // 16: mobula.v1.WaitingGroup.kind:type_name -> mobula.v1.TemplateKind
-	31, // 17: mobula.v1.WaitingGroup.reason:type_name -> mobula.v1.WaitReason
-	25, // 18: mobula.v1.WaitingGroup.resources:type_name -> mobula.v1.WaitingGroup.ResourcesEntry
-	26, // 19: mobula.v1.Demand.resources:type_name -> mobula.v1.Demand.ResourcesEntry
-	32, // 20: mobula.v1.Deadlock.cycle:type_name -> mobula.v1.ExplanationStep
-	27, // 21: mobula.v1.GetTaskStreamRequest.scope:type_name -> mobula.v1.Scope
-	13, // 22: mobula.v1.GetTaskStreamResponse.lanes:type_name -> mobula.v1.TaskLane
-	28, // 23: mobula.v1.GetTaskStreamResponse.coverage:type_name -> mobula.v1.Coverage
-	14, // 24: mobula.v1.TaskLane.spans:type_name -> mobula.v1.TaskSpan
-	27, // 25: mobula.v1.GetTaskRequest.scope:type_name -> mobula.v1.Scope
-	33, // 26: mobula.v1.GetTaskResponse.task:type_name -> mobula.v1.TaskInfo
-	30, // 27: mobula.v1.GetTaskResponse.error:type_name -> mobula.v1.ErrorValue
-	17, // 28: mobula.v1.GetTaskResponse.failed_attempts:type_name -> mobula.v1.TaskAttempt
-	18, // 29: mobula.v1.GetTaskResponse.inputs:type_name -> mobula.v1.TaskArgument
-	18, // 30: mobula.v1.GetTaskResponse.consumers:type_name -> mobula.v1.TaskArgument
-	28, // 31: mobula.v1.GetTaskResponse.coverage:type_name -> mobula.v1.Coverage
-	27, // 32: mobula.v1.GetUsageRequest.scope:type_name -> mobula.v1.Scope
-	21, // 33: mobula.v1.GetUsageResponse.nodes:type_name -> mobula.v1.NodeUsage
-	28, // 34: mobula.v1.GetUsageResponse.coverage:type_name -> mobula.v1.Coverage
-	22, // 35: mobula.v1.NodeUsage.workers:type_name -> mobula.v1.WorkerUsage
-	0,  // 36: mobula.v1.ActivityService.GetProgress:input_type -> mobula.v1.GetProgressRequest
-	6,  // 37: mobula.v1.ActivityService.GetWaiting:input_type -> mobula.v1.GetWaitingRequest
-	11, // 38: mobula.v1.ActivityService.GetTaskStream:input_type -> mobula.v1.GetTaskStreamRequest
-	15, // 39: mobula.v1.ActivityService.GetTask:input_type -> mobula.v1.GetTaskRequest
-	19, // 40: mobula.v1.ActivityService.GetUsage:input_type -> mobula.v1.GetUsageRequest
-	1,  // 41: mobula.v1.ActivityService.GetProgress:output_type -> mobula.v1.GetProgressResponse
-	7,  // 42: mobula.v1.ActivityService.GetWaiting:output_type -> mobula.v1.GetWaitingResponse
-	12, // 43: mobula.v1.ActivityService.GetTaskStream:output_type -> mobula.v1.GetTaskStreamResponse
-	16, // 44: mobula.v1.ActivityService.GetTask:output_type -> mobula.v1.GetTaskResponse
-	20, // 45: mobula.v1.ActivityService.GetUsage:output_type -> mobula.v1.GetUsageResponse
-	41, // [41:46] is the sub-list for method output_type
-	36, // [36:41] is the sub-list for method input_type
-	36, // [36:36] is the sub-list for extension type_name
-	36, // [36:36] is the sub-list for extension extendee
-	0,  // [0:36] is the sub-list for field type_name
+	32, // 15: mobula.v1.GetWaitingResponse.coverage:type_name -> mobula.v1.Coverage
+	33, // 16: mobula.v1.WaitingGroup.kind:type_name -> mobula.v1.TemplateKind
+	35, // 17: mobula.v1.WaitingGroup.reason:type_name -> mobula.v1.WaitReason
+	29, // 18: mobula.v1.WaitingGroup.resources:type_name -> mobula.v1.WaitingGroup.ResourcesEntry
+	30, // 19: mobula.v1.Demand.resources:type_name -> mobula.v1.Demand.ResourcesEntry
+	36, // 20: mobula.v1.Deadlock.cycle:type_name -> mobula.v1.ExplanationStep
+	13, // 21: mobula.v1.GetWaitGraphResponse.tasks:type_name -> mobula.v1.WaitingTask
+	14, // 22: mobula.v1.WaitingTask.conditions:type_name -> mobula.v1.WaitCondition
+	36, // 23: mobula.v1.WaitingTask.step:type_name -> mobula.v1.ExplanationStep
+	31, // 24: mobula.v1.GetTaskStreamRequest.scope:type_name -> mobula.v1.Scope
+	17, // 25: mobula.v1.GetTaskStreamResponse.lanes:type_name -> mobula.v1.TaskLane
+	32, // 26: mobula.v1.GetTaskStreamResponse.coverage:type_name -> mobula.v1.Coverage
+	18, // 27: mobula.v1.TaskLane.spans:type_name -> mobula.v1.TaskSpan
+	31, // 28: mobula.v1.GetTaskRequest.scope:type_name -> mobula.v1.Scope
+	37, // 29: mobula.v1.GetTaskResponse.task:type_name -> mobula.v1.TaskInfo
+	34, // 30: mobula.v1.GetTaskResponse.error:type_name -> mobula.v1.ErrorValue
+	21, // 31: mobula.v1.GetTaskResponse.failed_attempts:type_name -> mobula.v1.TaskAttempt
+	22, // 32: mobula.v1.GetTaskResponse.inputs:type_name -> mobula.v1.TaskArgument
+	22, // 33: mobula.v1.GetTaskResponse.consumers:type_name -> mobula.v1.TaskArgument
+	32, // 34: mobula.v1.GetTaskResponse.coverage:type_name -> mobula.v1.Coverage
+	31, // 35: mobula.v1.GetUsageRequest.scope:type_name -> mobula.v1.Scope
+	25, // 36: mobula.v1.GetUsageResponse.nodes:type_name -> mobula.v1.NodeUsage
+	32, // 37: mobula.v1.GetUsageResponse.coverage:type_name -> mobula.v1.Coverage
+	26, // 38: mobula.v1.NodeUsage.workers:type_name -> mobula.v1.WorkerUsage
+	0,  // 39: mobula.v1.ActivityService.GetProgress:input_type -> mobula.v1.GetProgressRequest
+	6,  // 40: mobula.v1.ActivityService.GetWaiting:input_type -> mobula.v1.GetWaitingRequest
+	15, // 41: mobula.v1.ActivityService.GetTaskStream:input_type -> mobula.v1.GetTaskStreamRequest
+	19, // 42: mobula.v1.ActivityService.GetTask:input_type -> mobula.v1.GetTaskRequest
+	23, // 43: mobula.v1.ActivityService.GetUsage:input_type -> mobula.v1.GetUsageRequest
+	11, // 44: mobula.v1.ActivityService.GetWaitGraph:input_type -> mobula.v1.GetWaitGraphRequest
+	1,  // 45: mobula.v1.ActivityService.GetProgress:output_type -> mobula.v1.GetProgressResponse
+	7,  // 46: mobula.v1.ActivityService.GetWaiting:output_type -> mobula.v1.GetWaitingResponse
+	16, // 47: mobula.v1.ActivityService.GetTaskStream:output_type -> mobula.v1.GetTaskStreamResponse
+	20, // 48: mobula.v1.ActivityService.GetTask:output_type -> mobula.v1.GetTaskResponse
+	24, // 49: mobula.v1.ActivityService.GetUsage:output_type -> mobula.v1.GetUsageResponse
+	12, // 50: mobula.v1.ActivityService.GetWaitGraph:output_type -> mobula.v1.GetWaitGraphResponse
+	45, // [45:51] is the sub-list for method output_type
+	39, // [39:45] is the sub-list for method input_type
+	39, // [39:39] is the sub-list for extension type_name
+	39, // [39:39] is the sub-list for extension extendee
+	0,  // [0:39] is the sub-list for field type_name
 }
 
 func init() { file_mobula_v1_activity_proto_init() }
@@ -2455,13 +2752,14 @@ func file_mobula_v1_activity_proto_init() {
 	file_mobula_v1_state_proto_init()
 	file_mobula_v1_task_proto_init()
 	file_mobula_v1_value_proto_init()
+	file_mobula_v1_activity_proto_msgTypes[25].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mobula_v1_activity_proto_rawDesc), len(file_mobula_v1_activity_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   27,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -26,6 +26,7 @@ const (
 	ActivityService_GetTaskStream_FullMethodName = "/mobula.v1.ActivityService/GetTaskStream"
 	ActivityService_GetTask_FullMethodName       = "/mobula.v1.ActivityService/GetTask"
 	ActivityService_GetUsage_FullMethodName      = "/mobula.v1.ActivityService/GetUsage"
+	ActivityService_GetWaitGraph_FullMethodName  = "/mobula.v1.ActivityService/GetWaitGraph"
 )
 
 // ActivityServiceClient is the client API for ActivityService service.
@@ -48,6 +49,8 @@ type ActivityServiceClient interface {
 	GetTask(ctx context.Context, in *GetTaskRequest, opts ...grpc.CallOption) (*GetTaskResponse, error)
 	// GetUsage returns the use of each node over time, and the present use of its workers.
 	GetUsage(ctx context.Context, in *GetUsageRequest, opts ...grpc.CallOption) (*GetUsageResponse, error)
+	// GetWaitGraph says which tasks some tasks of this node wait for. Nodes call it to detect deadlocks that span several nodes.
+	GetWaitGraph(ctx context.Context, in *GetWaitGraphRequest, opts ...grpc.CallOption) (*GetWaitGraphResponse, error)
 }
 
 type activityServiceClient struct {
@@ -108,6 +111,16 @@ func (c *activityServiceClient) GetUsage(ctx context.Context, in *GetUsageReques
 	return out, nil
 }
 
+func (c *activityServiceClient) GetWaitGraph(ctx context.Context, in *GetWaitGraphRequest, opts ...grpc.CallOption) (*GetWaitGraphResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetWaitGraphResponse)
+	err := c.cc.Invoke(ctx, ActivityService_GetWaitGraph_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ActivityServiceServer is the server API for ActivityService service.
 // All implementations must embed UnimplementedActivityServiceServer
 // for forward compatibility.
@@ -128,6 +141,8 @@ type ActivityServiceServer interface {
 	GetTask(context.Context, *GetTaskRequest) (*GetTaskResponse, error)
 	// GetUsage returns the use of each node over time, and the present use of its workers.
 	GetUsage(context.Context, *GetUsageRequest) (*GetUsageResponse, error)
+	// GetWaitGraph says which tasks some tasks of this node wait for. Nodes call it to detect deadlocks that span several nodes.
+	GetWaitGraph(context.Context, *GetWaitGraphRequest) (*GetWaitGraphResponse, error)
 	mustEmbedUnimplementedActivityServiceServer()
 }
 
@@ -152,6 +167,9 @@ func (UnimplementedActivityServiceServer) GetTask(context.Context, *GetTaskReque
 }
 func (UnimplementedActivityServiceServer) GetUsage(context.Context, *GetUsageRequest) (*GetUsageResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetUsage not implemented")
+}
+func (UnimplementedActivityServiceServer) GetWaitGraph(context.Context, *GetWaitGraphRequest) (*GetWaitGraphResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetWaitGraph not implemented")
 }
 func (UnimplementedActivityServiceServer) mustEmbedUnimplementedActivityServiceServer() {}
 func (UnimplementedActivityServiceServer) testEmbeddedByValue()                         {}
@@ -264,6 +282,24 @@ func _ActivityService_GetUsage_Handler(srv interface{}, ctx context.Context, dec
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ActivityService_GetWaitGraph_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetWaitGraphRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ActivityServiceServer).GetWaitGraph(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ActivityService_GetWaitGraph_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ActivityServiceServer).GetWaitGraph(ctx, req.(*GetWaitGraphRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // ActivityService_ServiceDesc is the grpc.ServiceDesc for ActivityService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -290,6 +326,10 @@ var ActivityService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetUsage",
 			Handler:    _ActivityService_GetUsage_Handler,
+		},
+		{
+			MethodName: "GetWaitGraph",
+			Handler:    _ActivityService_GetWaitGraph_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

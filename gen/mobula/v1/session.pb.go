@@ -1381,6 +1381,7 @@ type Goodbye struct {
 	// Why, for people.
 	Reason string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
 	// To a driver whose job was stopped: the error of everything that the driver waits for or asks for afterwards.
+	// From a driver: the unhandled error that makes the program close its session. The job then fails with that error's message.
 	Error         *ErrorValue `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -525,6 +525,8 @@ const (
 	EventKind_EVENT_KIND_DRAINING EventKind = 3
 	// A driver was warned, for example of a deadlock or of a task that no node can run.
 	EventKind_EVENT_KIND_DRIVER_WARNING EventKind = 4
+	// A node has started again after it was killed, crashed or was declared dead.
+	EventKind_EVENT_KIND_NODE_RESTARTED EventKind = 5
 )
 
 // Enum value maps for EventKind.
@@ -535,6 +537,7 @@ var (
 		2: "EVENT_KIND_SPILLING",
 		3: "EVENT_KIND_DRAINING",
 		4: "EVENT_KIND_DRIVER_WARNING",
+		5: "EVENT_KIND_NODE_RESTARTED",
 	}
 	EventKind_value = map[string]int32{
 		"EVENT_KIND_UNSPECIFIED":    0,
@@ -542,6 +545,7 @@ var (
 		"EVENT_KIND_SPILLING":       2,
 		"EVENT_KIND_DRAINING":       3,
 		"EVENT_KIND_DRIVER_WARNING": 4,
+		"EVENT_KIND_NODE_RESTARTED": 5,
 	}
 )
 
@@ -3119,7 +3123,9 @@ type ListJobsRequest struct {
 	// Where to go on, of the answer before; empty is the beginning.
 	PageToken []byte `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	// Whose part of the jobs: for SCOPE_CLUSTER what all nodes have of them is summed up.
-	Scope         Scope `protobuf:"varint,4,opt,name=scope,proto3,enum=mobula.v1.Scope" json:"scope,omitempty"`
+	Scope Scope `protobuf:"varint,4,opt,name=scope,proto3,enum=mobula.v1.Scope" json:"scope,omitempty"`
+	// The job with this id, 16 bytes, and no other; empty for all. Older nodes ignore it.
+	JobId         []byte `protobuf:"bytes,5,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3180,6 +3186,13 @@ func (x *ListJobsRequest) GetScope() Scope {
 		return x.Scope
 	}
 	return Scope_SCOPE_UNSPECIFIED
+}
+
+func (x *ListJobsRequest) GetJobId() []byte {
+	if x != nil {
+		return x.JobId
+	}
+	return nil
 }
 
 // ListJobsResponse has the jobs.
@@ -5390,13 +5403,14 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	"\x06record\x18\x01 \x01(\v2\x14.mobula.v1.JobRecordR\x06record\x12\x14\n" +
 	"\x05tasks\x18\x02 \x01(\x04R\x05tasks\x12\x18\n" +
 	"\aworkers\x18\x03 \x01(\rR\aworkers\x12!\n" +
-	"\finline_bytes\x18\x04 \x01(\x04R\vinlineBytes\"\x9c\x01\n" +
+	"\finline_bytes\x18\x04 \x01(\x04R\vinlineBytes\"\xb3\x01\n" +
 	"\x0fListJobsRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\rR\x05limit\x12,\n" +
 	"\x06status\x18\x02 \x01(\x0e2\x14.mobula.v1.JobStatusR\x06status\x12\x1d\n" +
 	"\n" +
 	"page_token\x18\x03 \x01(\fR\tpageToken\x12&\n" +
-	"\x05scope\x18\x04 \x01(\x0e2\x10.mobula.v1.ScopeR\x05scope\"\xa9\x01\n" +
+	"\x05scope\x18\x04 \x01(\x0e2\x10.mobula.v1.ScopeR\x05scope\x12\x15\n" +
+	"\x06job_id\x18\x05 \x01(\fR\x05jobId\"\xa9\x01\n" +
 	"\x10ListJobsResponse\x12&\n" +
 	"\x04jobs\x18\x01 \x03(\v2\x12.mobula.v1.JobInfoR\x04jobs\x12\x14\n" +
 	"\x05total\x18\x02 \x01(\x04R\x05total\x12&\n" +
@@ -5597,13 +5611,14 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	"\x1aEVENT_SEVERITY_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13EVENT_SEVERITY_INFO\x10\x01\x12\x18\n" +
 	"\x14EVENT_SEVERITY_ERROR\x10\x02\x12\x1a\n" +
-	"\x16EVENT_SEVERITY_WARNING\x10\x03*\x96\x01\n" +
+	"\x16EVENT_SEVERITY_WARNING\x10\x03*\xb5\x01\n" +
 	"\tEventKind\x12\x1a\n" +
 	"\x16EVENT_KIND_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18EVENT_KIND_OUT_OF_MEMORY\x10\x01\x12\x17\n" +
 	"\x13EVENT_KIND_SPILLING\x10\x02\x12\x17\n" +
 	"\x13EVENT_KIND_DRAINING\x10\x03\x12\x1d\n" +
-	"\x19EVENT_KIND_DRIVER_WARNING\x10\x04*O\n" +
+	"\x19EVENT_KIND_DRIVER_WARNING\x10\x04\x12\x1d\n" +
+	"\x19EVENT_KIND_NODE_RESTARTED\x10\x05*O\n" +
 	"\tLogStream\x12\x1a\n" +
 	"\x16LOG_STREAM_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eLOG_STREAM_OUT\x10\x01\x12\x12\n" +

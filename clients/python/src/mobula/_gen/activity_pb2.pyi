@@ -31,7 +31,7 @@ class GetProgressResponse(_message.Message):
     def __init__(self, jobs: _Optional[_Iterable[_Union[JobProgress, _Mapping]]] = ..., jobs_omitted: _Optional[int] = ..., unix_ns: _Optional[int] = ..., coverage: _Optional[_Union[_state_pb2.Coverage, _Mapping]] = ...) -> None: ...
 
 class JobProgress(_message.Message):
-    __slots__ = ("job_id", "entrypoint", "started_unix_ns", "total", "functions", "edges", "arguments_omitted", "failures", "failures_omitted")
+    __slots__ = ("job_id", "entrypoint", "started_unix_ns", "total", "functions", "edges", "arguments_omitted", "failures", "failures_omitted", "last_failed_unix_ns")
     JOB_ID_FIELD_NUMBER: _ClassVar[int]
     ENTRYPOINT_FIELD_NUMBER: _ClassVar[int]
     STARTED_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
@@ -41,6 +41,7 @@ class JobProgress(_message.Message):
     ARGUMENTS_OMITTED_FIELD_NUMBER: _ClassVar[int]
     FAILURES_FIELD_NUMBER: _ClassVar[int]
     FAILURES_OMITTED_FIELD_NUMBER: _ClassVar[int]
+    LAST_FAILED_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
     job_id: bytes
     entrypoint: str
     started_unix_ns: int
@@ -50,7 +51,8 @@ class JobProgress(_message.Message):
     arguments_omitted: int
     failures: _containers.RepeatedCompositeFieldContainer[FailureGroup]
     failures_omitted: int
-    def __init__(self, job_id: _Optional[bytes] = ..., entrypoint: _Optional[str] = ..., started_unix_ns: _Optional[int] = ..., total: _Optional[_Union[FunctionProgress, _Mapping]] = ..., functions: _Optional[_Iterable[_Union[FunctionProgress, _Mapping]]] = ..., edges: _Optional[_Iterable[_Union[FunctionEdge, _Mapping]]] = ..., arguments_omitted: _Optional[int] = ..., failures: _Optional[_Iterable[_Union[FailureGroup, _Mapping]]] = ..., failures_omitted: _Optional[int] = ...) -> None: ...
+    last_failed_unix_ns: int
+    def __init__(self, job_id: _Optional[bytes] = ..., entrypoint: _Optional[str] = ..., started_unix_ns: _Optional[int] = ..., total: _Optional[_Union[FunctionProgress, _Mapping]] = ..., functions: _Optional[_Iterable[_Union[FunctionProgress, _Mapping]]] = ..., edges: _Optional[_Iterable[_Union[FunctionEdge, _Mapping]]] = ..., arguments_omitted: _Optional[int] = ..., failures: _Optional[_Iterable[_Union[FailureGroup, _Mapping]]] = ..., failures_omitted: _Optional[int] = ..., last_failed_unix_ns: _Optional[int] = ...) -> None: ...
 
 class FunctionProgress(_message.Message):
     __slots__ = ("function", "kind", "submitted", "waiting", "queued", "running", "finished", "failed", "failed_by_kind", "retries", "run_ns", "median_ns", "p95_ns", "max_ns", "run_histogram", "per_second", "first_submitted_unix_ns", "last_ended_unix_ns")
@@ -224,6 +226,38 @@ class Deadlock(_message.Message):
     cycle: _containers.RepeatedCompositeFieldContainer[_state_pb2.ExplanationStep]
     def __init__(self, job_id: _Optional[bytes] = ..., cycle: _Optional[_Iterable[_Union[_state_pb2.ExplanationStep, _Mapping]]] = ...) -> None: ...
 
+class GetWaitGraphRequest(_message.Message):
+    __slots__ = ("task_ids",)
+    TASK_IDS_FIELD_NUMBER: _ClassVar[int]
+    task_ids: _containers.RepeatedScalarFieldContainer[bytes]
+    def __init__(self, task_ids: _Optional[_Iterable[bytes]] = ...) -> None: ...
+
+class GetWaitGraphResponse(_message.Message):
+    __slots__ = ("tasks",)
+    TASKS_FIELD_NUMBER: _ClassVar[int]
+    tasks: _containers.RepeatedCompositeFieldContainer[WaitingTask]
+    def __init__(self, tasks: _Optional[_Iterable[_Union[WaitingTask, _Mapping]]] = ...) -> None: ...
+
+class WaitingTask(_message.Message):
+    __slots__ = ("task_id", "ask_node_id", "conditions", "step")
+    TASK_ID_FIELD_NUMBER: _ClassVar[int]
+    ASK_NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    CONDITIONS_FIELD_NUMBER: _ClassVar[int]
+    STEP_FIELD_NUMBER: _ClassVar[int]
+    task_id: bytes
+    ask_node_id: bytes
+    conditions: _containers.RepeatedCompositeFieldContainer[WaitCondition]
+    step: _state_pb2.ExplanationStep
+    def __init__(self, task_id: _Optional[bytes] = ..., ask_node_id: _Optional[bytes] = ..., conditions: _Optional[_Iterable[_Union[WaitCondition, _Mapping]]] = ..., step: _Optional[_Union[_state_pb2.ExplanationStep, _Mapping]] = ...) -> None: ...
+
+class WaitCondition(_message.Message):
+    __slots__ = ("task_ids", "count")
+    TASK_IDS_FIELD_NUMBER: _ClassVar[int]
+    COUNT_FIELD_NUMBER: _ClassVar[int]
+    task_ids: _containers.RepeatedScalarFieldContainer[bytes]
+    count: int
+    def __init__(self, task_ids: _Optional[_Iterable[bytes]] = ..., count: _Optional[int] = ...) -> None: ...
+
 class GetTaskStreamRequest(_message.Message):
     __slots__ = ("scope", "job_id", "from_unix_ns", "to_unix_ns", "pixels")
     SCOPE_FIELD_NUMBER: _ClassVar[int]
@@ -367,7 +401,7 @@ class GetUsageResponse(_message.Message):
     def __init__(self, nodes: _Optional[_Iterable[_Union[NodeUsage, _Mapping]]] = ..., coverage: _Optional[_Union[_state_pb2.Coverage, _Mapping]] = ...) -> None: ...
 
 class NodeUsage(_message.Message):
-    __slots__ = ("node_id", "cpus", "gpus", "memory_capacity_bytes", "store_capacity_bytes", "unix_s", "cpus_used", "cpus_reserved", "gpus_reserved", "memory_bytes", "store_bytes", "spilled_bytes", "tasks_per_second", "workers")
+    __slots__ = ("node_id", "cpus", "gpus", "memory_capacity_bytes", "store_capacity_bytes", "unix_s", "cpus_used", "cpus_reserved", "gpus_reserved", "memory_bytes", "store_bytes", "spilled_bytes", "tasks_per_second", "workers", "cpus_offered", "gpu_memory_capacity_bytes", "gpus_used", "gpu_memory_bytes")
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     CPUS_FIELD_NUMBER: _ClassVar[int]
     GPUS_FIELD_NUMBER: _ClassVar[int]
@@ -382,6 +416,10 @@ class NodeUsage(_message.Message):
     SPILLED_BYTES_FIELD_NUMBER: _ClassVar[int]
     TASKS_PER_SECOND_FIELD_NUMBER: _ClassVar[int]
     WORKERS_FIELD_NUMBER: _ClassVar[int]
+    CPUS_OFFERED_FIELD_NUMBER: _ClassVar[int]
+    GPU_MEMORY_CAPACITY_BYTES_FIELD_NUMBER: _ClassVar[int]
+    GPUS_USED_FIELD_NUMBER: _ClassVar[int]
+    GPU_MEMORY_BYTES_FIELD_NUMBER: _ClassVar[int]
     node_id: bytes
     cpus: float
     gpus: float
@@ -396,7 +434,11 @@ class NodeUsage(_message.Message):
     spilled_bytes: _containers.RepeatedScalarFieldContainer[float]
     tasks_per_second: _containers.RepeatedScalarFieldContainer[float]
     workers: _containers.RepeatedCompositeFieldContainer[WorkerUsage]
-    def __init__(self, node_id: _Optional[bytes] = ..., cpus: _Optional[float] = ..., gpus: _Optional[float] = ..., memory_capacity_bytes: _Optional[float] = ..., store_capacity_bytes: _Optional[float] = ..., unix_s: _Optional[_Iterable[float]] = ..., cpus_used: _Optional[_Iterable[float]] = ..., cpus_reserved: _Optional[_Iterable[float]] = ..., gpus_reserved: _Optional[_Iterable[float]] = ..., memory_bytes: _Optional[_Iterable[float]] = ..., store_bytes: _Optional[_Iterable[float]] = ..., spilled_bytes: _Optional[_Iterable[float]] = ..., tasks_per_second: _Optional[_Iterable[float]] = ..., workers: _Optional[_Iterable[_Union[WorkerUsage, _Mapping]]] = ...) -> None: ...
+    cpus_offered: float
+    gpu_memory_capacity_bytes: float
+    gpus_used: _containers.RepeatedScalarFieldContainer[float]
+    gpu_memory_bytes: _containers.RepeatedScalarFieldContainer[float]
+    def __init__(self, node_id: _Optional[bytes] = ..., cpus: _Optional[float] = ..., gpus: _Optional[float] = ..., memory_capacity_bytes: _Optional[float] = ..., store_capacity_bytes: _Optional[float] = ..., unix_s: _Optional[_Iterable[float]] = ..., cpus_used: _Optional[_Iterable[float]] = ..., cpus_reserved: _Optional[_Iterable[float]] = ..., gpus_reserved: _Optional[_Iterable[float]] = ..., memory_bytes: _Optional[_Iterable[float]] = ..., store_bytes: _Optional[_Iterable[float]] = ..., spilled_bytes: _Optional[_Iterable[float]] = ..., tasks_per_second: _Optional[_Iterable[float]] = ..., workers: _Optional[_Iterable[_Union[WorkerUsage, _Mapping]]] = ..., cpus_offered: _Optional[float] = ..., gpu_memory_capacity_bytes: _Optional[float] = ..., gpus_used: _Optional[_Iterable[float]] = ..., gpu_memory_bytes: _Optional[_Iterable[float]] = ...) -> None: ...
 
 class WorkerUsage(_message.Message):
     __slots__ = ("worker_id", "pid", "cpus_used", "memory_bytes")

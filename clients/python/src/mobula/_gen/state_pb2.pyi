@@ -83,6 +83,7 @@ class EventKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     EVENT_KIND_SPILLING: _ClassVar[EventKind]
     EVENT_KIND_DRAINING: _ClassVar[EventKind]
     EVENT_KIND_DRIVER_WARNING: _ClassVar[EventKind]
+    EVENT_KIND_NODE_RESTARTED: _ClassVar[EventKind]
 
 class LogStream(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -147,6 +148,7 @@ EVENT_KIND_OUT_OF_MEMORY: EventKind
 EVENT_KIND_SPILLING: EventKind
 EVENT_KIND_DRAINING: EventKind
 EVENT_KIND_DRIVER_WARNING: EventKind
+EVENT_KIND_NODE_RESTARTED: EventKind
 LOG_STREAM_UNSPECIFIED: LogStream
 LOG_STREAM_OUT: LogStream
 LOG_STREAM_ERR: LogStream
@@ -609,16 +611,18 @@ class JobInfo(_message.Message):
     def __init__(self, record: _Optional[_Union[_controlplane_pb2.JobRecord, _Mapping]] = ..., tasks: _Optional[int] = ..., workers: _Optional[int] = ..., inline_bytes: _Optional[int] = ...) -> None: ...
 
 class ListJobsRequest(_message.Message):
-    __slots__ = ("limit", "status", "page_token", "scope")
+    __slots__ = ("limit", "status", "page_token", "scope", "job_id")
     LIMIT_FIELD_NUMBER: _ClassVar[int]
     STATUS_FIELD_NUMBER: _ClassVar[int]
     PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     SCOPE_FIELD_NUMBER: _ClassVar[int]
+    JOB_ID_FIELD_NUMBER: _ClassVar[int]
     limit: int
     status: _controlplane_pb2.JobStatus
     page_token: bytes
     scope: Scope
-    def __init__(self, limit: _Optional[int] = ..., status: _Optional[_Union[_controlplane_pb2.JobStatus, str]] = ..., page_token: _Optional[bytes] = ..., scope: _Optional[_Union[Scope, str]] = ...) -> None: ...
+    job_id: bytes
+    def __init__(self, limit: _Optional[int] = ..., status: _Optional[_Union[_controlplane_pb2.JobStatus, str]] = ..., page_token: _Optional[bytes] = ..., scope: _Optional[_Union[Scope, str]] = ..., job_id: _Optional[bytes] = ...) -> None: ...
 
 class ListJobsResponse(_message.Message):
     __slots__ = ("jobs", "total", "next_page_token", "coverage")

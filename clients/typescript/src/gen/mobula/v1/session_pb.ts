@@ -520,6 +520,7 @@ export type Goodbye = Message<"mobula.v1.Goodbye"> & {
 
   /**
    * To a driver whose job was stopped: the error of everything that the driver waits for or asks for afterwards.
+   * From a driver: the unhandled error that makes the program close its session. The job then fails with that error's message.
    *
    * @generated from field: mobula.v1.ErrorValue error = 2;
    */

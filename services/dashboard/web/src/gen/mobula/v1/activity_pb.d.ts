@@ -197,7 +197,8 @@ export declare type JobProgress = Message<"mobula.v1.JobProgress"> & {
   argumentsOmitted: bigint;
 
   /**
-   * The groups of failed tasks, the largest first. Those with from_argument come after all others.
+   * The groups of failed tasks, the largest first. Consequences come after all others: the groups with from_argument, and the tasks that
+   * were cancelled or whose job ended.
    *
    * @generated from field: repeated mobula.v1.FailureGroup failures = 8;
    */
@@ -209,6 +210,13 @@ export declare type JobProgress = Message<"mobula.v1.JobProgress"> & {
    * @generated from field: uint64 failures_omitted = 9;
    */
   failuresOmitted: bigint;
+
+  /**
+   * When the latest task failed whose failure was not a consequence, Unix time in nanoseconds; 0 if none has.
+   *
+   * @generated from field: int64 last_failed_unix_ns = 10;
+   */
+  lastFailedUnixNs: bigint;
 };
 
 /**
@@ -267,7 +275,8 @@ export declare type JobProgressJson = {
   argumentsOmitted?: string;
 
   /**
-   * The groups of failed tasks, the largest first. Those with from_argument come after all others.
+   * The groups of failed tasks, the largest first. Consequences come after all others: the groups with from_argument, and the tasks that
+   * were cancelled or whose job ended.
    *
    * @generated from field: repeated mobula.v1.FailureGroup failures = 8;
    */
@@ -279,6 +288,13 @@ export declare type JobProgressJson = {
    * @generated from field: uint64 failures_omitted = 9;
    */
   failuresOmitted?: string;
+
+  /**
+   * When the latest task failed whose failure was not a consequence, Unix time in nanoseconds; 0 if none has.
+   *
+   * @generated from field: int64 last_failed_unix_ns = 10;
+   */
+  lastFailedUnixNs?: string;
 };
 
 /**
@@ -859,7 +875,7 @@ export declare type GetWaitingResponse = Message<"mobula.v1.GetWaitingResponse">
   demands: Demand[];
 
   /**
-   * The deadlocks that the nodes have detected and that still last; at most 20 of each node. A cycle through several nodes is not detected.
+   * The deadlocks that the nodes have detected and that still last; at most 20 of each node.
    *
    * @generated from field: repeated mobula.v1.Deadlock deadlocks = 4;
    */
@@ -908,7 +924,7 @@ export declare type GetWaitingResponseJson = {
   demands?: DemandJson[];
 
   /**
-   * The deadlocks that the nodes have detected and that still last; at most 20 of each node. A cycle through several nodes is not detected.
+   * The deadlocks that the nodes have detected and that still last; at most 20 of each node.
    *
    * @generated from field: repeated mobula.v1.Deadlock deadlocks = 4;
    */
@@ -1232,6 +1248,198 @@ export declare type DeadlockJson = {
  * Use `create(DeadlockSchema)` to create a new message.
  */
 export declare const DeadlockSchema: GenMessage<Deadlock, {jsonType: DeadlockJson}>;
+
+/**
+ * GetWaitGraphRequest asks a node what some tasks wait for.
+ *
+ * @generated from message mobula.v1.GetWaitGraphRequest
+ */
+export declare type GetWaitGraphRequest = Message<"mobula.v1.GetWaitGraphRequest"> & {
+  /**
+   * The tasks, 16 bytes each; at most 10,000.
+   *
+   * @generated from field: repeated bytes task_ids = 1;
+   */
+  taskIds: Uint8Array[];
+};
+
+/**
+ * GetWaitGraphRequest asks a node what some tasks wait for.
+ *
+ * @generated from message mobula.v1.GetWaitGraphRequest
+ */
+export declare type GetWaitGraphRequestJson = {
+  /**
+   * The tasks, 16 bytes each; at most 10,000.
+   *
+   * @generated from field: repeated bytes task_ids = 1;
+   */
+  taskIds?: string[];
+};
+
+/**
+ * Describes the message mobula.v1.GetWaitGraphRequest.
+ * Use `create(GetWaitGraphRequestSchema)` to create a new message.
+ */
+export declare const GetWaitGraphRequestSchema: GenMessage<GetWaitGraphRequest, {jsonType: GetWaitGraphRequestJson}>;
+
+/**
+ * GetWaitGraphResponse has the requested tasks, and the tasks that they wait for, directly or indirectly.
+ *
+ * @generated from message mobula.v1.GetWaitGraphResponse
+ */
+export declare type GetWaitGraphResponse = Message<"mobula.v1.GetWaitGraphResponse"> & {
+  /**
+   * At most 20,000 tasks. A task is left out if it can proceed, if the node does not know it, or if its get began less than two seconds ago.
+   *
+   * @generated from field: repeated mobula.v1.WaitingTask tasks = 1;
+   */
+  tasks: WaitingTask[];
+};
+
+/**
+ * GetWaitGraphResponse has the requested tasks, and the tasks that they wait for, directly or indirectly.
+ *
+ * @generated from message mobula.v1.GetWaitGraphResponse
+ */
+export declare type GetWaitGraphResponseJson = {
+  /**
+   * At most 20,000 tasks. A task is left out if it can proceed, if the node does not know it, or if its get began less than two seconds ago.
+   *
+   * @generated from field: repeated mobula.v1.WaitingTask tasks = 1;
+   */
+  tasks?: WaitingTaskJson[];
+};
+
+/**
+ * Describes the message mobula.v1.GetWaitGraphResponse.
+ * Use `create(GetWaitGraphResponseSchema)` to create a new message.
+ */
+export declare const GetWaitGraphResponseSchema: GenMessage<GetWaitGraphResponse, {jsonType: GetWaitGraphResponseJson}>;
+
+/**
+ * WaitingTask is a task that waits for other tasks, or that another node knows more about.
+ *
+ * @generated from message mobula.v1.WaitingTask
+ */
+export declare type WaitingTask = Message<"mobula.v1.WaitingTask"> & {
+  /**
+   * The task, 16 bytes.
+   *
+   * @generated from field: bytes task_id = 1;
+   */
+  taskId: Uint8Array;
+
+  /**
+   * The node to ask about the task, 16 bytes. If it is set, the fields below are not.
+   *
+   * @generated from field: bytes ask_node_id = 2;
+   */
+  askNodeId: Uint8Array;
+
+  /**
+   * The task can proceed when any one of these conditions is met.
+   *
+   * @generated from field: repeated mobula.v1.WaitCondition conditions = 3;
+   */
+  conditions: WaitCondition[];
+
+  /**
+   * The task as a line of a deadlock's cycle.
+   *
+   * @generated from field: mobula.v1.ExplanationStep step = 4;
+   */
+  step?: ExplanationStep | undefined;
+};
+
+/**
+ * WaitingTask is a task that waits for other tasks, or that another node knows more about.
+ *
+ * @generated from message mobula.v1.WaitingTask
+ */
+export declare type WaitingTaskJson = {
+  /**
+   * The task, 16 bytes.
+   *
+   * @generated from field: bytes task_id = 1;
+   */
+  taskId?: string;
+
+  /**
+   * The node to ask about the task, 16 bytes. If it is set, the fields below are not.
+   *
+   * @generated from field: bytes ask_node_id = 2;
+   */
+  askNodeId?: string;
+
+  /**
+   * The task can proceed when any one of these conditions is met.
+   *
+   * @generated from field: repeated mobula.v1.WaitCondition conditions = 3;
+   */
+  conditions?: WaitConditionJson[];
+
+  /**
+   * The task as a line of a deadlock's cycle.
+   *
+   * @generated from field: mobula.v1.ExplanationStep step = 4;
+   */
+  step?: ExplanationStepJson;
+};
+
+/**
+ * Describes the message mobula.v1.WaitingTask.
+ * Use `create(WaitingTaskSchema)` to create a new message.
+ */
+export declare const WaitingTaskSchema: GenMessage<WaitingTask, {jsonType: WaitingTaskJson}>;
+
+/**
+ * WaitCondition is met when enough of some tasks have finished.
+ *
+ * @generated from message mobula.v1.WaitCondition
+ */
+export declare type WaitCondition = Message<"mobula.v1.WaitCondition"> & {
+  /**
+   * The tasks, 16 bytes each.
+   *
+   * @generated from field: repeated bytes task_ids = 1;
+   */
+  taskIds: Uint8Array[];
+
+  /**
+   * How many of them are enough.
+   *
+   * @generated from field: uint32 count = 2;
+   */
+  count: number;
+};
+
+/**
+ * WaitCondition is met when enough of some tasks have finished.
+ *
+ * @generated from message mobula.v1.WaitCondition
+ */
+export declare type WaitConditionJson = {
+  /**
+   * The tasks, 16 bytes each.
+   *
+   * @generated from field: repeated bytes task_ids = 1;
+   */
+  taskIds?: string[];
+
+  /**
+   * How many of them are enough.
+   *
+   * @generated from field: uint32 count = 2;
+   */
+  count?: number;
+};
+
+/**
+ * Describes the message mobula.v1.WaitCondition.
+ * Use `create(WaitConditionSchema)` to create a new message.
+ */
+export declare const WaitConditionSchema: GenMessage<WaitCondition, {jsonType: WaitConditionJson}>;
 
 /**
  * GetTaskStreamRequest asks for the task stream of a job.
@@ -2211,7 +2419,7 @@ export declare type NodeUsage = Message<"mobula.v1.NodeUsage"> & {
   cpusReserved: number[];
 
   /**
-   * The GPUs that they had reserved. The load of a GPU is not measured.
+   * The GPUs that they had reserved.
    *
    * @generated from field: repeated double gpus_reserved = 9;
    */
@@ -2251,6 +2459,34 @@ export declare type NodeUsage = Message<"mobula.v1.NodeUsage"> & {
    * @generated from field: repeated mobula.v1.WorkerUsage workers = 14;
    */
   workers: WorkerUsage[];
+
+  /**
+   * The CPUs that it offers. Older nodes do not set it.
+   *
+   * @generated from field: optional double cpus_offered = 15;
+   */
+  cpusOffered?: number | undefined;
+
+  /**
+   * The memory of its GPUs. It is 0 unless nvidia-smi reports their load, and the two series below then say nothing.
+   *
+   * @generated from field: double gpu_memory_capacity_bytes = 16;
+   */
+  gpuMemoryCapacityBytes: number;
+
+  /**
+   * The sum of the utilizations of its GPUs, where 1 is one busy GPU. It is measured every five seconds. Older nodes leave it empty.
+   *
+   * @generated from field: repeated double gpus_used = 17;
+   */
+  gpusUsed: number[];
+
+  /**
+   * The memory in use on its GPUs, likewise.
+   *
+   * @generated from field: repeated double gpu_memory_bytes = 18;
+   */
+  gpuMemoryBytes: number[];
 };
 
 /**
@@ -2317,7 +2553,7 @@ export declare type NodeUsageJson = {
   cpusReserved?: (number | "NaN" | "Infinity" | "-Infinity")[];
 
   /**
-   * The GPUs that they had reserved. The load of a GPU is not measured.
+   * The GPUs that they had reserved.
    *
    * @generated from field: repeated double gpus_reserved = 9;
    */
@@ -2357,6 +2593,34 @@ export declare type NodeUsageJson = {
    * @generated from field: repeated mobula.v1.WorkerUsage workers = 14;
    */
   workers?: WorkerUsageJson[];
+
+  /**
+   * The CPUs that it offers. Older nodes do not set it.
+   *
+   * @generated from field: optional double cpus_offered = 15;
+   */
+  cpusOffered?: number | "NaN" | "Infinity" | "-Infinity";
+
+  /**
+   * The memory of its GPUs. It is 0 unless nvidia-smi reports their load, and the two series below then say nothing.
+   *
+   * @generated from field: double gpu_memory_capacity_bytes = 16;
+   */
+  gpuMemoryCapacityBytes?: number | "NaN" | "Infinity" | "-Infinity";
+
+  /**
+   * The sum of the utilizations of its GPUs, where 1 is one busy GPU. It is measured every five seconds. Older nodes leave it empty.
+   *
+   * @generated from field: repeated double gpus_used = 17;
+   */
+  gpusUsed?: (number | "NaN" | "Infinity" | "-Infinity")[];
+
+  /**
+   * The memory in use on its GPUs, likewise.
+   *
+   * @generated from field: repeated double gpu_memory_bytes = 18;
+   */
+  gpuMemoryBytes?: (number | "NaN" | "Infinity" | "-Infinity")[];
 };
 
 /**
@@ -2500,6 +2764,16 @@ export declare const ActivityService: GenService<{
     methodKind: "unary";
     input: typeof GetUsageRequestSchema;
     output: typeof GetUsageResponseSchema;
+  },
+  /**
+   * GetWaitGraph says which tasks some tasks of this node wait for. Nodes call it to detect deadlocks that span several nodes.
+   *
+   * @generated from rpc mobula.v1.ActivityService.GetWaitGraph
+   */
+  getWaitGraph: {
+    methodKind: "unary";
+    input: typeof GetWaitGraphRequestSchema;
+    output: typeof GetWaitGraphResponseSchema;
   },
 }>;
 

@@ -2777,6 +2777,13 @@ export declare type ListJobsRequest = Message<"mobula.v1.ListJobsRequest"> & {
    * @generated from field: mobula.v1.Scope scope = 4;
    */
   scope: Scope;
+
+  /**
+   * The job with this id, 16 bytes, and no other; empty for all. Older nodes ignore it.
+   *
+   * @generated from field: bytes job_id = 5;
+   */
+  jobId: Uint8Array;
 };
 
 /**
@@ -2812,6 +2819,13 @@ export declare type ListJobsRequestJson = {
    * @generated from field: mobula.v1.Scope scope = 4;
    */
   scope?: ScopeJson;
+
+  /**
+   * The job with this id, 16 bytes, and no other; empty for all. Older nodes ignore it.
+   *
+   * @generated from field: bytes job_id = 5;
+   */
+  jobId?: string;
 };
 
 /**
@@ -5448,6 +5462,13 @@ export enum EventKind {
    * @generated from enum value: EVENT_KIND_DRIVER_WARNING = 4;
    */
   DRIVER_WARNING = 4,
+
+  /**
+   * A node has started again after it was killed, crashed or was declared dead.
+   *
+   * @generated from enum value: EVENT_KIND_NODE_RESTARTED = 5;
+   */
+  NODE_RESTARTED = 5,
 }
 
 /**
@@ -5455,7 +5476,7 @@ export enum EventKind {
  *
  * @generated from enum mobula.v1.EventKind
  */
-export declare type EventKindJson = "EVENT_KIND_UNSPECIFIED" | "EVENT_KIND_OUT_OF_MEMORY" | "EVENT_KIND_SPILLING" | "EVENT_KIND_DRAINING" | "EVENT_KIND_DRIVER_WARNING";
+export declare type EventKindJson = "EVENT_KIND_UNSPECIFIED" | "EVENT_KIND_OUT_OF_MEMORY" | "EVENT_KIND_SPILLING" | "EVENT_KIND_DRAINING" | "EVENT_KIND_DRIVER_WARNING" | "EVENT_KIND_NODE_RESTARTED";
 
 /**
  * Describes the enum mobula.v1.EventKind.
