@@ -56,6 +56,9 @@ func (a *Agent) addAccelerators(ctx context.Context, c *capacity) error {
 	if kind == "" {
 		return nil
 	}
+	if m, installed := gpu.NewMonitor(count); installed {
+		c.gpuMonitor = m
+	}
 	if _, given := c.request.Custom[acceleratorPrefix+kind]; !given {
 		c.request.Custom[acceleratorPrefix+kind] = resource.Unit
 	}

@@ -151,6 +151,7 @@ type Agent struct {
 	closeErr  error
 
 	registration  *registry.Registration // nil unless the node is discoverable
+	previousEpoch *mobulav1.NodeRecord   // the node's record from before this start, if it is known
 	dashboard     io.Closer              // nil unless the node serves the dashboard or records jobs
 	dashboardConn *grpc.ClientConn       // the dashboard's connection to the API
 }
@@ -347,7 +348,8 @@ func (a *Agent) openNode(ctx context.Context, capacity capacity) error {
 		Secret: a.dir.token, CPUs: runtime.GOMAXPROCS(0), Resources: capacity.request, StoreBytes: capacity.storeBytes,
 		Labels: capacity.labels, Memory: capacity.memory, Logs: a.logs, SpillDir: spillDir, SpillBytes: spillBytes,
 		Logger: a.log, Tracer: a.tracer, OwnerGone: a.cfg.OwnerGone, FinalOutput: finalOutput, ControlPlane: a.records, OwnProcess: true,
-		MinimalWorkerEnv: a.cfg.MinimalWorkerEnv, Shutdown: a.cfg.Shutdown, Persistent: a.cfg.Durable,
+		MinimalWorkerEnv: a.cfg.MinimalWorkerEnv, Shutdown: a.cfg.Shutdown, Persistent: a.cfg.Durable, PreviousEpoch: a.previousEpoch,
+		GPUMonitor: capacity.gpuMonitor,
 	}
 	if a.cluster != nil {
 		a.cluster.Configure(&cfg)
@@ -363,6 +365,7 @@ type capacity struct {
 	storeBytes uint64
 	labels     map[string]string
 	memory     oom.Config
+	gpuMonitor service.GPUMonitor // nil unless the load of the GPUs can be measured
 }
 
 // capacity takes the values that the configuration leaves open from the machine, and validates the others.

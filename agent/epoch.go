@@ -24,6 +24,7 @@ func (a *Agent) reportPreviousEpoch(ctx context.Context) {
 		return // This is the first epoch.
 	}
 	last := got.GetRecords()[0].GetNode()
+	a.previousEpoch = last
 	if s := last.GetStatus(); s != mobulav1.NodeStatus_NODE_STATUS_ALIVE && s != mobulav1.NodeStatus_NODE_STATUS_DRAINING {
 		return // This is the first epoch, or the previous one shut down cleanly.
 	}

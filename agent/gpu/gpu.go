@@ -1,4 +1,4 @@
-// Package gpu finds the NVIDIA GPUs that this process may use.
+// Package gpu finds the NVIDIA GPUs that this process may use, and reads their load.
 //
 // It reads the driver's directory in /proc, which takes microseconds. If that directory is hidden, it runs nvidia-smi with a timeout. It
 // loads no driver library. Like CUDA, it ignores the GPUs that CUDA_VISIBLE_DEVICES leaves out.

@@ -154,3 +154,22 @@ func TestAGPUThatSleepsIsFoundByItsUUID(t *testing.T) {
 		t.Errorf("a list of other GPUs names these: %v", got)
 	}
 }
+
+func TestTheLoadIsThatOfTheNodesGPUs(t *testing.T) {
+	t.Parallel()
+	const output = "GPU-aa, 50, 1, 10\nGPU-bb, 25, 2, 10\r\nGPU-cc, [N/A], 3, 10\nnonsense\n"
+	for _, c := range []struct {
+		monitor         Monitor
+		busy, mebibytes float64 // 0 if the load is not known
+	}{
+		{Monitor{count: 2}, 0.75, 3},
+		{Monitor{count: 1, visible: new("GPU-b,0")}, 0.25, 2},
+		{Monitor{count: 3}, 0, 0},
+		{Monitor{count: 1, visible: new("MIG-dd")}, 0, 0},
+		{Monitor{count: 1, visible: new("7")}, 0, 0},
+	} {
+		if got, known := c.monitor.Parse([]byte(output)); known != (c.busy > 0) || got.Busy != c.busy || got.MemoryBytes != c.mebibytes*(1<<20) {
+			t.Errorf("%+v reads %+v, %t", c, got, known)
+		}
+	}
+}

@@ -116,7 +116,7 @@ func (d *Dir) blocks(ctx context.Context, q Search, horizon int64) ([]block, err
 	logs := d.versions()
 	maps.DeleteFunc(d.indexes, func(name string, _ *index) bool { return logs[name].newest == nil })
 	var found []block
-	buf := make([]byte, blockBytes)
+	var buf []byte
 	for name, v := range logs {
 		since, selected := q.Log(name)
 		if !selected {
@@ -128,6 +128,9 @@ func (d *Dir) blocks(ctx context.Context, q Search, horizon int64) ([]block, err
 			d.indexes[name] = ix
 		}
 		if ix.seen != v && !ix.ofOtherJob(q.Job) {
+			if buf == nil {
+				buf = make([]byte, blockBytes)
+			}
 			if err := d.extend(ctx, ix, name, q.Job, buf); err != nil && !errors.Is(err, ErrNotFound) {
 				return nil, err
 			}

@@ -66,7 +66,8 @@ func (d *Dir) Search(ctx context.Context, q Search) (*Found, error) {
 		return nil, err
 	}
 	slices.SortFunc(blocks, func(a, b block) int { return cmp.Compare(s.firstKey(a), s.firstKey(b)) })
-	buf, budget := make([]byte, blockBytes), int64(d.limits.searchBytes)
+	var buf []byte // A follower's search usually reads no block.
+	budget := int64(d.limits.searchBytes)
 	for _, b := range blocks {
 		if s.firstKey(b) > s.last {
 			break
@@ -74,6 +75,9 @@ func (d *Dir) Search(ctx context.Context, q Search) (*Found, error) {
 		if budget <= 0 && s.firstKey(b)-1 > s.after { // The second condition makes every search advance.
 			s.last, s.found.More = s.firstKey(b)-1, true
 			break
+		}
+		if buf == nil {
+			buf = make([]byte, blockBytes)
 		}
 		data, err := d.readBlock(b, buf)
 		if err := cmp.Or(err, ctx.Err()); err != nil && !errors.Is(err, ErrNotFound) {

@@ -25,6 +25,7 @@ type failureGroups struct {
 	groups []*mobulav1.FailureGroup // in the order of their first failures
 	byKey  map[failureKey]*mobulav1.FailureGroup
 	bytes  int
+	last   int64 // when the latest task failed whose failure was not a consequence
 }
 
 // failureKey is what the failures of a group have in common.
@@ -38,9 +39,17 @@ func keyOf(g *mobulav1.FailureGroup) failureKey {
 	return failureKey{g.GetFunction(), g.GetErrorType(), g.GetLocation(), knownKind(g.GetError()), g.GetFromArgument()}
 }
 
+// isConsequence reports whether the failures only follow from another failure, from a cancellation, or from the end of the job.
+func (k failureKey) isConsequence() bool {
+	return k.fromArgument || k.kind == mobulav1.ErrorKind_ERROR_KIND_CANCELLED || k.kind == mobulav1.ErrorKind_ERROR_KIND_SESSION_CLOSED
+}
+
 // add counts a failure, and reports whether it has started a new group.
 func (fg *failureGroups) add(function string, e *mobulav1.ErrorValue, now int64) bool {
 	key := failureKey{function: function, kind: knownKind(e), fromArgument: e.GetReason() == mobulav1.ErrorReason_ERROR_REASON_ARGUMENT_FAILED}
+	if !key.isConsequence() {
+		fg.last = now
+	}
 	origin := e
 	if e.GetStack() == "" && len(e.GetChain()) == 0 && e.GetCause() != nil { // The error only reports that of an argument or a constructor.
 		origin = e.GetCause()

@@ -12,7 +12,7 @@ import (
 const (
 	// finishedJobsMax and finishedBytesMax bound the records of finished jobs. When they are too large, the oldest jobs lose their task
 	// streams first, and then their whole records.
-	finishedJobsMax, finishedBytesMax = 100, 6 << 20
+	finishedJobsMax, finishedBytesMax = 100, 4 << 20
 	// functionsMax is how many functions of a job are told apart.
 	functionsMax = 500
 	// otherFunctions is the name under which all further functions are counted.
@@ -71,7 +71,7 @@ func (l *Ledger) Close(job id.Job) {
 	if j == nil || slices.Contains(l.finished, j) {
 		return
 	}
-	l.finished = append(l.finished, j)
+	l.finished, j.stream.spans = append(l.finished, j), slices.Clone(j.stream.spans) // The copy has no spare capacity.
 	size := 0
 	for _, j := range l.finished {
 		size += j.size()

@@ -21,7 +21,7 @@ func Picture(node id.Node, spans []Span, from, to int64, pixels uint32) *mobulav
 	resp := &mobulav1.GetTaskStreamResponse{FromUnixNs: from, ToUnixNs: to}
 	byLane := make(map[*Lane][]Span)
 	for _, s := range spans {
-		if s.ended < from || s.begun > cmp.Or(to, math.MaxInt64) {
+		if !s.overlaps(from, to) {
 			continue
 		}
 		byLane[s.lane] = append(byLane[s.lane], s)
@@ -69,10 +69,15 @@ func MergePictures(shares []*mobulav1.GetTaskStreamResponse, pixels uint32) *mob
 	return resp
 }
 
+// foldWidth returns the time that two pixels stand for.
+func foldWidth(from, to int64, pixels uint32) int64 {
+	return max(1, min(max(0, to-from)/int64(max(1, pixels)), math.MaxInt64/2)*2)
+}
+
 // draw folds the spans of each lane to the answer's limits, and puts them into the answer. rows has the spans of each of resp.Lanes, in order.
 func draw(resp *mobulav1.GetTaskStreamResponse, rows [][]Span, pixels uint32) {
 	rows = dropLanes(resp, rows)
-	for width := max(1, (resp.ToUnixNs-resp.FromUnixNs)/int64(max(1, pixels))*2); ; width *= 2 {
+	for width := foldWidth(resp.FromUnixNs, resp.ToUnixNs, pixels); ; width *= 2 {
 		total, last := 0, width > math.MaxInt64/4
 		for i := range rows {
 			rows[i] = foldRow(rows[i], width)
@@ -84,9 +89,11 @@ func draw(resp *mobulav1.GetTaskStreamResponse, rows [][]Span, pixels uint32) {
 	}
 	for i, l := range resp.Lanes {
 		l.Spans = make([]*mobulav1.TaskSpan, len(rows[i]))
+		spans := make([]mobulav1.TaskSpan, len(rows[i]))
 		for k := range rows[i] {
 			s := &rows[i][k]
-			l.Spans[k] = &mobulav1.TaskSpan{
+			l.Spans[k] = &spans[k]
+			spans[k] = mobulav1.TaskSpan{
 				BegunUnixNs: s.begun, LengthNs: s.ended - s.begun, BusyNs: s.busy, Count: s.count, Failed: s.failed, Function: s.function,
 				TaskId: s.task[:], Running: s.running,
 			}

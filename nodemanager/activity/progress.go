@@ -23,6 +23,7 @@ type Live struct{ Waiting, Running uint64 }
 func (j *Job) Share(live map[*Function]Live, brief bool, now int64) *mobulav1.JobProgress {
 	p := &mobulav1.JobProgress{
 		JobId: bytes.Clone(j.id[:]), Entrypoint: j.Entrypoint, StartedUnixNs: j.started, Total: new(mobulav1.FunctionProgress),
+		LastFailedUnixNs: j.failures.last,
 	}
 	for _, f := range j.functions {
 		row := f.row(live[f], now)
@@ -125,6 +126,7 @@ func addJob(to, from *mobulav1.JobProgress) {
 	addProgress(to.Total, from.GetTotal())
 	to.Functions, to.Edges = append(to.Functions, from.GetFunctions()...), append(to.Edges, from.GetEdges()...)
 	to.Failures = append(to.Failures, from.GetFailures()...)
+	to.LastFailedUnixNs = max(to.LastFailedUnixNs, from.GetLastFailedUnixNs())
 	to.ArgumentsOmitted += from.GetArgumentsOmitted()
 }
 
@@ -215,9 +217,10 @@ func sortEdges(edges []*mobulav1.FunctionEdge) {
 	})
 }
 
-// sortFailures puts the largest group first. Groups that only report the failure of an argument come after all others.
+// sortFailures puts the largest group first. Groups that are only consequences come after all others.
 func sortFailures(groups []*mobulav1.FailureGroup) {
 	slices.SortStableFunc(groups, func(a, b *mobulav1.FailureGroup) int {
-		return cmp.Or(trueFirst(!a.GetFromArgument(), !b.GetFromArgument()), cmp.Compare(b.GetCount(), a.GetCount()), cmp.Compare(a.GetFirstUnixNs(), b.GetFirstUnixNs()))
+		return cmp.Or(trueFirst(!keyOf(a).isConsequence(), !keyOf(b).isConsequence()),
+			cmp.Compare(b.GetCount(), a.GetCount()), cmp.Compare(a.GetFirstUnixNs(), b.GetFirstUnixNs()))
 	})
 }

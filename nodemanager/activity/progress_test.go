@@ -202,10 +202,10 @@ func TestFinishedJobsAreKeptWithinTheLimits(t *testing.T) {
 	if size > finishedBytesMax || l.Job(id.Job{255}) != running || l.Job(id.Job{4}) != nil || l.Job(id.Job{5}) == nil {
 		t.Fatalf("%d jobs take %d bytes", len(l.jobs), size)
 	}
-	if spans, forgotten := l.Job(id.Job{5}).Spans(0); len(spans) != 0 || forgotten != 2000 {
+	if spans, forgotten := l.Job(id.Job{5}).Spans(0, 0, 4000); len(spans) != 0 || forgotten != 2000 {
 		t.Errorf("the oldest job has %d spans, and has forgotten %d", len(spans), forgotten)
 	}
-	if spans, _ := l.Job(id.Job{finishedJobsMax + 4}).Spans(0); len(spans) != 2000 {
+	if spans, _ := l.Job(id.Job{finishedJobsMax + 4}).Spans(0, 0, 4000); len(spans) != 2000 {
 		t.Errorf("the newest job has %d spans", len(spans))
 	}
 }
@@ -254,5 +254,17 @@ func TestSamplesAreKeptByTheSecondAndByTheMinute(t *testing.T) {
 	}
 	if means := minutes.GetTasksPerSecond(); len(means) != minutesKept+1 || math.Abs(means[0]-29.5) > 1e-9 || math.Abs(means[minutesKept]-4.5) > 1e-9 {
 		t.Errorf("%d samples by the minute, from %v to %v", len(means), means[0], means[len(means)-1])
+	}
+}
+
+func TestCancelledTasksDoNotHideAFailureInBrief(t *testing.T) {
+	t.Parallel()
+	j := new(Ledger).Open(id.Job{1}, start)
+	j.Function("broken", aFunction).Failed(&mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED}, start+1)
+	for i := range 2 * briefGroups {
+		j.Function(string(rune('a'+i/2)), aFunction).Failed(&mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_CANCELLED}, start+2)
+	}
+	if p := Merge([]*mobulav1.JobProgress{j.Share(nil, true, start)}, true)[0]; p.GetFailures()[0].GetFunction() != "broken" || p.GetLastFailedUnixNs() != start+1 {
+		t.Errorf("in brief, the job is %v", p)
 	}
 }

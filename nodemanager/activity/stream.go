@@ -1,6 +1,8 @@
 package activity
 
 import (
+	"cmp"
+	"math"
 	"slices"
 
 	"github.com/mobula-dev/mobula/internal/id"
@@ -31,6 +33,7 @@ type Lane struct {
 
 	lastEnd int64
 	last    int // the index of the lane's latest span. It is only a hint: the span at that index may belong to another lane.
+	copied  int // the same for the copies that Job.Spans makes
 }
 
 // LastEnd returns when the lane's latest attempt ended, or 0 if it has had none.
@@ -82,6 +85,9 @@ func (s *Span) absorb(other *Span) {
 func (s *Span) fits(other *Span, width int64) bool {
 	return max(s.ended, other.ended)-min(s.begun, other.begun) <= width
 }
+
+// overlaps reports whether a part of the span is in a window of time. If to is 0, the window has no end.
+func (s *Span) overlaps(from, to int64) bool { return s.ended >= from && (to == 0 || s.begun <= to) }
 
 // stream is the task stream of one job.
 type stream struct {
@@ -197,11 +203,26 @@ func (st *stream) forget() {
 	st.spans = nil
 }
 
-// Spans returns a copy of the job's spans, without most of those that end before from. It also returns the number of attempts that the job has forgotten.
-func (j *Job) Spans(from int64) (spans []Span, forgotten uint64) {
-	all := j.stream.spans
-	for len(all) > 0 && all[0].ended < from {
-		all = all[1:]
+// Spans returns copies of the job's spans in a window of time, for Picture with the same arguments. It folds them while it copies them, so
+// that it allocates only as much as the picture shows. It also returns the number of attempts that the job has forgotten.
+func (j *Job) Spans(from, to int64, pixels uint32) (spans []Span, forgotten uint64) {
+	all, first, last := j.stream.spans, int64(math.MaxInt64), int64(0)
+	for i := range all {
+		if s := &all[i]; s.overlaps(from, to) {
+			first, last = min(first, s.begun), max(last, s.ended)
+		}
 	}
-	return slices.Clone(all), j.stream.forgotten
+	width := foldWidth(cmp.Or(from, first), cmp.Or(to, last), pixels)
+	spans = make([]Span, 0, min(len(all), int(pixels)))
+	for i := range all {
+		s := &all[i]
+		switch at := s.lane.copied; {
+		case !s.overlaps(from, to):
+		case at < len(spans) && spans[at].lane == s.lane && spans[at].fits(s, width):
+			spans[at].absorb(s)
+		default:
+			s.lane.copied, spans = len(spans), append(spans, *s)
+		}
+	}
+	return spans, j.stream.forgotten
 }

@@ -9,7 +9,7 @@ import (
 )
 
 func pictureOf(j *Job, pixels uint32) *mobulav1.GetTaskStreamResponse {
-	spans, forgotten := j.Spans(0)
+	spans, forgotten := j.Spans(0, 0, pixels)
 	picture := Picture(id.Node{1}, spans, 0, 0, pixels)
 	picture.TasksOmitted += forgotten
 	return picture
@@ -52,7 +52,7 @@ func TestFailedAndSlowAttemptsOutliveTheirNeighbours(t *testing.T) {
 		a.Ended = now
 		f.Record(a)
 	}
-	spans, _ := j.Spans(0)
+	spans := j.stream.spans
 	for _, task := range []id.Task{failed, slow} {
 		if i := slices.IndexFunc(spans, func(s Span) bool { return s.task == task }); i < 0 || spans[i].count != 1 {
 			t.Errorf("task %v has no span of its own", task)
@@ -64,6 +64,18 @@ func TestFailedAndSlowAttemptsOutliveTheirNeighbours(t *testing.T) {
 	}
 }
 
+func TestOnlyTheSpansOfAPictureAreCopied(t *testing.T) {
+	t.Parallel()
+	j := new(Ledger).Open(id.Job{1}, start)
+	lanes := make([]Lane, 2)
+	for i := range int64(spansMax) {
+		j.Function("f", aFunction).Record(Attempt{Lane: &lanes[i%2], Ended: start + i*shortNs, RanNs: shortNs})
+	}
+	if spans, _ := j.Spans(0, 0, 100); len(spans) > 110 || attemptsIn(pictureOf(j, 100)) != spansMax {
+		t.Errorf("%d spans are copied for %d attempts", len(spans), attemptsIn(pictureOf(j, 100)))
+	}
+}
+
 func TestAttemptsThatAreReportedTogetherDoNotOverlap(t *testing.T) {
 	t.Parallel()
 	for concurrent, want := range map[bool][]int64{false: {-10, 0, 10}, true: {-10, -10, -10}} {
@@ -72,7 +84,7 @@ func TestAttemptsThatAreReportedTogetherDoNotOverlap(t *testing.T) {
 		for i := range int64(3) {
 			j.Function("f", aFunction).Record(Attempt{Lane: lane, Ended: start + i, RanNs: 10, Concurrent: concurrent})
 		}
-		spans, _ := j.Spans(0)
+		spans := j.stream.spans
 		for i, s := range spans {
 			if off := s.begun - start - want[i]; off < -2 || off > 2 {
 				t.Errorf("concurrent %t: attempt %d begins at %d, want about %d", concurrent, i, s.begun-start, want[i])
@@ -89,7 +101,7 @@ func TestAWindowHasOnlyItsSpans(t *testing.T) {
 		j.Function("f", aFunction).Record(Attempt{Task: id.Task{byte(i)}, Lane: lane, Ended: start + (i+1)*second, RanNs: second / 2})
 	}
 	from, to := start+3*second+1, start+5*second
-	spans, _ := j.Spans(from)
+	spans, _ := j.Spans(from, to, 1000)
 	picture := Picture(id.Node{1}, spans, from, to, 1000)
 	if got := picture.GetLanes()[0].GetSpans(); len(got) != 2 || got[0].GetTaskId()[0] != 3 || picture.GetFromUnixNs() != from || picture.GetToUnixNs() != to {
 		t.Errorf("the window has %v", picture)

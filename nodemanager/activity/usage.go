@@ -11,6 +11,15 @@ type Sample struct {
 	CPUsUsed, CPUsReserved, GPUsReserved  float64
 	MemoryBytes, StoreBytes, SpilledBytes float64
 	TasksPerSecond                        float64
+	GPUsUsed, GPUMemoryBytes              float64
+}
+
+// GPULoad is the sum over the GPUs of a node.
+type GPULoad struct {
+	// Busy is the utilization, where 1 is one busy GPU.
+	Busy float64
+	// MemoryBytes is the memory in use, and MemoryCapacityBytes all memory.
+	MemoryBytes, MemoryCapacityBytes float64
 }
 
 // Series keeps the samples of a node.
@@ -46,13 +55,17 @@ func (s *Series) Add(x Sample) {
 	}
 }
 
-func (x *Sample) values() [7]*float64 {
-	return [7]*float64{&x.CPUsUsed, &x.CPUsReserved, &x.GPUsReserved, &x.MemoryBytes, &x.StoreBytes, &x.SpilledBytes, &x.TasksPerSecond}
+func (x *Sample) values() [9]*float64 {
+	return [...]*float64{
+		&x.CPUsUsed, &x.CPUsReserved, &x.GPUsReserved, &x.MemoryBytes, &x.StoreBytes, &x.SpilledBytes, &x.TasksPerSecond, &x.GPUsUsed, &x.GPUMemoryBytes,
+	}
 }
 
 // Fill appends the samples after a time to the series of u. By the minute, the last sample is the mean of the current minute so far.
 func (s *Series) Fill(u *mobulav1.NodeUsage, byMinute bool, after int64) {
-	columns := [7]*[]float64{&u.CpusUsed, &u.CpusReserved, &u.GpusReserved, &u.MemoryBytes, &u.StoreBytes, &u.SpilledBytes, &u.TasksPerSecond}
+	columns := [...]*[]float64{
+		&u.CpusUsed, &u.CpusReserved, &u.GpusReserved, &u.MemoryBytes, &u.StoreBytes, &u.SpilledBytes, &u.TasksPerSecond, &u.GpusUsed, &u.GpuMemoryBytes,
+	}
 	add := func(x *Sample) {
 		if x.UnixS*1e9 <= after {
 			return

@@ -229,7 +229,7 @@ func (ar *activityRecorder) settleConstructor(a *actor) {
 
 // countOutcome counts a task whose results are resolved. It reports whether the task has started a new group of failures.
 func (ar *activityRecorder) countOutcome(t *task) bool {
-	if v := t.object().Value(); v != nil && v.Failed {
+	if v := t.failure(); v != nil {
 		return ar.function(t.tmpl).Failed(errorvalue.Decode(v.Encoded), ar.now())
 	}
 	ar.function(t.tmpl).Finished(ar.now())

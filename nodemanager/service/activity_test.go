@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/errorvalue"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/stateapi"
 )
@@ -254,6 +255,10 @@ func TestTheFirstTaskOfAGroupOfFailuresOutlivesTheHistory(t *testing.T) {
 	t.Parallel()
 	w := open(t)
 	d := w.driver()
+	made := d.submit(d.template(anActor))
+	k := w.worker()
+	k.done(k.executes(made), "made")
+	d.result(made, 0)
 	refused := d.template(aFunction, options(func(o *mobulav1.Options) { o.NumCpus = new(int64(-1)) }))
 	var calls []call
 	for range historyMax + 2*notableMax {
@@ -263,7 +268,10 @@ func TestTheFirstTaskOfAGroupOfFailuresOutlivesTheHistory(t *testing.T) {
 		calls = append(calls, c)
 	}
 	d.silence()
-	w.awaitCounts(d, fmt.Sprintf("f: %d tasks %[1]d failed", len(calls)))
+	w.awaitCounts(d, fmt.Sprintf("A: 1 tasks 1 finished; f: %d tasks %[1]d failed", len(calls)))
+	if r := w.describe(made); r.GetTask().GetEndedUnixNs() == 0 {
+		t.Errorf("the phases of the constructor are forgotten: %v", r)
+	}
 	for _, kept := range []call{calls[0], calls[notableMax]} {
 		if r := w.describe(kept); r.GetError().GetKind() != mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT {
 			t.Errorf("the task is %v", r)
@@ -307,5 +315,33 @@ func TestInvalidActivityRequestsAreRejected(t *testing.T) {
 		if status.Code(err) != codes.InvalidArgument {
 			t.Errorf("%s: %v", name, err)
 		}
+	}
+}
+
+func TestATaskWhoseLaterResultIsAnErrorCountsAsFailed(t *testing.T) {
+	t.Parallel()
+	w := open(t)
+	d := w.driver()
+	c := d.submit(d.template(aFunction, returns(2)))
+	k := w.worker()
+	late := errorvalue.Encode(&mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED, Message: "late", Execution: mobulav1.Execution_EXECUTION_FAILED})
+	k.send(&mobulav1.Done{Handle: k.executes(c).GetHandle(), Results: [][]byte{value("first"), late}})
+	w.awaitCounts(d, "f: 1 tasks 1 failed")
+	if r := w.describe(c); r.GetTask().GetState() != mobulav1.TaskState_TASK_STATE_FAILED || r.GetError().GetMessage() != "late" {
+		t.Errorf("the task is %v", r)
+	}
+	stream, err := w.state().Activity().GetTaskStream(t.Context(), &mobulav1.GetTaskStreamRequest{JobId: d.welcome.GetJobId()})
+	if err != nil || stream.GetLanes()[0].GetSpans()[0].GetFailed() != 1 {
+		t.Errorf("the task stream is %v, %v", stream, err)
+	}
+}
+
+func TestAJobIsListedByItsID(t *testing.T) {
+	t.Parallel()
+	w := open(t)
+	older, _ := w.driver(), w.driver()
+	r, err := w.state().ListJobs(t.Context(), &mobulav1.ListJobsRequest{JobId: older.welcome.GetJobId(), Limit: 1})
+	if err != nil || r.GetTotal() != 1 || !bytes.Equal(r.GetJobs()[0].GetRecord().GetJobId(), older.welcome.GetJobId()) {
+		t.Errorf("the jobs are %v, %v", r, err)
 	}
 }

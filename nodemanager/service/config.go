@@ -20,6 +20,8 @@ type Config struct {
 	NodeID id.Node
 	// Epoch counts how often the node has started in its directory, from 1.
 	Epoch uint64
+	// PreviousEpoch is the control plane's record of the node from before this start. It is nil if there is none, or if it is not known.
+	PreviousEpoch *mobulav1.NodeRecord
 	// Hostname and PID are for state listings.
 	Hostname string
 	PID      int
@@ -43,6 +45,8 @@ type Config struct {
 	CPUs int
 	// Resources is what the node has.
 	Resources resource.Request
+	// GPUMonitor measures the load of the node's GPUs. If it is nil, that load is not measured.
+	GPUMonitor GPUMonitor
 	// Scheduler holds the scheduler's limits; zero fields have defaults.
 	Scheduler scheduler.Config
 	// Labels are what label selectors match.

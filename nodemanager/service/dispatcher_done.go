@@ -2,6 +2,7 @@ package service
 
 import (
 	"fmt"
+	"slices"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/errorvalue"
@@ -32,7 +33,7 @@ func (dp *dispatcher) onDone(s *session, payload []byte) error {
 	}
 	w := t.worker()
 	w.process.Served()
-	dp.activity.onReturned(t, w, m.GetRunNs(), m.GetFailed())
+	dp.activity.onReturned(t, w, m.GetRunNs(), m.GetFailed() || len(m.Results) > 1 && slices.ContainsFunc(m.Results, isError))
 	dp.takeBack(t)
 	if m.GetExitWorker() {
 		dp.workers.onLeaving(w)
@@ -109,6 +110,11 @@ func (dp *dispatcher) succeeded(t *task, w *worker, m *mobulav1.Done) error {
 	dp.tasks.finish(t, &w.Executor, max(1, m.GetRunNs()))
 	dp.loop.applyLifecycleEffects()
 	return nil
+}
+
+func isError(encoded []byte) bool {
+	var v mobulav1.Value
+	return v.UnmarshalVTUnsafe(encoded) == nil && v.GetFormat() == mobulav1.ValueFormat_VALUE_FORMAT_ERROR
 }
 
 func hasRefs(encoded []byte) bool {

@@ -2,6 +2,7 @@ package service
 
 import (
 	"bytes"
+	"cmp"
 	"strings"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -33,8 +34,26 @@ func (ev *eventLog) addNodeWarning(kind mobulav1.EventKind, message string) {
 	ev.add(&mobulav1.EventInfo{Source: mobulav1.EventSource_EVENT_SOURCE_NODE, Kind: kind, Id: ev.id[:], Pid: int32(ev.cfg.PID), Message: message})
 }
 
+// addRestart records that the node's previous epoch was lost, unless that epoch was shut down or drained. The control plane keeps only the
+// record of a node's newest epoch, so the loss would otherwise leave no event.
+func (ev *eventLog) addRestart(previous *mobulav1.NodeRecord) {
+	cause := previous.GetCause()
+	if previous == nil || cause.GetKind() == mobulav1.CauseKind_CAUSE_KIND_EXITED || cause.GetKind() == mobulav1.CauseKind_CAUSE_KIND_DRAINED {
+		return
+	}
+	how := "was killed, crashed or lost its cluster"
+	if previous.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DEAD {
+		how = "was declared dead (" + cause.GetMessage() + ")"
+	}
+	ev.add(&mobulav1.EventInfo{
+		Source: mobulav1.EventSource_EVENT_SOURCE_NODE, Kind: mobulav1.EventKind_EVENT_KIND_NODE_RESTARTED, Severity: mobulav1.EventSeverity_EVENT_SEVERITY_ERROR,
+		Id: ev.id[:], Pid: previous.GetPid(), Message: "node started again after it " + how + "; the work and the objects that it had are lost",
+	})
+}
+
+// add records an event. Its severity is WARNING unless it has another.
 func (ev *eventLog) add(e *mobulav1.EventInfo) {
-	e.UnixNs, e.Severity, e.NodeId = ev.wall(ev.loop.now()), mobulav1.EventSeverity_EVENT_SEVERITY_WARNING, ev.id[:]
+	e.UnixNs, e.Severity, e.NodeId = ev.wall(ev.loop.now()), cmp.Or(e.Severity, mobulav1.EventSeverity_EVENT_SEVERITY_WARNING), ev.id[:]
 	e.Message = activity.Shorten(e.Message, activityTextMax)
 	ev.recent.Add(e)
 }

@@ -14,9 +14,10 @@ import (
 )
 
 // explainer says why a task, an actor or an object is not ready (this file and explainer_tree.go), and warns the driver about deadlocks
-// (explainer_deadlock.go). It never changes how a task is scheduled, and it reports each deadlock only once.
+// on this node (explainer_deadlock.go) and through several nodes (explainer_cluster.go).
+// It never changes how a task is scheduled, and it reports each deadlock only once.
 //
-// explain and onQuery take the node's lock. All other methods need it.
+// explain, onQuery, waitGraph and runSearch take the node's lock. All other methods need it.
 type explainer struct {
 	*shared
 	loop    *eventLoop
@@ -29,6 +30,7 @@ type explainer struct {
 	remote  *remoteObjects
 
 	checkScheduled bool // a call of checkLongWaits is scheduled
+	searching      bool // a search through the cluster is running
 }
 
 // explainObject describes in one line what an object waits for.

@@ -21,6 +21,8 @@ import (
 const (
 	// longWaitTick is the interval between two checks of the blocked tasks. A search starts from a task after 2, 4, 8, … ticks.
 	longWaitTick = 2 * time.Second
+	// longWaitTicks is the count from which a wait is long. Such a wait has lasted for at least one whole tick.
+	longWaitTicks = 2
 	// deadlockTasksMax is how many tasks one search visits. It assumes that all further tasks can proceed.
 	deadlockTasksMax = 2000
 	// awaitedScanMax bounds the scan for the objects that a session waits for, if its client does not report them. A node with more objects
@@ -42,6 +44,7 @@ func (ex *explainer) checkLongWaits() {
 	if ex.loop.closing() {
 		return
 	}
+	var due []*task
 	for _, s := range ex.running.slots() {
 		t := s.task
 		if t == nil || t.Done() || !t.blocks() {
@@ -51,17 +54,19 @@ func (ex *explainer) checkLongWaits() {
 		x := t.extend()
 		x.waitTicks++
 		// A Go client reports what a task waits for once the wait is long. Until then, the task is skipped.
-		if k := x.waitTicks; k >= 2 && k&(k-1) == 0 && (x.awaited != nil || t.worker().language != mobulav1.Language_LANGUAGE_GO) {
+		if k := x.waitTicks; k >= longWaitTicks && k&(k-1) == 0 && (x.awaited != nil || t.worker().language != mobulav1.Language_LANGUAGE_GO) {
 			ex.reportDeadlock(t)
+			due = append(due, t)
 		}
 	}
+	ex.searchCluster(due)
 }
 
 // clearWait forgets how long a task has waited.
 func (t *task) clearWait() {
 	if t.Extra != nil {
 		x := t.extend()
-		x.waitTicks, x.awaited = 0, nil
+		x.waitTicks, x.awaited, x.clusterDeadlock = 0, nil, nil
 	}
 }
 
@@ -102,17 +107,26 @@ func (ex *explainer) deadlockOf(o *ownership.Object) []*task {
 
 // describeDeadlock returns a heading, and then one line for each task of a cycle.
 func (ex *explainer) describeDeadlock(cycle []*task) []string {
+	texts := make([]string, len(cycle))
+	for i, t := range cycle {
+		texts[i] = ex.explainObject(t.object())
+	}
+	return describeCycle(texts)
+}
+
+// describeCycle is describeDeadlock for the descriptions of the tasks.
+func describeCycle(cycle []string) []string {
 	lines := make([]string, 0, len(cycle)+1)
 	lines = append(lines, fmt.Sprintf("deadlock: %d calls wait for each other, and none of them can continue:", len(cycle)))
 	if len(cycle) == 1 {
 		lines[0] = "deadlock: a call waits for itself, and cannot continue:"
 	}
-	for i, t := range cycle {
+	for i, text := range cycle {
 		next := "for the next call"
 		if i == len(cycle)-1 {
 			next = "for the first call"
 		}
-		lines = append(lines, fmt.Sprintf("  %s, %s", ex.explainObject(t.object()), next))
+		lines = append(lines, fmt.Sprintf("  %s, %s", text, next))
 	}
 	return lines
 }
@@ -120,7 +134,7 @@ func (ex *explainer) describeDeadlock(cycle []*task) []string {
 // findDeadlock returns the cycle of tasks that t is on or waits for, in order. If t is on the cycle, it comes first. The result is nil if t can
 // proceed. If a client does not report what its tasks wait for, the search approximates that, and may miss a deadlock.
 func (ex *explainer) findDeadlock(t *task, exact bool) []*task {
-	s := deadlockSearch{explainer: ex, exact: exact, found: make(map[*task]*waiting), awaited: make(map[ownership.Session][]*ownership.Object)}
+	s := ex.newSearch(exact)
 	s.build(t)
 	for changed := true; changed; {
 		changed = false
@@ -149,15 +163,16 @@ type waiting struct {
 	needs []need
 }
 
-// need is met when count of its tasks are live.
+// need is met when count of its tasks are live. A search on one node assumes that the tasks of borrowed objects are live.
 type need struct {
-	tasks []*task
-	count int
+	tasks    []*task
+	borrowed []*remoteObject
+	count    int
 }
 
 func (w *waiting) canProceed(found map[*task]*waiting) bool {
 	return slices.ContainsFunc(w.needs, func(x need) bool {
-		live := 0
+		live := len(x.borrowed)
 		for _, t := range x.tasks {
 			if found[t].live {
 				live++
@@ -188,8 +203,18 @@ type deadlockSearch struct {
 	awaited   map[ownership.Session][]*ownership.Object // the results of scans, for sessions whose clients report nothing
 }
 
+// borrowed returns the record of a pending object that a peer owns, or nil.
+func (ex *explainer) borrowed(o *ownership.Object) *remoteObject { return ex.remote.get(o.ID) }
+
+func (ex *explainer) newSearch(exact bool) *deadlockSearch {
+	return &deadlockSearch{explainer: ex, exact: exact, found: make(map[*task]*waiting), awaited: make(map[ownership.Session][]*ownership.Object)}
+}
+
 // build adds a task to the graph, and then all tasks that it waits for, directly or indirectly.
 func (s *deadlockSearch) build(first *task) {
+	if s.found[first] != nil {
+		return
+	}
 	s.found[first] = new(waiting)
 	for next := []*task{first}; len(next) > 0; {
 		t := next[len(next)-1]
@@ -293,12 +318,13 @@ func (s *deadlockSearch) objects(objects []*ownership.Object, count int) (live b
 			x.count--
 			continue
 		}
-		producer, ok := o.Producer.(*task)
-		if !ok {
+		if producer, ok := o.Producer.(*task); ok {
+			x.tasks = append(x.tasks, producer)
+		} else if borrowed := s.explainer.borrowed(o); borrowed != nil {
+			x.borrowed = append(x.borrowed, borrowed)
+		} else {
 			x.count-- // it is being put
-			continue
 		}
-		x.tasks = append(x.tasks, producer)
 	}
 	if x.count <= 0 {
 		return true, nil

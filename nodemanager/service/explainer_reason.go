@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
@@ -96,6 +98,9 @@ func (ex *explainer) lastingDeadlocks(blocked []*task, limit int) []*mobulav1.De
 	var deadlocks []*mobulav1.Deadlock
 	seen := make(map[*task]bool)
 	for _, t := range blocked {
+		if d := t.extras().clusterDeadlock; d != nil && len(deadlocks) < limit {
+			deadlocks = append(deadlocks, proto.CloneOf(d))
+		}
 		if !t.extras().deadlockReported || seen[t] || len(deadlocks) == limit {
 			continue
 		}

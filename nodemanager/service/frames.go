@@ -3,7 +3,6 @@ package service
 import (
 	"context"
 	"fmt"
-	"io"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
@@ -74,8 +73,7 @@ func (n *Node) frame(s *session, kind mobulav1.FrameKind, payload []byte) error 
 	case mobulav1.FrameKind_FRAME_KIND_BLOCKED, mobulav1.FrameKind_FRAME_KIND_UNBLOCKED, mobulav1.FrameKind_FRAME_KIND_REVOKED:
 		return n.dispatcher.onWorkerFrame(s, kind, payload)
 	case mobulav1.FrameKind_FRAME_KIND_GOODBYE:
-		s.goodbye = true
-		return io.EOF
+		return handle(s, payload, (*session).onGoodbye)
 	default:
 		return &wire.ProtocolError{Reason: "frame that a client does not send"}
 	}

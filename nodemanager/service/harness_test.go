@@ -2,6 +2,7 @@ package service
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"github.com/mobula-dev/mobula/nodemanager/oom"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
@@ -387,6 +388,10 @@ func (p *procs) Preload(s workerpool.Spec) { p.preloads = append(p.preloads, s.P
 func (*procs) Lease(time.Duration) func() { return func() {} }
 
 // FlushOutput implements processes.
+func (*procs) Output(context.Context, string, ...string) ([]byte, error) {
+	return nil, errors.ErrUnsupported
+}
+
 func (*procs) FlushOutput(id.Worker) {}
 
 // bareNode returns a node that has its components and an object directory, but no scheduler, goroutines or workers.

@@ -25,7 +25,8 @@ const (
 // taskHistory remembers the most recently finished tasks for the state API, whether or not their results are still held. It has at most
 // historyMax entries, and overwrites the oldest. It omits tasks with the option no_task_events. All of its methods need the node's lock.
 //
-// It keeps notable tasks for longer: failed tasks, slow tasks, and the tasks that stand for a group of failures. Only find returns those.
+// It keeps notable tasks for longer: failed tasks, slow tasks, constructors, and the tasks that stand for a group of failures. Only find
+// returns those.
 type taskHistory struct {
 	loop    *eventLoop
 	running *runningTasks
@@ -33,12 +34,12 @@ type taskHistory struct {
 	ring   []finishedTask
 	newest int // the index of the last entry that was written
 
-	failed, slow, examples activity.Ring[finishedTask]
+	failed, slow, constructors, examples activity.Ring[finishedTask]
 }
 
 func newTaskHistory(loop *eventLoop, running *runningTasks) *taskHistory {
 	ring := activity.NewRing[finishedTask](notableMax)
-	return &taskHistory{loop: loop, running: running, failed: ring, slow: ring, examples: ring}
+	return &taskHistory{loop: loop, running: running, failed: ring, slow: ring, constructors: ring, examples: ring}
 }
 
 // finishedTask is an entry of the history. Its times are on the node's clock. It does not refer to the task's session, which
@@ -75,9 +76,12 @@ func (th *taskHistory) add(t *task, last *lifecycle.Executor, ran int64) {
 		th.newest = (th.newest + 1) % historyMax
 	}
 	e := &th.ring[th.newest]
-	if e.failed {
+	switch {
+	case e.failed:
 		th.failed.Add(e.shortened())
-	} else if e.started > 0 && e.finished-e.started >= int64(slowTask) {
+	case e.ofActor && e.actor == e.id:
+		th.constructors.Add(*e)
+	case e.started > 0 && e.finished-e.started >= int64(slowTask):
 		th.slow.Add(*e)
 	}
 	*e = finishedTask{
@@ -100,7 +104,7 @@ func (th *taskHistory) add(t *task, last *lifecycle.Executor, ran int64) {
 	if t.actor() != nil {
 		e.actor, e.ofActor = t.actor().id, true
 	}
-	if v := t.object().Value(); v != nil && v.Failed {
+	if v := t.failure(); v != nil {
 		e.failed, e.err = true, v.Encoded
 	}
 }
@@ -135,7 +139,7 @@ func (th *taskHistory) find(tid id.Task) *finishedTask {
 	for i := range th.ring {
 		consider(&th.ring[i])
 	}
-	for _, notable := range []*activity.Ring[finishedTask]{&th.failed, &th.slow, &th.examples} {
+	for _, notable := range []*activity.Ring[finishedTask]{&th.failed, &th.slow, &th.constructors, &th.examples} {
 		for e := range notable.All() {
 			consider(e)
 		}

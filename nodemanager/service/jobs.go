@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -64,13 +65,10 @@ func (jt *jobTable) values() iter.Seq[*job] { return maps.Values(jt.byID) }
 
 // driverGone is called when a job's driver has exited. The job's work on this node is stopped, except for what outlives the driver.
 func (jt *jobTable) driverGone(j *job, cause error) {
-	if j.driver != nil && j.driver.stopped != nil {
-		cause = j.driver.stopped
-	}
-	j.driver, j.driverNode = nil, driverNode{}
 	if j.driverLink == nil {
 		jt.recordEnd(j, cause)
 	}
+	j.driver, j.driverNode = nil, driverNode{}
 	jt.lifecycle.DriverGone(&j.Job)
 	jt.loop.applyLifecycleEffects()
 }
@@ -271,16 +269,22 @@ func (jt *jobTable) recordEnd(j *job, cause error) {
 	jt.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_FinishJob{FinishJob: jt.endOf(j, cause)}}, nil)
 }
 
-// endOf describes how a job ended. cause is nil if the driver exited in order.
+// endOf describes how a job ended. cause is nil if the driver has closed its session gracefully. The job must still have that session.
 func (jt *jobTable) endOf(j *job, cause error) *mobulav1.FinishJob {
-	m := &mobulav1.FinishJob{
-		JobId: j.id[:], Status: mobulav1.JobStatus_JOB_STATUS_SUCCEEDED, Cause: &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_EXITED, Message: "the driver exited normally"},
-	}
-	if stopped, ok := errors.AsType[*jobStoppedError](cause); ok {
-		m.Status, m.Cause = mobulav1.JobStatus_JOB_STATUS_STOPPED, &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_KILLED, Message: stopped.Error()}
-	} else if cause != nil {
-		m.Status = mobulav1.JobStatus_JOB_STATUS_FAILED
-		m.Cause = &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_CRASHED, Message: "driver lost: " + cause.Error(), Node: jt.nodeRef()}
+	m := &mobulav1.FinishJob{JobId: j.id[:], Status: mobulav1.JobStatus_JOB_STATUS_FAILED}
+	switch s := j.driver; {
+	case s != nil && s.stopped != nil:
+		m.Status, m.Cause = mobulav1.JobStatus_JOB_STATUS_STOPPED, &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_KILLED, Message: s.stopped.Error()}
+	case s != nil && s.failure != "":
+		m.Cause = &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_FAILED, Message: s.failure}
+	case cause != nil:
+		why := cause.Error()
+		if errors.Is(cause, io.EOF) || errors.Is(cause, syscall.ECONNRESET) {
+			why = "its process exited or was killed without closing its session"
+		}
+		m.Cause = &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_CRASHED, Message: "driver lost: " + why, Node: jt.nodeRef()}
+	default:
+		m.Status, m.Cause = mobulav1.JobStatus_JOB_STATUS_SUCCEEDED, &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_EXITED, Message: "the driver exited normally"}
 	}
 	return m
 }

@@ -22,6 +22,9 @@ func (ls *lister) Tasks(ctx context.Context, visit func(stateapi.Task), pause fu
 		e := &finished[i]
 		inHistory[e.id] = true
 		visit(ls.finishedTaskEntry(e))
+		if pause != nil && i%scanPiece == 0 {
+			pause()
+		}
 	}
 	return scan(ctx, ls.loop, ls.dir.All(), scanPiece, func(o *ownership.Object) {
 		t, ok := o.Producer.(*task)

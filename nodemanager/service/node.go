@@ -129,6 +129,9 @@ func (n *Node) start(open func(*Node) (processes, error)) error {
 		n.loop.goBackground(n.recorder.Run)
 		n.loop.goBackground(n.runControlEffects)
 		n.loop.goBackground(n.usage.run)
+		if n.cfg.GPUMonitor != nil {
+			n.loop.goBackground(func() { n.usage.watchGPUs(pool) })
+		}
 		if n.cfg.Network != nil {
 			n.loop.goBackground(n.watcher.run)
 			n.loop.goBackground(n.detachedGroups.run)
@@ -144,6 +147,7 @@ func (n *Node) start(open func(*Node) (processes, error)) error {
 		if n.cfg.CollectHandles {
 			n.loop.goBackground(n.collector.run)
 		}
+		n.events.addRestart(n.cfg.PreviousEpoch)
 		n.status.register()
 	})
 	return nil

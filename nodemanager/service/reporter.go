@@ -74,11 +74,11 @@ func (rp *activityReporter) liveTasks() map[*activity.Function]activity.Live {
 }
 
 // Spans implements stateapi.ActivitySource.
-func (rp *activityReporter) Spans(job id.Job, from int64) (spans []activity.Span, forgotten uint64) {
+func (rp *activityReporter) Spans(job id.Job, from, to int64, pixels uint32) (spans []activity.Span, forgotten uint64) {
 	rp.loop.beginEvent()
 	defer rp.loop.unlock()
 	if record := rp.activity.records().Job(job); record != nil {
-		spans, forgotten = record.Spans(from)
+		spans, forgotten = record.Spans(from, to, pixels)
 	}
 	for w := range rp.workers.values() {
 		for t := range w.begunTasks {
@@ -104,7 +104,7 @@ func (rp *activityReporter) Task(tid id.Task) *mobulav1.GetTaskResponse {
 		resp.Error = errorOf(e.err)
 	} else if t != nil {
 		resp.Task, resp.Forwarded = rp.lister.taskRow(t), t.forwardedHere()
-		if v := t.object().Value(); v != nil && v.Failed {
+		if v := t.failure(); v != nil {
 			resp.Error = errorOf(v.Encoded)
 		}
 	}
@@ -154,4 +154,9 @@ func errorOf(encoded []byte) *mobulav1.ErrorValue {
 // Usage implements stateapi.ActivitySource.
 func (rp *activityReporter) Usage(r *mobulav1.GetUsageRequest) *mobulav1.NodeUsage {
 	return rp.usage.report(r)
+}
+
+// WaitGraph implements stateapi.ActivitySource.
+func (rp *activityReporter) WaitGraph(roots []id.Task) []*mobulav1.WaitingTask {
+	return rp.explainer.waitGraph(roots)
 }

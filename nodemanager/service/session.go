@@ -2,8 +2,11 @@ package service
 
 import (
 	"fmt"
+	"io"
 
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/wire"
+	"github.com/mobula-dev/mobula/nodemanager/activity"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
 )
 
@@ -23,6 +26,7 @@ type session struct {
 	goodbye    bool // the client has announced that it closes the session
 
 	stopped *jobStoppedError // set once a driver has been told that its job is stopped
+	failure string           // the unhandled error with which a driver has closed the session
 
 	templates    []*template     // the templates that the client has registered, by its number minus one
 	callSites    []string        // the call sites that the client has registered, by its number minus one
@@ -40,6 +44,12 @@ type session struct {
 // begin gives a new session its connection.
 func (s *session) begin(conn *wire.Conn) {
 	s.conn, s.sent, s.segments = conn, make(map[uint32]bool), make(map[uint32]bool)
+}
+
+// onGoodbye notes that the client closes the session. It returns io.EOF, which stops the reading of frames.
+func (s *session) onGoodbye(m *mobulav1.Goodbye) error {
+	s.goodbye, s.failure = true, activity.Shorten(m.GetError().GetMessage(), activityTextMax)
+	return io.EOF
 }
 
 // flow counts credit in both directions, in totals since the session began.

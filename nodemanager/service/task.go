@@ -34,6 +34,7 @@ type extras struct {
 	waitTicks        int                 // how many ticks of the deadlock detector the task has been blocked
 	awaited          []*mobulav1.Awaited // the objects for which the task is blocked, once its client has reported them
 	deadlockReported bool                // the driver has been warned of the deadlock that the task is in
+	clusterDeadlock  *mobulav1.Deadlock  // the deadlock through several nodes that this node reports for the task; it is never changed
 
 	recovery *reconstruction.Task         // shared by a task and its reconstructions; nil until a result is remote or lost
 	adopted  map[uint32]*ownership.Object // result objects that existed here before a peer forwarded the task; they replace first and more
@@ -131,6 +132,21 @@ func (t *task) object() *ownership.Object {
 		}
 	}
 	return &t.first
+}
+
+// failure returns the value of the first result that is an error, or nil. A generator with several results may fail after its first result.
+func (t *task) failure() *ownership.Value {
+	if v := t.object().Value(); v != nil && v.Failed {
+		return v
+	}
+	if t.tmpl.returns > 1 {
+		for o := range t.results {
+			if v := o.Value(); v != nil && v.Failed {
+				return v
+			}
+		}
+	}
+	return nil
 }
 
 // joinable reports whether a repeated submission can share the task's results: all of them are still held, and none has failed.

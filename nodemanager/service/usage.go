@@ -16,7 +16,7 @@ import (
 const spillEventInterval = time.Minute
 
 // usageSampler samples the node's use once a second, and measures its workers on request. It reads the system's files without the node's
-// lock. run and report take that lock, and the other methods need it.
+// lock. run, watchGPUs and report take that lock, and the other methods need it.
 type usageSampler struct {
 	*shared
 	loop     *eventLoop
@@ -26,6 +26,7 @@ type usageSampler struct {
 
 	series    activity.Series
 	previous  usageReading
+	gpus      activity.GPULoad             // the latest reading; zero if the load is not known
 	processes map[id.Worker]processReading // the latest reading of each live worker
 
 	spillReported   uint64 // the bytes that had been spilled at the latest event
@@ -83,6 +84,7 @@ func (us *usageSampler) sample(r usageReading, unixS int64) {
 		UnixS: unixS, CPUsUsed: min(max(0, (r.cpu.Busy-before.cpu.Busy).Seconds()/elapsed), r.cpu.CPUs), CPUsReserved: reserved(resource.CPU),
 		GPUsReserved: reserved(resource.GPU), MemoryBytes: float64(r.memory.Used), StoreBytes: float64(store.ObjectBytes),
 		SpilledBytes: float64(store.DiskBytes), TasksPerSecond: float64(r.returned-before.returned) / elapsed,
+		GPUsUsed: us.gpus.Busy, GPUMemoryBytes: us.gpus.MemoryBytes,
 	})
 	us.reportSpilling(store.SpilledBytes)
 }
@@ -103,6 +105,7 @@ func (us *usageSampler) report(r *mobulav1.GetUsageRequest) *mobulav1.NodeUsage 
 	u := &mobulav1.NodeUsage{
 		NodeId: bytes.Clone(us.id[:]), Cpus: us.previous.cpu.CPUs, Gpus: float64(us.sched.Ledger().Total(resource.GPU)) / unit,
 		MemoryCapacityBytes: float64(us.previous.memory.Total), StoreCapacityBytes: float64(us.cfg.StoreBytes),
+		CpusOffered: new(float64(us.sched.Ledger().Total(resource.CPU)) / unit), GpuMemoryCapacityBytes: us.gpus.MemoryCapacityBytes,
 	}
 	us.series.Fill(u, r.GetByMinute(), r.GetAfterUnixNs())
 	us.loop.unlock()

@@ -30,6 +30,7 @@ type processes interface {
 	Forget(job id.Job)
 	Preload(spec workerpool.Spec)
 	Lease(d time.Duration) (renew func())
+	Output(ctx context.Context, path string, args ...string) ([]byte, error)
 	Close() error
 }
 

@@ -30,10 +30,12 @@ type ActivitySource interface {
 	Progress(ctx context.Context, job *id.Job) ([]*mobulav1.JobProgress, error)
 	// Waiting returns the work that waits on the node, and the deadlocks.
 	Waiting(ctx context.Context, job *id.Job) ([]Waiting, []*mobulav1.Deadlock, error)
-	// Spans returns the spans of a job that end at or after from, and maybe some earlier ones. It also counts the forgotten attempts.
-	Spans(job id.Job, from int64) (spans []activity.Span, forgotten uint64)
+	// Spans returns the spans of a job that a picture of a window needs. It also counts the forgotten attempts.
+	Spans(job id.Job, from, to int64, pixels uint32) (spans []activity.Span, forgotten uint64)
 	// Task returns what the node remembers of a task. The field Task is nil if it has no record of the task itself.
 	Task(id.Task) *mobulav1.GetTaskResponse
+	// WaitGraph returns the node's part of the graph of waits that begins at some tasks.
+	WaitGraph(roots []id.Task) []*mobulav1.WaitingTask
 	// Usage returns the node's use.
 	Usage(*mobulav1.GetUsageRequest) *mobulav1.NodeUsage
 }
@@ -119,7 +121,7 @@ func (s *activityServer) GetTaskStream(ctx context.Context, r *mobulav1.GetTaskS
 	case from < 0 || to < 0 || to != 0 && to < from:
 		return nil, status.Errorf(codes.InvalidArgument, "the window from %d to %d is not a period of time", from, to)
 	}
-	spans, forgotten := n.Activity.Spans(*job, from)
+	spans, forgotten := n.Activity.Spans(*job, from, to, pixels)
 	own := activity.Picture(n.ID, spans, from, to, pixels)
 	own.TasksOmitted += forgotten
 	shares, coverage := withPeers(ctx, n, r.GetScope(), own, func(ctx context.Context, c mobulav1.ActivityServiceClient) (*mobulav1.GetTaskStreamResponse, error) {

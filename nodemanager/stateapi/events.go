@@ -40,7 +40,10 @@ func (s *Server) ListEvents(ctx context.Context, r *mobulav1.ListEventsRequest) 
 		tables = nil // the calling node reads the control plane itself
 	}
 	for table, events := range tables {
-		err := n.Recorder.List(ctx, &mobulav1.RecordKey{Table: table}, nil, func(records []*mobulav1.Record) {
+		if len(r.GetJobId()) > 0 && table != mobulav1.Table_TABLE_JOBS {
+			continue // The events of nodes have no job.
+		}
+		err := n.Recorder.List(ctx, &mobulav1.RecordKey{Table: table, Id: r.GetJobId()}, nil, func(records []*mobulav1.Record) {
 			for _, record := range records {
 				events(record, add)
 			}

@@ -1,6 +1,7 @@
 package stateapi
 
 import (
+	"cmp"
 	"context"
 	"sync"
 
@@ -15,11 +16,11 @@ func (s *Server) ListJobs(ctx context.Context, r *mobulav1.ListJobsRequest) (*mo
 		return nil, err
 	}
 	list, err := newShortlist(r.GetLimit(), r.GetPageToken())
-	if err != nil {
+	if err := cmp.Or(err, checkJob(r.GetJobId())); err != nil {
 		return nil, err
 	}
 	add := func(row *mobulav1.JobInfo) {
-		if j := row.GetRecord(); r.GetStatus() == mobulav1.JobStatus_JOB_STATUS_UNSPECIFIED || r.GetStatus() == j.GetStatus() {
+		if j := row.GetRecord(); cmp.Or(r.GetStatus(), j.GetStatus()) == j.GetStatus() && matches(r.GetJobId(), j.GetJobId()) {
 			list.add(-j.GetStartedUnixNs(), j.GetJobId(), row)
 		}
 	}
@@ -35,7 +36,7 @@ func (s *Server) ListJobs(ctx context.Context, r *mobulav1.ListJobsRequest) (*mo
 		add(j.Info)
 	}, list.trim)
 	if err == nil && r.GetScope() != scopeShare { // for a share, the calling node reads the control plane itself
-		err = n.Recorder.List(ctx, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_JOBS}, nil, func(records []*mobulav1.Record) {
+		err = n.Recorder.List(ctx, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_JOBS, Id: r.GetJobId()}, nil, func(records []*mobulav1.Record) {
 			for _, record := range records {
 				if jid, err := id.FromBytes[id.Job](record.GetJob().GetJobId()); err == nil && !local[jid] {
 					add(&mobulav1.JobInfo{Record: record.GetJob()})

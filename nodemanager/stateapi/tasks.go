@@ -38,7 +38,8 @@ func (s *Server) ListTasks(ctx context.Context, r *mobulav1.ListTasksRequest) (*
 	ownedOnly := r.GetScope() == scopeShare && len(ids) == 0 && len(r.GetWorkerId()) == 0
 	err = n.Source.Tasks(ctx, func(t Task) {
 		if (len(ids) == 0 || ids[string(t.ID)]) && (!ownedOnly || !t.OwnedByPeer) && t.passes(r) {
-			list.add(timeKey(t.SubmittedUnixNs, r.GetNewestFirst()), t.ID, t.Item)
+			tie := tieBreaker(t.ID, r.GetNewestFirst())
+			list.add(timeKey(t.SubmittedUnixNs, r.GetNewestFirst()), tie[:], t.Item)
 		}
 	}, list.trim)
 	if err != nil {
@@ -46,6 +47,17 @@ func (s *Server) ListTasks(ctx context.Context, r *mobulav1.ListTasksRequest) (*
 	}
 	rows, next, err := n.page(ctx, list)
 	return &mobulav1.ListTasksResponse{Tasks: typed[*mobulav1.TaskInfo](rows), Total: list.total, NextPageToken: next, KnowsAllFilters: true}, err
+}
+
+// tieBreaker returns the bytes that order tasks with the same time. Tasks that are submitted together have the same time, and rising ids.
+func tieBreaker(task []byte, newestFirst bool) (tie id.Task) {
+	copy(tie[:], task)
+	if newestFirst {
+		for i := range tie {
+			tie[i] = ^tie[i]
+		}
+	}
+	return tie
 }
 
 func checkTaskFilters(r *mobulav1.ListTasksRequest) error {
@@ -78,7 +90,8 @@ func (s *Server) clusterTasks(ctx context.Context, n *Node, r *mobulav1.ListTask
 	m := &merger[*mobulav1.ListTasksResponse, *mobulav1.TaskInfo]{
 		rows: (*mobulav1.ListTasksResponse).GetTasks,
 		key: func(t *mobulav1.TaskInfo) (int64, []byte) {
-			return timeKey(t.GetSubmittedUnixNs(), r.GetNewestFirst()), t.GetTaskId()
+			tie := tieBreaker(t.GetTaskId(), r.GetNewestFirst())
+			return timeKey(t.GetSubmittedUnixNs(), r.GetNewestFirst()), tie[:]
 		},
 	}
 	coverage, err := gather(ctx, n.Peers, m, q, s.ListTasks, listPeerTasks)

@@ -11,6 +11,8 @@ import (
 type children struct {
 	mu   sync.Mutex
 	pids map[int]bool // guarded by mu
+	// tools counts the runs of Pool.Output by their PIDs. Package exec reaps them, so a PID may be reused before its entry is removed.
+	tools map[int]int // guarded by mu
 }
 
 // fork starts a program and adds it to the set. It runs on the forker's thread.

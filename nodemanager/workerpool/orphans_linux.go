@@ -83,7 +83,7 @@ func (o *orphans) reapOrKill(self, pid int) bool {
 	o.children.mu.Lock()
 	defer o.children.mu.Unlock()
 	p, ok := guard.Lookup(pid)
-	if !ok || p.Parent != self || o.children.pids[pid] {
+	if !ok || p.Parent != self || o.children.pids[pid] || o.children.tools[pid] > 0 {
 		return false
 	}
 	switch {
@@ -100,7 +100,7 @@ func (o *orphans) reapOrKill(self, pid int) bool {
 func (c *children) has(pid int) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.pids[pid]
+	return c.pids[pid] || c.tools[pid] > 0
 }
 
 // sweepAll sweeps until no orphan is left, or until the deadline.

@@ -64,7 +64,7 @@ func Open(cfg Config) (*Pool, error) {
 	secret := takeover.NewSecret() // Only its randomness is used.
 	p := &Pool{
 		cfg: cfg, name: fmt.Sprintf("%x", secret[:8]), null: null,
-		children: &children{pids: make(map[int]bool)}, oom: newOOMCounter(),
+		children: &children{pids: make(map[int]bool), tools: make(map[int]int)}, oom: newOOMCounter(),
 		events: make(chan Event, 2*cfg.ProcessesMax),
 		procs:  make(map[id.Worker]*Process), crashLoops: make(map[id.Job]*crashLoop),
 		zygoteSlots: make(map[string]*zygoteSlot), zygotes: make(map[id.Worker]*zygote),
