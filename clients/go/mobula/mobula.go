@@ -164,7 +164,7 @@ const closeTimeout = 10 * time.Second
 // for contexts that carry none.
 //
 // stop waits up to ten seconds for the node to exit, and is safe to call more than once. Afterwards, the session's refs resolve to an error of kind
-// SessionClosed.
+// SessionClosed. If a deferred stop runs because of a panic, the job is listed as failed.
 //
 // If the program links Python or TypeScript stubs, Init compares them with their modules, for at most ten seconds. A mismatch is an error of kind
 // StaleStubs.
@@ -207,7 +207,7 @@ func Init(ctx context.Context, options ...InitOption) (_ context.Context, stop f
 			defer reportRaces()
 			end, cancel := context.WithTimeout(context.Background(), closeTimeout)
 			defer cancel()
-			if err := errors.Join(rt.Session.Close(end), closeNode(end), rt.Tracer.Close(end)); err != nil && !c.quiet {
+			if err := errors.Join(rt.Session.Close(end, core.DescribePanic()), closeNode(end), rt.Tracer.Close(end)); err != nil && !c.quiet {
 				core.Warn("end of session: " + err.Error())
 			}
 		})

@@ -248,3 +248,56 @@ def test_the_driver_of_a_stopped_job_learns_who_stopped_it(cli: Commands, doing:
         said, _ = driver.communicate("\n", timeout=60)
     assert f"job {job_id} was stopped by " in said and "(mobula stop)" in said
     assert f"no job {job_id} is running" in cli.run("stop", job_id).stderr
+
+
+FAILING_DRIVERS = {
+    "mobula.init(); mobula.get(mobula.remote(lambda: 1 / 0).remote())": "the driver raised ZeroDivisionError: division by zero",
+    "with mobula.init(): sys.exit(3)": "the driver exited with status 3",
+    "mobula.init()\ntry: raise KeyError('\\udc80')\nfinally: mobula.shutdown()": "the driver raised KeyError: '\\udc80'",
+    "mobula.init()\ntry: 1 / 0\nexcept Exception as e: sys.last_value, sys.last_traceback = e, None\nsys.exit()": "the driver exited normally",
+}
+
+
+@pytest.mark.parametrize(("program", "cause"), FAILING_DRIVERS.items(), ids=["uncaught", "exit", "finally", "handled"])
+def test_a_job_fails_with_the_exception_of_its_driver(cli: Commands, program: str, cause: str) -> None:
+    env = {**os.environ, "MOBULA_ADDRESS": cli.head}
+    with subprocess.Popen([sys.executable, "-c", f"import sys, mobula\n{program}"], env=env, stderr=subprocess.DEVNULL) as driver:
+        driver.wait(120)
+    [job] = eventually(lambda: [job for job in cli.json("list", "jobs")["jobs"] if job["pid"] == driver.pid and job["state"] != "running"])
+    assert (job["state"], job["cause"]) == ("failed" if driver.returncode else "succeeded", cause)
+
+
+def test_a_generator_that_raises_after_its_first_result_counts_as_failed(cli: Commands) -> None:
+    def raises_late() -> Iterator[int]:
+        yield 1
+        raise ValueError("late")
+
+    first, second = mobula.remote(num_returns=2)(raises_late).options(**FAR).remote()
+    mobula.wait([first, second], num_returns=2, timeout=60)
+    job = mobula.get_runtime_context().get_job_id()
+    eventually(lambda: [row["failed"] for row in cli.json("summary", job)["functions"] if "raises_late" in row["function"]] == [1])
+
+
+@mobula.remote(num_cpus=0)
+class Peer:
+    def ask(self, other: Any, me: Any) -> None:
+        mobula.get(other.reply.remote(me))
+
+    def reply(self, other: Any) -> None:
+        mobula.get(other.ping.remote())
+
+    def ping(self) -> None:
+        pass
+
+
+@pytest.mark.slow
+def test_a_deadlock_between_actors_on_two_nodes_is_reported(cli: Commands) -> None:
+    near, far = Peer.remote(), Peer.options(**FAR).remote()
+    asked = near.ask.remote(far, near)
+    job = mobula.get_runtime_context().get_job_id()
+    [cycle] = eventually(lambda: cli.json("summary", job, far=True)["deadlocks"])
+    assert sorted(step["function"].rpartition(".")[2] for step in cycle) == ["ask", "ping", "reply"]
+    assert len({step["node_id"] for step in cycle}) == 2
+    mobula.kill(far)
+    mobula.wait([asked], timeout=60)
+    eventually(lambda: not cli.json("summary", job)["deadlocks"])

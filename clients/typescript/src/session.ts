@@ -568,7 +568,8 @@ export class Session {
 
   async #close(): Promise<void> {
     if (!this.#ended) {
-      this.#frames.finish(FrameKind.GOODBYE, toBinary(GoodbyeSchema, create(GoodbyeSchema, { reason: "closed by the client" })));
+      const failure = Number(process.exitCode ?? 0) === 0 ? {} : { error: { message: `the driver exited with status ${process.exitCode}` } };
+      this.#frames.finish(FrameKind.GOODBYE, toBinary(GoodbyeSchema, create(GoodbyeSchema, { reason: "closed by the client", ...failure })));
       this.#connection.socket.ref();
       const timer = setTimeout(() => this.#connection.socket.destroy(), END_MS);
       await this.#closed;

@@ -72,3 +72,19 @@ test("a worker sees only its own GPUs, by CUDA's names", async () => {
   const plain = await mobula.get(gpus.remote());
   assert.deepEqual([plain.visible, plain.ids], ["5,GPU-abc", []]);
 });
+
+test("a job fails if its program has set an exit code", async (t) => {
+  await mobula.init({ address: directory, namespace: "failing" });
+  t.after(() => {
+    process.exitCode = undefined;
+  });
+  process.exitCode = 3;
+  await mobula.shutdown();
+  type Job = { namespace: string; state: string; cause: string };
+  let job: Job | undefined;
+  for (const end = Date.now() + 60_000; (job?.state ?? "running") === "running" && Date.now() < end; ) {
+    const { jobs } = JSON.parse(execFileSync(program, ["list", "jobs", "--json", "--address", directory]).toString()) as { jobs: Job[] };
+    job = jobs.find(({ namespace }) => namespace === "failing");
+  }
+  assert.deepEqual([job?.state, job?.cause], ["failed", "the driver exited with status 3"]);
+});

@@ -230,14 +230,19 @@ func (s *Session) Flush() error { return s.conn.Flush() }
 func (s *Session) Kick() { s.conn.Kick() }
 
 // Close closes the session gracefully. Releases and all other pending frames are sent first.
-func (s *Session) Close(ctx context.Context) error {
+// If failure is not empty, the driver's job fails with that text.
+func (s *Session) Close(ctx context.Context, failure string) error {
 	if s.closing.Swap(true) {
 		<-s.done
 		return nil
 	}
 	s.releases.flush()
+	goodbye := &mobulav1.Goodbye{Reason: "closed by the client"}
+	if failure != "" {
+		goodbye.Error = &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_SESSION_CLOSED, Message: failure, Execution: mobulav1.Execution_EXECUTION_FAILED}
+	}
 	s.mu.Lock() // Goodbye must follow an acknowledgement of output that is being sent.
-	err := s.conn.Send(mobulav1.FrameKind_FRAME_KIND_GOODBYE, &mobulav1.Goodbye{Reason: "closed by the client"})
+	err := s.conn.Send(mobulav1.FrameKind_FRAME_KIND_GOODBYE, goodbye)
 	s.mu.Unlock()
 	if err == nil {
 		s.conn.Kick()
@@ -255,21 +260,15 @@ func (s *Session) Close(ctx context.Context) error {
 // readLoop reads frames until the connection closes, and then resolves everything that waits.
 func (s *Session) readLoop() {
 	defer close(s.done)
-	err := s.read()
+	err := s.readBatch() // Frames may have arrived together with Welcome.
+	for err == nil {
+		if err = s.conn.Fill(); err == nil {
+			err = s.readBatch()
+		}
+	}
 	s.fail(err)
 	s.conn.DropFiles()
 	s.store.close()
-}
-
-func (s *Session) read() error {
-	for { // frames may have come together with Welcome
-		if err := s.readBatch(); err != nil {
-			return err
-		}
-		if err := s.conn.Fill(); err != nil {
-			return err
-		}
-	}
 }
 
 // readBatch handles every frame of one read, under one hold of mu where that is possible.

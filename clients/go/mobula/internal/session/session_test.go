@@ -39,7 +39,7 @@ func openOn(t testing.TB, nc net.Conn, cfg session.Config) *session.Session {
 	t.Cleanup(func() {
 		end, cancel := context.WithCancel(context.Background())
 		cancel() // the node of a test does not read to the end
-		if err := s.Close(end); err != nil {
+		if err := s.Close(end, ""); err != nil {
 			t.Error(err)
 		}
 	})
@@ -302,7 +302,7 @@ var ends = []end{
 				go n.Hangup() // as a node does when it has read everything
 			}
 		})
-		if err := s.Close(nodetest.Context(t)); err != nil {
+		if err := s.Close(nodetest.Context(t), ""); err != nil {
 			t.Errorf("Close: %v", err)
 		}
 		<-ended

@@ -9,6 +9,7 @@ import threading
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 
+from mobula._program.failure import current_failure
 from mobula._session.process import check_running, process, raise_file_limit
 
 if TYPE_CHECKING:
@@ -365,22 +366,24 @@ def shutdown(*, wait_for_processes: bool = True, _exiting_interpreter: bool = Fa
     """Closes the session. If ``init`` started the node, also stops the node with its actors and workers. Does nothing without a session.
 
     If an exception such as Ctrl-C interrupts this function, it propagates immediately, and the shutdown still completes in the background.
+    If this function is called while an exception is being handled, as in a ``finally`` block, the job is listed as failed.
     """
     if process.worker is not None or process.session is None:
         return
-    ending = threading.Thread(target=_end, name="mobula-shutdown")  # signal handlers do not run on this thread
+    failure = current_failure()
+    ending = threading.Thread(target=_end, args=(failure,), name="mobula-shutdown")  # signal handlers do not run on this thread
     try:
         ending.start()
     except RuntimeError as e:
         if "new thread" not in str(e):  # a signal handler raised it
             raise
-        _end()  # the interpreter is shutting down
+        _end(failure)  # the interpreter is shutting down
         return
     ending.join()
 
 
-def _end() -> None:
-    """Closes the session of this process."""
+def _end(failure: str = "") -> None:
+    """Closes the session of this process. If ``failure`` is not empty, the job fails with that text."""
     with process.lock:
         s, node, printer = process.session, process.node, process.printer
         tracer, process.tracer = process.tracer, None
@@ -391,7 +394,7 @@ def _end() -> None:
         if s is None:
             return
         try:
-            s.close(timeout=_LAST_OUTPUT_SECONDS)
+            s.close(timeout=_LAST_OUTPUT_SECONDS, failure=failure)
         finally:
             if node is not None:
                 node.stop()

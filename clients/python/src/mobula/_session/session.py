@@ -354,8 +354,14 @@ class Session(Connection):
         self.post(frames.KILL_ACTOR, session_pb2.KillActor(actor_id=actor_id, no_restart=no_restart).SerializeToString())
 
     # --- the end ----------------------------------------------------------------------------------------------------------------
-    def close(self, reason: str = "closed by the program", timeout: float = 2.0) -> None:
-        """Closes the session gracefully. Pending results resolve to SESSION_CLOSED. A second call does nothing."""
+    def close(self, reason: str = "closed by the program", timeout: float = 2.0, *, failure: str = "") -> None:
+        """Closes the session gracefully. Pending results resolve to SESSION_CLOSED. A second call does nothing.
+
+        If ``failure`` is not empty, the driver's job fails with that text.
+        """
+        goodbye = session_pb2.Goodbye(reason=reason)
+        if failure:
+            goodbye.error.kind, goodbye.error.message = value_pb2.ERROR_KIND_SESSION_CLOSED, failure
         with self._lock:
             if self._closing or self._ended is not None:
                 done = True
@@ -363,7 +369,7 @@ class Session(Connection):
                 done = False
                 self._closing = True
                 self._append_releases()
-                self.append(frame(frames.GOODBYE, session_pb2.Goodbye(reason=reason).SerializeToString()))
+                self.append(frame(frames.GOODBYE, goodbye.SerializeToString()))
         if not done:
             waiter = Waiter()
             with self._lock:

@@ -117,11 +117,15 @@ def _load_module(name: str, arguments: list[str], module: ModuleType) -> CodeTyp
 
 def _run(code: CodeType, module: ModuleType) -> None:
     """Runs the program's code; its uncaught error is reported as Python does, without the frames of this module."""
+    from mobula._program.failure import note_uncaught
+
     try:
         exec(code, module.__dict__)
-    except SystemExit:
+    except SystemExit as error:
+        note_uncaught(error)
         raise
     except BaseException as error:
+        note_uncaught(error)
         _report(error)
 
 
