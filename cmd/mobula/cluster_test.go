@@ -392,3 +392,23 @@ func TestNodesInNetworksOfTheirOwn(t *testing.T) {
 		t.Errorf("log of the member: %s, %v", log, err)
 	}
 }
+
+func TestAKilledMemberThatRejoinsAtOnceLeavesAnEvent(t *testing.T) {
+	t.Parallel()
+	a, b := newDir(t), newDir(t)
+	join := found(t, a)
+	member(t, join, b)
+	pid := pidOf(t, b)
+	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "the member is gone", func() bool { return !alive(pid) })
+	member(t, join, b)
+	type event struct {
+		Kind, Severity string
+		PID            int
+	}
+	eventually(t, "the head lists the restart", func() bool {
+		return slices.Contains(jsonOf[struct{ Events []event }](t, "list", "events", "--address", a).Events, event{"node_restarted", "error", pid})
+	})
+}

@@ -299,6 +299,7 @@ func eventColumns() []column[*mobulav1.EventInfo] {
 		{"AGE", "time", func(e row) any { return stamp(e.GetUnixNs()) }},
 		{"SEVERITY", "severity", func(e row) any { return short(e.GetSeverity()) }},
 		{"OF", "source", func(e row) any { return shortName(e.GetSource().String()) }},
+		{"", "kind", func(e row) any { return strings.TrimPrefix(shortName(e.GetKind().String()), "unspecified") }},
 		{"ID", "id", func(e row) any { return hex.EncodeToString(e.GetId()) }},
 		{"", "job_id", func(e row) any { return hex.EncodeToString(e.GetJobId()) }},
 		{"PID", "pid", func(e row) any { return process(e.GetPid()) }},

@@ -139,3 +139,15 @@ func TestAJobLeavesARecordThoughItsNodeIsKilled(t *testing.T) {
 		t.Errorf("after Ctrl-C: %v", err)
 	}
 }
+
+func TestDownLeavesNoRecordRunning(t *testing.T) {
+	t.Parallel()
+	dir, history := newDir(t), t.TempDir()
+	up(t, dir, "--no-dashboard", "--history-dir", history)
+	startDriver(t, dir)
+	job := regexp.MustCompile(`[0-9a-f]{32}`).FindString(must(t, "list", "jobs", "--address", dir))
+	must(t, "down", "--address", dir)
+	if text := wantFile(t, filepath.Join(history, "job-"+job+".jsonl"), `"complete":true`); strings.Contains(text, "JOB_STATUS_RUNNING") {
+		t.Errorf("the record is %.600s", text)
+	}
+}

@@ -55,19 +55,22 @@ func newDescribe() *cobra.Command {
 		},
 	}
 	t.flags(cmd)
-	cmd.Flags().StringVar(&job, "job", "", "describe the job with this id, as shown by mobula list jobs")
+	cmd.Flags().StringVar(&job, "job", "", "describe the job with this id or id prefix, as shown by mobula list jobs")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the full schema as JSON, which mobula-gen can read")
 	return cmd
 }
 
 // schemas returns the schemas that the cluster has stored for a job.
 func (t *target) schemas(cmd *cobra.Command, job string) (schemas []*schemav1.Schema, err error) {
-	jobID, err := parseJob(job)
+	prefix, err := parseJobPrefix("--job", job)
 	if err != nil {
 		return nil, &usageError{err: err, command: cmd.CommandPath()}
 	}
-	err = t.ask(cmd, func(ctx context.Context, c *agent.Client) (err error) {
-		schemas, err = c.Schemas(ctx, jobID)
+	err = t.ask(cmd, func(ctx context.Context, c *agent.Client) error {
+		jobID, err := prefix.resolve(ctx, c)
+		if err == nil {
+			schemas, err = c.Schemas(ctx, jobID)
+		}
 		return err
 	})
 	if err == nil && len(schemas) == 0 {

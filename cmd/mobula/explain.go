@@ -14,6 +14,7 @@ import (
 
 func newExplain() *cobra.Command {
 	var t target
+	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "explain ID",
 		Short: "Explain why a task, an actor or an object is not ready",
@@ -42,11 +43,15 @@ dependencies, across nodes if necessary, and shows the source location of each c
 				if err != nil {
 					return err
 				}
+				if asJSON {
+					return writeJSON(cmd.OutOrStdout(), object{{"id", hex.EncodeToString(id)}, {"text", r.GetText()}, {"steps", rowsOf(stepColumns(), r.GetSteps())}})
+				}
 				_, err = fmt.Fprintln(cmd.OutOrStdout(), cleanLines(r.GetText()))
 				return err
 			})
 		},
 	}
 	t.flags(cmd)
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON, with the depth, the task and the reason of each line")
 	return cmd
 }

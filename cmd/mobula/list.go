@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"maps"
@@ -37,6 +36,9 @@ type query struct {
 	function string
 	class    string
 	minSize  size
+
+	actor, worker, parent, node []byte
+	newest, problems            bool
 }
 
 func newList() *cobra.Command {
@@ -48,15 +50,15 @@ func newList() *cobra.Command {
 	}
 	cmd.AddCommand(
 		newListOf("tasks", "List unfinished tasks and the last 10,000 finished ones", taskColumns(), listTasks,
-			mobulav1.TaskState_name, "job", "function"),
-		newListOf("actors", "List actors, including dead ones", actorColumns(), listActors, mobulav1.ActorStatus_name, "job", "class"),
+			mobulav1.TaskState_name, "job", "function", "actor", "worker", "parent", "node", "newest"),
+		newListOf("actors", "List actors, including dead ones", actorColumns(), listActors, mobulav1.ActorStatus_name, "job", "class", "newest"),
 		newListOf("objects", "List objects, largest first", objectColumns(), listObjects, mobulav1.ObjectState_name, "job", "min-size"),
 		newListOf("nodes", "List nodes, including dead ones", nodeColumns(), listNodes, nil),
 		newListOf("jobs", "List jobs, including finished ones", jobColumns(), listJobs, mobulav1.JobStatus_name),
 		newListOf("functions", "List the functions, constructors and methods of Go jobs, with their signatures", functionColumns(), listFunctions, nil, "job"),
 		newListOf("groups", "List placement groups", groupColumns(), listGroups, mobulav1.PlacementGroupInfo_State_name, "job"),
 		newListOf("runtime-envs", "List the runtime environments of running jobs", runtimeEnvColumns(), listRuntimeEnvs, nil),
-		newListOf("events", "List the events of nodes, jobs, workers and actors, newest first", eventColumns(), listEvents, nil),
+		newListOf("events", "List the events of nodes, jobs, workers and actors, newest first", eventColumns(), listEvents, nil, "job", "problems"),
 		newListOf("libraries", "List the latest status of Serve, Tune, Train and Data; --json has the details", libraryColumns(), listLibraries, nil, "job"),
 		newListOf("workers", "List worker processes, including recently exited ones", workerColumns(), listWorkers, mobulav1.WorkerState_name, "job"),
 	)
@@ -113,13 +115,14 @@ func (f *listing[T]) tellMissing(cmd *cobra.Command, noun string) error {
 func newListOf[T any](noun, short string, columns []column[T], list lister[T], states map[int32]string, extra ...string) *cobra.Command {
 	var t target
 	q := query{scope: mobulav1.Scope_SCOPE_CLUSTER}
-	var state, job string
+	var state string
+	var filters listFilters
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use: noun, Short: short, Long: short + ".", Args: cobra.NoArgs, Aliases: []string{strings.TrimSuffix(strings.Replace(noun, "ies", "y", 1), "s")},
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			if q.state, err = parseState(state, states); err == nil {
-				q.job, err = parseJob(job)
+				err = filters.parse(&q)
 			}
 			if err == nil && q.limit > limitMax {
 				err = fmt.Errorf("--limit %d: the maximum is %d", q.limit, limitMax)
@@ -128,6 +131,9 @@ func newListOf[T any](noun, short string, columns []column[T], list lister[T], s
 				return &usageError{err: err, command: cmd.CommandPath()}
 			}
 			return t.ask(cmd, func(ctx context.Context, c *agent.Client) error {
+				if err := filters.resolve(ctx, c, &q); err != nil {
+					return err
+				}
 				f, err := list(ctx, c, &q)
 				if err != nil {
 					return err
@@ -152,16 +158,7 @@ func newListOf[T any](noun, short string, columns []column[T], list lister[T], s
 		flags.StringVar(&state, "state", "", "show only this state: "+strings.Join(stateNames(states), ", "))
 	}
 	for _, name := range extra {
-		switch name {
-		case "job":
-			flags.StringVar(&job, "job", "", "show only the job with this id")
-		case "function":
-			flags.StringVar(&q.function, "function", "", "show only functions whose name contains this text")
-		case "class":
-			flags.StringVar(&q.class, "class", "", "show only classes whose name contains this text")
-		case "min-size":
-			flags.Var(&q.minSize, "min-size", "show only objects of at least this size, such as 100MiB")
-		}
+		filters.addFlag(cmd, name, &q)
 	}
 	return cmd
 }
@@ -222,15 +219,6 @@ func shortName(name string) string {
 	return strings.ToLower(name)
 }
 
-// parseJob parses a job id. An empty text matches any job.
-func parseJob(text string) ([]byte, error) {
-	id, err := hex.DecodeString(text)
-	if err != nil || len(id) != 0 && len(id) != 16 {
-		return nil, fmt.Errorf("--job %q: want the id of a job, 32 hexadecimal digits", text)
-	}
-	return id, nil
-}
-
 // pages fetches the pages of a list until it has limit rows or the list ends.
 func pages[T any, R interface {
 	GetTotal() uint64
@@ -256,6 +244,7 @@ func listTasks(ctx context.Context, c *agent.Client, q *query) (*listing[*mobula
 	return pages(q.limit, func(limit uint32, token []byte) (*mobulav1.ListTasksResponse, error) {
 		return c.ListTasks(ctx, &mobulav1.ListTasksRequest{
 			Limit: limit, PageToken: token, Scope: q.scope, State: mobulav1.TaskState(q.state), JobId: q.job, Function: q.function,
+			ActorId: q.actor, WorkerId: q.worker, ParentTaskId: q.parent, NodeId: q.node, NewestFirst: q.newest,
 		})
 	}, (*mobulav1.ListTasksResponse).GetTasks)
 }
@@ -263,7 +252,7 @@ func listTasks(ctx context.Context, c *agent.Client, q *query) (*listing[*mobula
 func listActors(ctx context.Context, c *agent.Client, q *query) (*listing[*mobulav1.ActorInfo], error) {
 	return pages(q.limit, func(limit uint32, token []byte) (*mobulav1.ListActorsResponse, error) {
 		return c.ListActors(ctx, &mobulav1.ListActorsRequest{
-			Limit: limit, PageToken: token, Scope: q.scope, Status: mobulav1.ActorStatus(q.state), JobId: q.job, Class: q.class,
+			Limit: limit, PageToken: token, Scope: q.scope, Status: mobulav1.ActorStatus(q.state), JobId: q.job, Class: q.class, NewestFirst: q.newest,
 		})
 	}, (*mobulav1.ListActorsResponse).GetActors)
 }
@@ -337,7 +326,7 @@ func listRuntimeEnvs(ctx context.Context, c *agent.Client, q *query) (*listing[*
 }
 
 func listEvents(ctx context.Context, c *agent.Client, q *query) (*listing[*mobulav1.EventInfo], error) {
-	r, err := c.ListEvents(ctx, &mobulav1.ListEventsRequest{Limit: q.limit, Scope: q.scope})
+	r, err := c.ListEvents(ctx, &mobulav1.ListEventsRequest{Limit: q.limit, Scope: q.scope, JobId: q.job, ProblemsOnly: q.problems})
 	f := &listing[*mobulav1.EventInfo]{rows: r.GetEvents(), total: r.GetTotal()}
 	f.cover(r.GetCoverage())
 	return f, err

@@ -32,6 +32,7 @@ id, it shows the log of the node that it is connected to, or of the node given b
 
 With --grep, --job or --function, the command searches the output of all workers on all nodes, and
 prints the lines in the order of their times. --worker, --actor, --task and --node narrow the search.
+--json with --worker, --actor or --task is a search too.
 
   mobula logs
   mobula logs --grep "out of memory"
@@ -101,7 +102,7 @@ func newLogs() *cobra.Command {
 	f.StringVar(&o.actor, "actor", "", "show the output of the latest process of the actor with this id")
 	f.StringVar(&o.task, "task", "", "show the output of the latest attempt of the task with this id")
 	f.StringVar(&o.grep, "grep", "", "search for lines that contain this `text`, in any case")
-	f.StringVar(&o.job, "job", "", "search the output of the job with this id")
+	f.StringVar(&o.job, "job", "", "search the output of the job with this id or id prefix")
 	f.StringVar(&o.function, "function", "", "search the output of functions and actor classes whose name contains this `text`")
 	f.StringVar(&o.stream, "stream", "both", "worker stream to show: out, err or both")
 	f.IntVarP(&o.tail, "tail", "n", -1, "show only this many `lines` from the end (default: all)")
@@ -197,7 +198,7 @@ func (o *logsOptions) check(named bool) error {
 	case !named && (o.follow || o.tail >= 0):
 		return errors.New("name a log: a file, a process or an id")
 	case named && (o.json || o.glob != ""):
-		return errors.New("--json and --glob are for the list of all logs")
+		return errors.New("--json and --glob are for the list of all logs; for the lines of a worker, an actor or a task as JSON, name it with a flag")
 	}
 	return nil
 }

@@ -20,16 +20,16 @@ import (
 // searches reports whether the flags ask for a search of all logs instead of one log.
 func (o *logsOptions) searches(cmd *cobra.Command) bool {
 	f := cmd.Flags()
-	return f.Changed("grep") || f.Changed("job") || f.Changed("function")
+	return f.Changed("grep") || f.Changed("job") || f.Changed("function") || o.json && o.worker+o.actor+o.task != ""
 }
 
-// searchRequest returns the first request of the search that the flags describe.
+// searchRequest returns the first request of the search that the flags describe. It lacks the job and the node, which may be prefixes.
 func (o *logsOptions) searchRequest(args []string) (*mobulav1.SearchLogsRequest, error) {
-	job, badJob := parseJob(o.job)
+	_, badJob := parseJobPrefix("--job", o.job)
 	worker, badWorker := parseID("--worker", o.worker)
 	actor, badActor := parseID("--actor", o.actor)
 	task, badTask := parseID("--task", o.task)
-	r := &mobulav1.SearchLogsRequest{Text: o.grep, JobId: job, Function: o.function, WorkerId: worker, ActorId: actor, TaskId: task, Limit: limitMax}
+	r := &mobulav1.SearchLogsRequest{Text: o.grep, Function: o.function, WorkerId: worker, ActorId: actor, TaskId: task, Limit: limitMax}
 	switch streams := logStreams[o.stream]; {
 	case len(args) > 0 || o.glob != "":
 		return nil, errors.New("a search takes no argument and no --glob: narrow it with --worker, --actor or --task")
@@ -48,6 +48,10 @@ func (o *logsOptions) searchRequest(args []string) (*mobulav1.SearchLogsRequest,
 
 // search prints the matching lines of all nodes in the order of their times. With --follow it keeps polling.
 func (o *logsOptions) search(cmd *cobra.Command, c *agent.Client, r *mobulav1.SearchLogsRequest) error {
+	var err error
+	if r.JobId, err = jobPrefix(strings.ToLower(o.job)).resolve(cmd.Context(), c); err != nil {
+		return err
+	}
 	warned := 0 // the number of missing nodes at the last warning
 	for {
 		ctx, cancel := context.WithTimeout(cmd.Context(), callTimeout)

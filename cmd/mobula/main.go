@@ -116,7 +116,8 @@ func newRoot() *cobra.Command {
 		root.AddCommand(commands...)
 	}
 	add("node", newUp(), newJoin(), newDrain(), newDown(), newAddress())
-	add("state", newStatus(), newSummary(), newList(), newLogs(), newExplain(), newMemory(), newStack(), newTimeline(), newDashboard(), newReport())
+	add("state", newStatus(), newSummary(), newList(), newTask(), newLogs(), newExplain(), newMemory(), newStack())
+	add("state", newUsage(), newTaskStream(), newTimeline(), newDashboard(), newReport())
 	add("call", newDescribe(), newCall(), newServe())
 	add("stop", newStop(), newCancel(), newKill())
 	add("care", newControlPlane(), newToken(), newBackup(), newRestore())

@@ -45,8 +45,11 @@ func TestMain(m *testing.M) {
 	mobula.Takeover()
 	if role := os.Getenv(envDriver); role != "" {
 		driver := drive
-		if role == manyTasksDriver {
+		switch role {
+		case manyTasksDriver:
 			driver = driveManyTasks
+		case panickingDriver:
+			driver = driveAndPanic
 		}
 		if err := driver(); err != nil {
 			fmt.Fprintln(os.Stderr, "driver:", err)

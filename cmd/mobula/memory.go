@@ -30,7 +30,7 @@ func newMemory() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "memory", Short: "Show what occupies memory, by call site and by holder", Long: memoryHelp, Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			jobID, err := parseJob(job)
+			prefix, err := parseJobPrefix("--job", job)
 			if limit < 1 || limit > limitMax {
 				err = fmt.Errorf("--limit %d: want a number from 1 to %d", limit, limitMax)
 			}
@@ -38,6 +38,10 @@ func newMemory() *cobra.Command {
 				return &usageError{err: err, command: cmd.CommandPath()}
 			}
 			return t.ask(cmd, func(ctx context.Context, c *agent.Client) error {
+				jobID, err := prefix.resolve(ctx, c)
+				if err != nil {
+					return err
+				}
 				r, err := c.SummarizeMemory(ctx, &mobulav1.SummarizeMemoryRequest{JobId: jobID, Limit: uint32(limit)})
 				if err != nil {
 					return err
@@ -47,7 +51,7 @@ func newMemory() *cobra.Command {
 		},
 	}
 	t.flags(cmd)
-	cmd.Flags().StringVar(&job, "job", "", "count only the objects of the job with this id")
+	cmd.Flags().StringVar(&job, "job", "", "count only the objects of the job with this id or id prefix")
 	cmd.Flags().IntVar(&limit, "limit", 20, "show at most this many rows in each table")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	return cmd

@@ -19,6 +19,7 @@ func TestHelpTeaches(t *testing.T) {
 		"help-memory": {"memory", "--help"}, "help-stack": {"stack", "--help"},
 		"help-stop": {"stop", "--help"}, "help-cancel": {"cancel", "--help"}, "help-kill": {"kill", "--help"},
 		"help-summary": {"summary", "--help"}, "version": {"version"},
+		"help-task": {"task", "--help"}, "help-task-stream": {"task-stream", "--help"}, "help-usage": {"usage", "--help"},
 	} {
 		golden(t, name, must(t, args...))
 	}
@@ -308,9 +309,18 @@ func TestNodeThatWasKilledSaysWhatDiedWithIt(t *testing.T) {
 	if !strings.Contains(string(log), "did not shut down cleanly") || !strings.Contains(string(log), "jobs=1 actors=1") {
 		t.Errorf("log:\n%s", log)
 	}
+	restarted := func() bool {
+		return strings.Contains(must(t, "list", "events", "--problems", "--json", "--address", dir), `"node_restarted"`)
+	}
+	if !restarted() {
+		t.Error("no event says that the node was killed")
+	}
 	must(t, "down", "--address", dir)
 
 	up(t, dir)
+	if restarted() {
+		t.Error("a clean shutdown is an event of a lost node")
+	}
 	if log, err := os.ReadFile(filepath.Join(dir, "log")); err != nil || strings.Count(string(log), "did not shut down cleanly") != 1 {
 		t.Errorf("a clean shutdown is reported: %v\n%s", err, log)
 	}

@@ -51,7 +51,7 @@ func newStack() *cobra.Command {
 		Use: "stack [ID]", Short: "Show the stacks of workers, or take a profile", Long: stackHelp, Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, badID := parseID("argument", strings.Join(args, ""))
-			job, badJob := parseJob(o.job)
+			job, badJob := parseJobPrefix("--job", o.job)
 			if err := cmp.Or(badID, badJob, o.check()); err != nil {
 				return &usageError{err: err, command: cmd.CommandPath()}
 			}
@@ -67,7 +67,7 @@ func newStack() *cobra.Command {
 	}
 	o.target.flags(cmd)
 	f := cmd.Flags()
-	f.StringVar(&o.job, "job", "", "show only the workers of the job with this id")
+	f.StringVar(&o.job, "job", "", "show only the workers of the job with this id or id prefix")
 	f.StringVar(&o.node, "node", "", "show only the workers of the node with this id or id prefix")
 	f.StringVar(&o.function, "function", "", "show only tasks whose function name contains this `text`")
 	f.DurationVar(&o.duration, "duration", 0, "take a profile of this length, at most 1m (default: show the current stacks)")
@@ -87,7 +87,11 @@ func (o *stackOptions) check() error {
 }
 
 // sample asks for the stacks. It tries an id as an actor first, because an actor has the id of its constructor's task.
-func (o *stackOptions) sample(ctx context.Context, c *agent.Client, id, job []byte) (r *mobulav1.SampleStacksResponse, err error) {
+func (o *stackOptions) sample(ctx context.Context, c *agent.Client, id []byte, prefix jobPrefix) (r *mobulav1.SampleStacksResponse, err error) {
+	job, err := prefix.resolve(ctx, c)
+	if err != nil {
+		return nil, err
+	}
 	node, err := nodeNamed(ctx, c, o.node)
 	if err != nil {
 		return nil, err

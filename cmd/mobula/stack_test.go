@@ -56,7 +56,7 @@ func TestAGoProgramIsInspectedAndStopped(t *testing.T) {
 			ID string `json:"job_id"`
 		}
 	}
-	must(t, at("stop", jsonOf[jobs](t, at("list", "jobs")...).Jobs[0].ID)...)
+	must(t, at("stop", jsonOf[jobs](t, at("list", "jobs")...).Jobs[0].ID[:5])...)
 	eventually(t, "the job is stopped", func() bool { return len(jsonOf[jobs](t, at("list", "jobs", "--state", "stopped")...).Jobs) == 1 })
 }
 
@@ -64,7 +64,8 @@ func TestMistakesInInspectingAreSaid(t *testing.T) {
 	t.Parallel()
 	for args, want := range map[string]string{
 		"stack 12": "want an id", "stack --folded": "needs --duration", "stack --duration 2m": "want from 1ms to 1m", "memory --limit 0": "from 1 to",
-		"stop": "give the id of one job", "kill xyz": "want an id", "logs --grep x node.log": "takes no argument", "logs --job 1": "want the id of a job",
+		"stop": "give the id of one job", "kill xyz": "want an id", "logs --grep x node.log": "takes no argument", "logs --job x": "want the id of a job",
+		"task": "give the id of one task", "task-stream --last=-1s": "negative", "summary 12 --all": "cannot be combined", "list tasks --actor 12": "want an id",
 	} {
 		if r := execute(t, strings.Fields(args)...); r.code != exitUsage || !strings.Contains(r.stderr, want) {
 			t.Errorf("%s: exit status %d, %q, want %q", args, r.code, r.stderr, want)

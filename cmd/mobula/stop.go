@@ -16,10 +16,11 @@ import (
 )
 
 const stopHelp = `Stop a job. Its tasks and actors stop, except for its detached actors. The driver's process is not
-killed: its calls fail with a SessionClosed error that names you.
+killed: its calls fail with a SessionClosed error that names you. JOB is the job's id, or the start
+of it.
 
   mobula list jobs
-  mobula stop 5be0c38e3b0a4f72a1d3c0ffee000001`
+  mobula stop 5be0c38e`
 
 const cancelHelp = `Cancel a task and the tasks that it has submitted. The task is not retried, and its results become a
 Cancelled error that names you. A running task is interrupted as if its program had cancelled it.
@@ -55,16 +56,24 @@ func newKill() *cobra.Command {
 func stopCommand(cmd *cobra.Command, noun, done string, r *mobulav1.StopRequest, id *[]byte) *cobra.Command {
 	var t target
 	var asJSON bool
+	var job jobPrefix
 	cmd.Args = func(_ *cobra.Command, args []string) (err error) {
 		if len(args) != 1 || args[0] == "" {
 			return fmt.Errorf("give the id of one %s", noun)
 		}
-		*id, err = parseID(noun, args[0])
+		if id == &r.JobId {
+			job, err = parseJobPrefix(noun, args[0])
+		} else {
+			*id, err = parseID(noun, args[0])
+		}
 		return err
 	}
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		r.Requester = requester(cmd.CommandPath())
-		return t.ask(cmd, func(ctx context.Context, c *agent.Client) error {
+		return t.ask(cmd, func(ctx context.Context, c *agent.Client) (err error) {
+			if r.JobId, err = job.resolve(ctx, c); err != nil {
+				return err
+			}
 			stopped, err := c.Stop(ctx, r)
 			switch {
 			case err != nil:

@@ -18,14 +18,18 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-const summaryHelp = `Show a job's progress, failures and waiting tasks. Without JOB, show the newest job.
+const summaryHelp = `Show a job's progress, failures and waiting tasks. JOB is a job's id or the start of one, and the
+default is the newest job. With --all, show all jobs in brief.
 
 The counts are exact, however many tasks the job has run. A task counts once, even if it was retried
 or ran on another node. Failures are grouped by function, type of error and line. Waiting tasks are
 grouped by their reason. The nodes keep the counts of their last 100 finished jobs.
 
   mobula summary
-  mobula summary 5be0c38e3b0a4f72a1d3c0ffee000001 --json`
+  mobula summary 5be0c38e --json
+  mobula summary --all`
+
+var errNoJob = errors.New("no job has run since the nodes started")
 
 // summary is what "mobula summary" prints.
 type summary struct {
@@ -36,15 +40,25 @@ type summary struct {
 
 func newSummary() *cobra.Command {
 	var t target
-	var asJSON bool
+	var asJSON, all bool
 	cmd := &cobra.Command{
 		Use: "summary [JOB]", Short: "Show the progress, the failures and the waiting work of a job", Long: summaryHelp, Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			job, err := parseJob(strings.Join(args, ""))
-			if err != nil {
-				return &usageError{err: fmt.Errorf("%q is not the id of a job, which has 32 hexadecimal digits", args[0]), command: cmd.CommandPath()}
+			prefix, err := parseJobPrefix("JOB", strings.Join(args, ""))
+			switch {
+			case err != nil:
+				return &usageError{err: fmt.Errorf("%q is not the id of a job, which has 32 hexadecimal digits, or the start of one", args[0]), command: cmd.CommandPath()}
+			case all && len(args) > 0:
+				return &usageError{err: errors.New("--all cannot be combined with JOB"), command: cmd.CommandPath()}
 			}
 			return t.ask(cmd, func(ctx context.Context, c *agent.Client) error {
+				if all {
+					return summarizeAll(ctx, cmd, c, asJSON)
+				}
+				job, err := prefix.resolve(ctx, c)
+				if err != nil {
+					return err
+				}
 				s, err := fetchSummary(ctx, c, job)
 				if err := cmp.Or(s.nodes.tellMissing(cmd, "tasks"), err); err != nil {
 					return err
@@ -58,6 +72,7 @@ func newSummary() *cobra.Command {
 	}
 	t.flags(cmd)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON, with the stack of each group of failures")
+	cmd.Flags().BoolVar(&all, "all", false, "show all jobs, their largest groups of failures, and all waiting work")
 	return cmd
 }
 
@@ -66,13 +81,11 @@ func fetchSummary(ctx context.Context, c *agent.Client, job []byte) (*summary, e
 	s := new(summary)
 	progress, err := c.GetProgress(ctx, &mobulav1.GetProgressRequest{Scope: mobulav1.Scope_SCOPE_CLUSTER, JobId: job})
 	s.nodes.cover(progress.GetCoverage())
-	switch api, _ := errors.AsType[*agent.APIError](err); {
-	case api != nil && api.NotServed():
-		return s, errors.New("the node runs an older version of Mobula, which keeps no summaries: restart it with this version")
+	switch {
 	case err != nil:
-		return s, err
+		return s, explainOldNode(err)
 	case len(progress.GetJobs()) == 0 && len(job) == 0:
-		return s, errors.New("no job has run since the nodes started")
+		return s, errNoJob
 	case len(progress.GetJobs()) == 0:
 		return s, fmt.Errorf("no node has the counts of job %x: it never existed, or they are no longer kept\n\"mobula list jobs\" lists the jobs", job)
 	case len(job) == 0:
@@ -84,19 +97,33 @@ func fetchSummary(ctx context.Context, c *agent.Client, job []byte) (*summary, e
 	return s, err
 }
 
-func (s *summary) object() object {
-	deadlocks := make([][]object, 0, len(s.waiting.GetDeadlocks()))
-	for _, d := range s.waiting.GetDeadlocks() {
-		deadlocks = append(deadlocks, rowsOf(stepColumns(), d.GetCycle()))
+// explainOldNode replaces the error of a node that does not serve ActivityService.
+func explainOldNode(err error) error {
+	if api, _ := errors.AsType[*agent.APIError](err); api != nil && api.NotServed() {
+		return errors.New("the node runs an older version of Mobula, which keeps no summaries: restart it with this version")
 	}
-	return object{
+	return err
+}
+
+func (s *summary) object() object {
+	return slices.Concat(object{
 		{"job_id", hex.EncodeToString(s.job.GetJobId())}, {"entrypoint", s.job.GetEntrypoint()}, {"started", stamp(s.job.GetStartedUnixNs())},
 		{"total", rowsOf(progressColumns(), []*mobulav1.FunctionProgress{s.job.GetTotal()})[0]},
 		{"functions", rowsOf(progressColumns(), s.job.GetFunctions())},
 		{"edges", rowsOf(edgeColumns(), s.job.GetEdges())}, {"arguments_omitted", s.job.GetArgumentsOmitted()},
 		{"failures", rowsOf(failureColumns(), s.job.GetFailures())}, {"failures_omitted", s.job.GetFailuresOmitted()},
-		{"waiting", rowsOf(waitingColumns(), s.waiting.GetGroups())}, {"waiting_omitted", s.waiting.GetTasksOmitted()},
-		{"deadlocks", deadlocks}, {"missing", s.nodes.missingObjects()},
+	}, waitingFields(s.waiting), object{{"missing", s.nodes.missingObjects()}})
+}
+
+// waitingFields returns the JSON fields about waiting work.
+func waitingFields(waiting *mobulav1.GetWaitingResponse) object {
+	deadlocks := make([][]object, 0, len(waiting.GetDeadlocks()))
+	for _, d := range waiting.GetDeadlocks() {
+		deadlocks = append(deadlocks, rowsOf(stepColumns(), d.GetCycle()))
+	}
+	return object{
+		{"waiting", rowsOf(waitingColumns(), waiting.GetGroups())}, {"waiting_omitted", waiting.GetTasksOmitted()},
+		{"demands", rowsOf(demandColumns(), waiting.GetDemands())}, {"deadlocks", deadlocks},
 	}
 }
 
@@ -110,25 +137,33 @@ func (s *summary) print(w io.Writer) error {
 		s.job.Total.Function = "total"
 		out.keep(writeTable(w, progressColumns(), append(functions, s.job.GetTotal())))
 	}
-	if groups := s.job.GetFailures(); len(groups) > 0 {
-		out.printf("\nFailures:\n")
-		out.keep(writeTable(w, failureColumns(), groups))
+	printFailures(out, "Failures", s.job)
+	printWaiting(out, s.waiting)
+	return out.err
+}
+
+func printFailures(out *textWriter, title string, job *mobulav1.JobProgress) {
+	if groups := job.GetFailures(); len(groups) > 0 {
+		out.printf("\n%s:\n", title)
+		out.keep(writeTable(out.w, failureColumns(), groups))
 	}
-	if omitted := s.job.GetFailuresOmitted(); omitted > 0 {
+	if omitted := job.GetFailuresOmitted(); omitted > 0 {
 		out.printf("%d more failed tasks are in none of these groups.\n", omitted)
 	}
-	if groups := s.waiting.GetGroups(); len(groups) > 0 {
+}
+
+func printWaiting(out *textWriter, waiting *mobulav1.GetWaitingResponse) {
+	if groups := waiting.GetGroups(); len(groups) > 0 {
 		out.printf("\nWaiting:\n")
-		out.keep(writeTable(w, waitingColumns(), groups))
+		out.keep(writeTable(out.w, waitingColumns(), groups))
 	}
-	if omitted := s.waiting.GetTasksOmitted(); omitted > 0 {
+	if omitted := waiting.GetTasksOmitted(); omitted > 0 {
 		out.printf("%d more waiting tasks are in none of these groups.\n", omitted)
 	}
-	for _, d := range s.waiting.GetDeadlocks() {
+	for _, d := range waiting.GetDeadlocks() {
 		out.printf("\nDeadlock: each of these tasks waits for the next, and the last waits for the first.\n")
-		out.keep(writeTable(w, stepColumns(), d.GetCycle()))
+		out.keep(writeTable(out.w, stepColumns(), d.GetCycle()))
 	}
-	return out.err
 }
 
 // textWriter writes formatted text, and keeps the first error.
@@ -215,7 +250,7 @@ func failureColumns() []column[*mobulav1.FailureGroup] {
 		{"", "call_site", func(g row) any { return g.GetError().GetCallSite() }},
 		{"ERROR", "", func(g row) any { first, _, _ := strings.Cut(g.GetError().GetMessage(), "\n"); return first }},
 		{"", "error", func(g row) any { return g.GetError().GetMessage() }},
-		{"", "stack", func(g row) any { return cmp.Or(g.GetError().GetStack(), g.GetError().GetCause().GetStack()) }},
+		{"", "stack", func(g row) any { return stackOf(g.GetError()) }},
 	}
 }
 
@@ -225,18 +260,38 @@ func waitingColumns() []column[*mobulav1.WaitingGroup] {
 		{"TASKS", "count", func(g row) any { return g.GetCount() }},
 		{"FUNCTION", "", func(g row) any { return cmp.Or(g.GetFunction(), "(placement group)") }},
 		{"", "function", func(g row) any { return g.GetFunction() }},
-		{"REASON", "reason", func(g row) any { return strings.ToLower(strings.TrimPrefix(g.GetReason().String(), "WAIT_REASON_")) }},
+		{"REASON", "reason", func(g row) any { return reasonName(g.GetReason()) }},
 		{"AGE", "since", func(g row) any { return stamp(g.GetSinceUnixNs()) }},
 		{"FIRST TASK", "task_id", func(g row) any { return hex.EncodeToString(g.GetTaskId()) }},
 		{"", "node_id", func(g row) any { return nodeIDOf(g.GetNodeId()) }},
-		{"", "resources", func(g row) any {
-			needs := object{}
-			for _, name := range slices.Sorted(maps.Keys(g.GetResources())) {
-				needs = append(needs, field{name, quantity(name, g.GetResources()[name])})
-			}
-			return needs
-		}},
+		{"", "job_id", func(g row) any { return hex.EncodeToString(g.GetJobId()) }},
+		{"", "resources", func(g row) any { return needsOf(g.GetResources()) }},
 		{"DETAIL", "detail", func(g row) any { return g.GetDetail() }},
+	}
+}
+
+// reasonName returns the name of a reason for waiting, or "" if the task does not wait.
+func reasonName(reason mobulav1.WaitReason) string {
+	return strings.TrimPrefix(strings.ToLower(strings.TrimPrefix(reason.String(), "WAIT_REASON_")), "unspecified")
+}
+
+// needsOf returns the amounts of resources by name.
+func needsOf(resources map[string]int64) object {
+	needs := object{}
+	for _, name := range slices.Sorted(maps.Keys(resources)) {
+		needs = append(needs, field{name, quantity(name, resources[name])})
+	}
+	return needs
+}
+
+func demandColumns() []column[*mobulav1.Demand] {
+	type row = *mobulav1.Demand
+	return []column[row]{
+		{"", "resources", func(d row) any { return needsOf(d.GetResources()) }},
+		{"", "count", func(d row) any { return d.GetCount() }},
+		{"", "since", func(d row) any { return stamp(d.GetSinceUnixNs()) }},
+		{"", "infeasible", func(d row) any { return d.GetInfeasible() }},
+		{"", "constraint", func(d row) any { return d.GetConstraint() }},
 	}
 }
 
@@ -245,6 +300,10 @@ func stepColumns() []column[*mobulav1.ExplanationStep] {
 	return []column[row]{
 		{"TASK", "task_id", func(s row) any { return hex.EncodeToString(s.GetTaskId()) }},
 		{"", "function", func(s row) any { return s.GetFunction() }},
+		{"", "depth", func(s row) any { return s.GetDepth() }},
+		{"", "reason", func(s row) any { return reasonName(s.GetReason()) }},
+		{"", "actor_id", func(s row) any { return hex.EncodeToString(s.GetActorId()) }},
+		{"", "node_id", func(s row) any { return nodeIDOf(s.GetNodeId()) }},
 		{"STATE", "text", func(s row) any { return s.GetText() }},
 	}
 }
