@@ -10,7 +10,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -30,7 +29,9 @@ func (g *Gateway) Call(ctx context.Context, m *Method, request proto.Message) (p
 	if err := g.conn.Invoke(ctx, m.path, request, response); err != nil {
 		return nil, describe(m, status.Convert(err))
 	}
-	hideEnvVars(response.ProtoReflect())
+	if m.hasRuntimeEnv {
+		hideEnvVars(response.ProtoReflect())
+	}
 	return response, nil
 }
 
@@ -40,7 +41,7 @@ func (g *Gateway) CallJSON(ctx context.Context, m *Method, request proto.Message
 	if err != nil {
 		return nil, err
 	}
-	return protojson.Marshal(response)
+	return Marshal(response)
 }
 
 // Error is a failure as pages, scripts and records see it.

@@ -161,7 +161,10 @@ func TestViewersShareAReadForASecond(t *testing.T) {
 func TestCallsInProgressAreLimited(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s := Share(New(gatewaytest.Node(func(ctx context.Context, _ proto.Message) (proto.Message, error) {
+		s := Share(New(gatewaytest.Node(func(ctx context.Context, request proto.Message) (proto.Message, error) {
+			if _, stops := request.(*mobulav1.StopRequest); stops {
+				return nil, nil
+			}
 			<-ctx.Done()
 			return nil, status.FromContextError(ctx.Err()).Err()
 		})))
@@ -175,6 +178,9 @@ func TestCallsInProgressAreLimited(t *testing.T) {
 		}
 		if _, err := s.Call(t.Context(), m, &mobulav1.ListJobsRequest{Limit: callsMax}); AsError(err).Code != ResourceExhausted {
 			t.Errorf("one call too many got %v", err)
+		}
+		if _, err := s.Call(t.Context(), methodOf(t, &mobulav1.StopRequest{}), &mobulav1.StopRequest{}); err != nil {
+			t.Errorf("the readers keep a job from being stopped: %v", err)
 		}
 		start := time.Now()
 		if s.Close(); time.Since(start) != 0 {

@@ -12,6 +12,20 @@ const hidden = "(hidden)"
 // runtimeEnvField is the name that every schema uses for a runtime environment in JSON.
 const runtimeEnvField = "runtime_env"
 
+// hasRuntimeEnv reports whether a type of message has a field for a runtime environment, at any depth. It skips the types in seen.
+func hasRuntimeEnv(d protoreflect.MessageDescriptor, seen map[protoreflect.FullName]bool) bool {
+	if d == nil || seen[d.FullName()] {
+		return false
+	}
+	seen[d.FullName()] = true
+	for i := range d.Fields().Len() {
+		if field := d.Fields().Get(i); field.Name() == runtimeEnvField || hasRuntimeEnv(field.Message(), seen) {
+			return true
+		}
+	}
+	return false
+}
+
 // hideEnvVars hides the values of env_vars in all runtime environments of a message, at any depth.
 func hideEnvVars(m protoreflect.Message) {
 	m.Range(func(field protoreflect.FieldDescriptor, v protoreflect.Value) bool {

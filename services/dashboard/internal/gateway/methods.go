@@ -63,6 +63,7 @@ type Method struct {
 
 	path              string
 	request, response protoreflect.MessageType
+	hasRuntimeEnv     bool // the response has a field for a runtime environment, at some depth
 }
 
 // methods holds the allowed methods by name. It is built on first use, which keeps the start of a node fast.
@@ -85,6 +86,7 @@ func newMethod(s protoreflect.ServiceDescriptor, name string, writes bool) *Meth
 	// The package that declares a service also registers its messages.
 	m.request, _ = protoregistry.GlobalTypes.FindMessageByName(d.Input().FullName())
 	m.response, _ = protoregistry.GlobalTypes.FindMessageByName(d.Output().FullName())
+	m.hasRuntimeEnv = hasRuntimeEnv(d.Output(), make(map[protoreflect.FullName]bool))
 	return m
 }
 

@@ -11,7 +11,8 @@ import (
 const (
 	// shareFor is how long after the start of a read its answer is given to others who ask the same.
 	shareFor = time.Second
-	// callsMax limits the calls in progress. Further calls are refused.
+	// callsMax limits the reads in progress, and separately the writes, so that readers cannot keep anyone from stopping a job. Further
+	// calls are refused.
 	callsMax = 64
 	// keptBytesMax limits the finished answers that are kept for sharing. An answer that does not fit is not kept.
 	keptBytesMax = 4 << 20
@@ -29,7 +30,7 @@ type Shared struct {
 
 	mu        sync.Mutex // guards the fields below
 	answers   map[string]*answer
-	calls     int
+	calls     map[bool]int // the calls in progress, by Method.Writes
 	keptBytes int
 }
 
@@ -42,7 +43,7 @@ type answer struct {
 
 // Share returns a Shared that calls through g until Close.
 func Share(g *Gateway) *Shared {
-	s := &Shared{gateway: g, answers: make(map[string]*answer)}
+	s := &Shared{gateway: g, answers: make(map[string]*answer), calls: make(map[bool]int)}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	return s
 }
@@ -84,14 +85,14 @@ func (s *Shared) join(m *Method, request proto.Message) (*answer, error) {
 		return nil, Errorf(Unavailable, "The node is stopping.")
 	case a != nil:
 		return a, nil
-	case s.calls >= callsMax:
+	case s.calls[m.Writes] >= callsMax:
 		return nil, Errorf(ResourceExhausted, "The dashboard is waiting for %d answers from the node. Try again in a moment.", callsMax)
 	}
 	a := &answer{done: make(chan struct{})}
 	if !m.Writes {
 		s.answers[key] = a
 	}
-	s.calls++
+	s.calls[m.Writes]++
 	s.running.Go(func() {
 		expires := time.Now().Add(shareFor)
 		a.text, a.err = s.gateway.CallJSON(s.ctx, m, request)
@@ -106,7 +107,7 @@ func (s *Shared) finish(m *Method, key string, a *answer, left time.Duration) {
 	size := len(key) + len(a.text) + answerOverhead
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.calls--
+	s.calls[m.Writes]--
 	switch {
 	case m.Writes:
 		clear(s.answers)

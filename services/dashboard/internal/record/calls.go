@@ -17,7 +17,7 @@ const cluster = mobulav1.Scope_SCOPE_CLUSTER
 const (
 	// rowsMax limits each list of a record. A list's total says how many rows there were.
 	rowsMax = 500
-	// detailsMax limits the tasks that are recorded in detail for each reason: that they failed, or that they wait.
+	// detailsMax limits the tasks that are recorded in detail for each reason: that they failed, that they wait, or that they create an actor.
 	detailsMax = 20
 	// outputLines is how many lines of the output of a failed task are recorded, and logLines how many of the whole job.
 	outputLines, logLines = 20, 2000
@@ -49,13 +49,21 @@ func (c *capture) run(ctx context.Context) {
 	c.askForUsage(ctx)
 
 	// These calls scan all tasks or objects. They come last, because the final record has a time limit.
-	failed := ask[*mobulav1.ListTasksResponse](ctx, c,
-		&mobulav1.ListTasksRequest{Scope: cluster, JobId: job, Limit: rowsMax, State: mobulav1.TaskState_TASK_STATE_FAILED})
-	ask[proto.Message](ctx, c, &mobulav1.ListTasksRequest{Scope: cluster, JobId: job, Limit: rowsMax, NewestFirst: true})
-	for _, t := range first(failed.GetTasks(), detailsMax) {
-		ask[proto.Message](ctx, c, &mobulav1.GetTaskRequest{Scope: cluster, TaskId: t.GetTaskId()})
+	if jobs := progress.GetJobs(); len(jobs) == 0 || jobs[0].GetTotal().GetFailed() > 0 {
+		failed := ask[*mobulav1.ListTasksResponse](ctx, c,
+			&mobulav1.ListTasksRequest{Scope: cluster, JobId: job, Limit: rowsMax, State: mobulav1.TaskState_TASK_STATE_FAILED})
+		for _, t := range first(failed.GetTasks(), detailsMax) {
+			ask[proto.Message](ctx, c, &mobulav1.GetTaskRequest{Scope: cluster, TaskId: t.GetTaskId()})
+		}
 	}
+	if c.brief {
+		return
+	}
+	ask[proto.Message](ctx, c, &mobulav1.ListTasksRequest{Scope: cluster, JobId: job, Limit: rowsMax, NewestFirst: true})
 	ask[proto.Message](ctx, c, &mobulav1.SummarizeMemoryRequest{JobId: job, Limit: rowsMax})
+	for _, a := range first(actors.GetActors(), detailsMax) { // An actor has the id of its constructor.
+		ask[proto.Message](ctx, c, &mobulav1.GetTaskRequest{Scope: cluster, TaskId: a.GetRecord().GetActorId()})
+	}
 }
 
 // askAboutFailures records the details and the output of the first task of each group of failures.
@@ -78,7 +86,7 @@ func (c *capture) askAboutWaiting(ctx context.Context, groups []*mobulav1.Waitin
 			ask[proto.Message](ctx, c, &mobulav1.ExplainRequest{Scope: cluster, Id: task})
 		}
 	}
-	pending := slices.DeleteFunc(actors, func(a *mobulav1.ActorInfo) bool {
+	pending := slices.DeleteFunc(slices.Clone(actors), func(a *mobulav1.ActorInfo) bool {
 		return a.GetRecord().GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_PENDING
 	})
 	for _, a := range first(pending, detailsMax) {

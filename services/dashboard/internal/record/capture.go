@@ -54,6 +54,18 @@ func (s Source) AllJobs(ctx context.Context) ([]*mobulav1.JobInfo, error) {
 	return s.Jobs(ctx, jobsMax)
 }
 
+// nodeID returns the id of the node that the source reaches.
+func (s Source) nodeID(ctx context.Context) ([]byte, error) {
+	request := new(mobulav1.GetStatusRequest)
+	m, err := gateway.For(request)
+	if err != nil {
+		return nil, err
+	}
+	response, err := s.Gateway.Call(ctx, m, request)
+	status, _ := response.(*mobulav1.GetStatusResponse)
+	return status.GetNode().GetRecord().GetRef().GetNodeId(), err
+}
+
 // JobID returns the id of a job's row.
 func JobID(job *mobulav1.JobInfo) id.Job {
 	jobID, _ := id.FromBytes[id.Job](job.GetRecord().GetJobId()) // A node sends only valid ids.
@@ -68,11 +80,16 @@ func Finished(job *mobulav1.JobInfo) bool {
 // Capture asks the node about a job. A call that fails is recorded with its error, unless previous has a response to it. previous is an
 // earlier record of the job, or nil. If ctx is done, the remaining calls fail.
 func (s Source) Capture(ctx context.Context, job *mobulav1.JobInfo, previous *Record) (*Record, error) {
+	return s.capture(ctx, job, previous, false)
+}
+
+// capture is Capture. If brief is set, it leaves out the newest tasks and the objects, which cost the node more than everything else.
+func (s Source) capture(ctx context.Context, job *mobulav1.JobInfo, previous *Record, brief bool) (*Record, error) {
 	info, err := protojson.Marshal(job)
 	if err != nil {
 		return nil, fmt.Errorf("encode the job: %w", err)
 	}
-	c := &capture{gateway: s.Gateway, job: job, previous: responsesOf(previous), asked: make(map[string]bool)}
+	c := &capture{gateway: s.Gateway, job: job, brief: brief, previous: responsesOf(previous), asked: make(map[string]bool)}
 	c.record.Header = Header{
 		Version: Version, Job: JobID(job).String(), Mobula: s.Version, UpdatedUnixMs: time.Now().UnixMilli(), Complete: Finished(job), Info: info,
 		Notes: []string{},
@@ -90,6 +107,7 @@ func (s Source) Capture(ctx context.Context, job *mobulav1.JobInfo, previous *Re
 type capture struct {
 	gateway  *gateway.Gateway
 	job      *mobulav1.JobInfo
+	brief    bool
 	previous map[string]Call // by callKey
 	asked    map[string]bool // by callKey
 	record   Record
@@ -174,7 +192,7 @@ func (c *capture) add(call Call) {
 }
 
 func (c *capture) encode(m proto.Message) []byte {
-	text, err := protojson.Marshal(m)
+	text, err := gateway.Marshal(m)
 	c.fail(err)
 	return text
 }

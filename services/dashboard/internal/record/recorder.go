@@ -1,12 +1,15 @@
 package record
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"sync"
 	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
@@ -15,7 +18,8 @@ import (
 const (
 	// lookEvery is how often the recorder lists the jobs.
 	lookEvery = 2 * time.Second
-	// intervalMax is the longest time between two records of a running job. The interval starts at lookEvery and doubles.
+	// intervalMax is the longest time between two records of a running job. The interval starts at lookEvery and doubles. The records of a
+	// running job that is younger than this are brief.
 	intervalMax = 16 * time.Second
 	// recentJobs is how many of the newest jobs are listed, in order to find those that started and finished between two looks.
 	recentJobs = 100
@@ -35,8 +39,10 @@ type Recorder struct {
 	running sync.WaitGroup
 
 	// Only the recorder's goroutine uses the fields below, and Close after that goroutine has returned.
-	jobs   map[id.Job]*progress // the jobs of the latest list
-	warned time.Time            // when a failure was last logged
+	jobs    map[id.Job]*progress // the jobs of the latest list
+	warned  time.Time            // when a failure was last logged
+	closing bool                 // the node is shutting down
+	node    []byte               // the node's id, once it is closing
 }
 
 // progress is what the recorder has done for one job.
@@ -47,7 +53,8 @@ type progress struct {
 	interval time.Duration
 }
 
-// Start records jobs in dir until Close. It ignores the jobs that have already finished, because the node no longer has their details.
+// Start records jobs in dir until Close. It ignores the jobs that have already finished, because the node no longer has their details. But
+// if such a job has an incomplete record, that record gets the job's final status.
 func Start(source Source, dir Dir, log *slog.Logger) (*Recorder, error) {
 	if err := dir.Create(); err != nil {
 		return nil, fmt.Errorf("prepare the history directory: %w", err)
@@ -67,7 +74,9 @@ func (r *Recorder) Close() {
 	for _, p := range r.jobs {
 		p.due = time.Time{}
 	}
-	if err := r.look(ctx); err != nil {
+	node, err := r.source.nodeID(ctx)
+	r.closing, r.node = true, node
+	if err := errors.Join(err, r.look(ctx)); err != nil {
 		r.log.Warn("cannot write the final job records", "dir", r.dir, "error", err)
 	}
 }
@@ -99,7 +108,7 @@ func (r *Recorder) look(ctx context.Context) error {
 	for _, job := range jobs {
 		p := r.jobs[JobID(job)]
 		if p == nil {
-			p = &progress{complete: Finished(job) && job.GetRecord().GetStartedUnixNs() < r.opened.UnixNano()}
+			p = &progress{complete: Finished(job) && job.GetRecord().GetStartedUnixNs() < r.opened.UnixNano() && !r.hasIncompleteRecord(job)}
 		}
 		known[JobID(job)] = p
 		if p.complete || p.finished == Finished(job) && time.Now().Before(p.due) {
@@ -113,6 +122,11 @@ func (r *Recorder) look(ctx context.Context) error {
 	}
 	r.jobs = known
 	return failure
+}
+
+func (r *Recorder) hasIncompleteRecord(job *mobulav1.JobInfo) bool {
+	h, err := r.dir.LoadHeader(JobID(job))
+	return err == nil && !h.Complete
 }
 
 // list returns the newest jobs. If an older job may need a record, it returns all jobs.
@@ -145,7 +159,7 @@ func (r *Recorder) write(ctx context.Context, job *mobulav1.JobInfo, p *progress
 		p.complete = true // Another node shares the directory, or the job had dropped out of the list.
 		return nil
 	}
-	record, err := r.source.Capture(ctx, job, previous)
+	record, err := r.capture(ctx, job, previous)
 	if err != nil {
 		return err
 	}
@@ -157,4 +171,36 @@ func (r *Recorder) write(ctx context.Context, job *mobulav1.JobInfo, p *progress
 	}
 	p.complete = record.Complete
 	return nil
+}
+
+// capture captures a job. If the node is shutting down while the job runs, the record says so.
+func (r *Recorder) capture(ctx context.Context, job *mobulav1.JobInfo, previous *Record) (*Record, error) {
+	if Finished(job) || !r.closing {
+		young := time.Since(time.Unix(0, job.GetRecord().GetStartedUnixNs())) < intervalMax
+		return r.source.capture(ctx, job, previous, young && !Finished(job))
+	}
+	note := "The node that recorded this job was shut down while the job still ran on other nodes."
+	hasDriver := job.GetRecord().GetPid() != 0
+	if len(r.node) > 0 && bytes.Equal(job.GetRecord().GetNode().GetNodeId(), r.node) {
+		note, job = "The job's node was shut down, and this record shows the job just before that.", stoppedWithNode(job, hasDriver)
+	}
+	record, err := r.source.Capture(ctx, job, previous)
+	if err != nil {
+		return nil, err
+	}
+	record.Notes = append(record.Notes, note)
+	record.Complete = record.Complete && hasDriver // The job's detached actors may restart with the node, and are then recorded again.
+	return record, nil
+}
+
+// stoppedWithNode returns the row that a job has once its driver's node has shut down. The node cannot be asked for it by then.
+func stoppedWithNode(job *mobulav1.JobInfo, hasDriver bool) *mobulav1.JobInfo {
+	job = proto.CloneOf(job)
+	j := job.GetRecord()
+	j.Status, j.EndedUnixNs = mobulav1.JobStatus_JOB_STATUS_FAILED, time.Now().UnixNano()
+	j.Cause = &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_NODE_LOST, Message: "the driver's node was shut down", Node: j.GetNode()}
+	if !hasDriver {
+		j.Status, j.Cause.Message = mobulav1.JobStatus_JOB_STATUS_STOPPED, "its node was shut down while only its detached actors ran"
+	}
+	return job
 }

@@ -271,3 +271,59 @@ func TestARecordIsBounded(t *testing.T) {
 		t.Errorf("the record has %d bytes and the notes %q", len(text), r.Notes)
 	}
 }
+
+func TestAJobThatStopsWithItsNodeIsNotLeftRunning(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		here, there := &mobulav1.NodeRef{NodeId: []byte{1}}, &mobulav1.NodeRef{NodeId: []byte{2}}
+		c, dir := &fakeCluster{answer: func(request proto.Message) (proto.Message, error) {
+			if _, ok := request.(*mobulav1.GetStatusRequest); ok {
+				return &mobulav1.GetStatusResponse{Node: &mobulav1.NodeInfo{Record: &mobulav1.NodeRecord{Ref: here}}}, nil
+			}
+			return nil, nil
+		}}, Dir(t.TempDir())
+		own, detached, other := c.start(), c.start(), c.start()
+		own.Record.Node, detached.Record.Node, other.Record.Node = here, here, there
+		own.Record.Pid, other.Record.Pid = 1, 2
+		startRecorder(t, c, dir).Close()
+		for job, want := range map[*mobulav1.JobInfo]string{own: "FAILED", detached: "STOPPED", other: "RUNNING"} {
+			h, err := dir.LoadHeader(JobID(job))
+			if err != nil || !strings.Contains(string(h.Info), want) || h.Complete != (job == own) || len(h.Notes) != 1 {
+				t.Errorf("the header is %s, complete %t, %q, %v; want the status %s", h.Info, h.Complete, h.Notes, err, want)
+			}
+		}
+
+		c.finish(other)
+		time.Sleep(time.Second)
+		defer startRecorder(t, c, dir).Close()
+		time.Sleep(lookEvery)
+		wantRecord(t, dir, other, "complete")
+	})
+}
+
+func TestAYoungJobIsRecordedWithoutScanningItsTasks(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, dir := &fakeCluster{answer: func(request proto.Message) (proto.Message, error) {
+			if _, ok := request.(*mobulav1.GetProgressRequest); ok {
+				return &mobulav1.GetProgressResponse{Jobs: []*mobulav1.JobProgress{{}}}, nil
+			}
+			return nil, nil
+		}}, Dir(t.TempDir())
+		defer startRecorder(t, c, dir).Close()
+		long, short := c.start(), c.start()
+		step := func(after time.Duration, job *mobulav1.JobInfo, want bool) {
+			t.Helper()
+			time.Sleep(after)
+			synctest.Wait()
+			if r, err := dir.Load(JobID(job)); err != nil || r.response("ListTasks", new(mobulav1.ListTasksResponse)) != want {
+				t.Errorf("the record is %+v, %v; want tasks: %t", r, err, want)
+			}
+		}
+		step(lookEvery, short, false)
+		c.finish(short)
+		step(lookEvery, short, true)
+		step(0, long, false)
+		step(intervalMax, long, true)
+	})
+}

@@ -86,8 +86,58 @@ describe("the dashboard", () => {
     await tab.sees(/No node can run 1 task of train in stuck\.py: .*GPU/, problems);
     await tab.sees(/In stuck\.py, Peer\.\w+ waits for Peer\.\w+, which waits for/, problems);
     await tab.sees(/3 tasks of parse in failing\.py failed at failing\.py:\d+ with ValueError: bad row <\/script>/, problems);
+    await tab.sees(/failing\.py failed: the driver raised ValueError: bad row <\/script>/, problems);
     await tab.seesRow("jobs", /^stuck\.py .*running/);
+    await tab.sees("CPUs · 4 in all", tab.page.getByRole("figure", { name: "CPUs" }));
     await tab.page.getByRole("figure", { name: "Object store" }).locator("canvas").waitFor();
+  });
+
+  // A real node is silent only for some seconds, and running out of memory would disturb other tests. So this test replaces the answers.
+  test("says that a node is silent, has restarted, spills or is out of memory, and that failures are left out", async () => {
+    const own = await Tab.open(browser, await cluster.link());
+    await own.go("logs");
+    const [nodeId, jobId] = ["ab".repeat(16), failing].map((id) => Buffer.from(id, "hex").toString("base64"));
+    const unixNs = `${Date.now()}000000`;
+    const event = (kind: string, message: string) => ({ unixNs, nodeId, jobId, message, kind: `EVENT_KIND_${kind}` });
+    const old = { function: "load", count: "9", lastUnixNs: "1" };
+    for (const [method, json] of Object.entries({
+      ListNodes: { nodes: [{ record: { ref: { nodeId }, status: "NODE_STATUS_ALIVE" }, heardNs: "4000000000" }] },
+      ListEvents: {
+        events: [
+          event("OUT_OF_MEMORY", "worker exited: memory was short"),
+          event("OUT_OF_MEMORY", "an earlier one"),
+          event("SPILLING", "node spilled 1.0 MiB to disk"),
+          event("NODE_RESTARTED", "node started again after it was killed or crashed"),
+        ],
+      },
+      GetProgress: { jobs: [{ jobId, failures: [old, old, old], failuresOmitted: "2", lastFailedUnixNs: unixNs }] },
+      GetWaiting: { unixNs },
+    })) {
+      await own.page.route(`**/api/rpc/${method}`, (route) => route.fulfill({ json }));
+    }
+    await own.go("");
+    for (const sentence of [
+      "Node abababab has sent no heartbeat for 4 s.",
+      "Node abababab has killed 2 workers, the latest of failing.py, because its machine was short of memory.",
+      "Node abababab spilled 1.0 MiB to disk. See what holds memory.",
+      "Node abababab started again after it was killed or crashed.",
+      "In failing.py, 2 more tasks have failed. Only its 3 largest groups of failures are listed here.",
+    ]) {
+      await own.sees(sentence, own.card("Problems"));
+    }
+    await own.page.unrouteAll({ behavior: "ignoreErrors" });
+    await own.close();
+  });
+
+  test("asks for a job by its id, so that newer jobs cannot hide it", async () => {
+    await tab.go("records");
+    const id = Buffer.from(large, "hex").toString("base64");
+    await Promise.all([
+      tab.page.waitForRequest((request) => request.url().endsWith("/ListJobs") && request.postDataJSON().jobId === id),
+      tab.go(`job/${large}`),
+    ]);
+    await tab.sees(/Job large\.py.*exited/);
+    await tab.go("");
   });
 
   test("explains a failing job, and shows its HTML as text", async () => {
@@ -135,6 +185,13 @@ describe("the dashboard", () => {
     await tab.seesRow("groups of waiting tasks", /No node can run it \| train \| 1 /);
     await follow("Waiting", "evaluate");
     await tab.sees(/train.*GPU/, tab.card("Why it is not ready").locator("li[aria-level='2']"));
+  });
+
+  test("shows the phases and the inputs of an actor's constructor, after many later tasks", async () => {
+    await tab.go(`actors?job=${stuck.job}`);
+    await tab.page.getByRole("row", { name: "second" }).getByRole("link").first().click();
+    await tab.sees(/Queue\s*[\d.]+ [µm]?s\s*Run\s*[\d.]+ [µm]?s/, tab.card("Constructor"));
+    await tab.seesRow("inputs", / B$/);
   });
 
   test("searches, follows and downloads the logs", async () => {
@@ -287,6 +344,13 @@ describe("the dashboard", () => {
       await report.check();
     }
     assert.equal(report.requests.length, 1);
+
+    const largeFile = join(cluster.dir, "large.html");
+    await cluster.mobula("report", large, "-o", largeFile);
+    const cut = await Tab.open(browser, pathToFileURL(largeFile).href);
+    await cut.go("tasks");
+    await cut.sees(/Showing 50 of \d+,\d{3} tasks/);
+    await cut.close();
 
     const html = readFileSync(file, "utf8");
     assert.doesNotMatch(html, /secret-42/);

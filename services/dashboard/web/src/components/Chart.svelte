@@ -48,7 +48,7 @@ $effect(() => {
   const options: uPlot.Options = {
     width: untrack(() => width) || 200,
     height: HEIGHT,
-    padding: [7, 22, 0, 0],
+    padding: [7, 28, 0, 0],
     legend: { show: false },
     cursor: { y: false, drag: { x: false, y: false }, sync: { key: "charts" } },
     scales: { y: { range: (_plot, _low, high) => [0, Math.max(untrack(() => limit) ?? 0, high ?? 0) || 1] } },

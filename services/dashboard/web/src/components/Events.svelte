@@ -27,7 +27,7 @@ const rows = $derived.by(() => {
   {#if event.source}{words(event.source)} <Id kind={words(event.source) as Kind} id={event.id} />{/if}
   {#if event.others}<span class="muted">and {count(event.others)} more</span>{/if}
 {/snippet}
-{#snippet message(event: Row)}<Prose text={event.message} />{/snippet}
+{#snippet message(event: Row)}<span style:white-space="pre-line"><Prose text={event.message} /></span>{/snippet}
 
 <Table
   name="events"

@@ -1,4 +1,4 @@
-<!-- The state of a job. A node sees that a driver has disconnected in order, but not its exit status. So no job is called a success. -->
+<!-- The state of a job. A node learns of a driver's crash or exception, but not of every exit status. So no job is called a success. -->
 <script lang="ts">
 import type { JobRecordJson } from "../gen/mobula/v1/controlplane_pb";
 import Status from "./Status.svelte";

@@ -20,6 +20,7 @@ const nodeId = $derived(record.ref?.nodeId ?? "");
 const labels = $derived(
   (record.labels ?? []).filter(({ name = "" }) => !/\/(node-id|address|role)$/.test(name)).map(({ name, value }) => `${name}=${value}`),
 );
+const tenths = (value: number) => `${Math.round(value * 10) / 10}`;
 let force = $state(false);
 let held = $state<string[]>([]);
 
@@ -35,11 +36,15 @@ const gauges = $derived.by(() => {
     }));
   const color = seriesColor(0);
   const measured = usage && [
-    { name: "CPU busy", used: latest(usage, "cpusUsed"), total: num(usage.cpus), format: (value: number) => `${+value.toFixed(1)}`, color },
+    { name: "CPU busy", used: latest(usage, "cpusUsed"), total: num(usage.cpus), format: tenths, color },
     { name: "Memory used", used: latest(usage, "memoryBytes"), total: num(usage.memoryCapacityBytes), format: size, color },
     { name: "Object store", used: latest(usage, "storeBytes"), total: num(usage.storeCapacityBytes), format: size, color },
   ];
-  return [...reserved, ...(measured ?? [])];
+  const gpus = usage?.gpuMemoryCapacityBytes && [
+    { name: "GPU busy", used: latest(usage, "gpusUsed"), total: num(usage.gpus), format: tenths, color },
+    { name: "GPU memory used", used: latest(usage, "gpuMemoryBytes"), total: num(usage.gpuMemoryCapacityBytes), format: size, color },
+  ];
+  return [...reserved, ...(measured ?? []), ...(gpus || [])];
 });
 
 async function drain(): Promise<void> {

@@ -17,18 +17,23 @@ const phases = $derived.by(() => {
     { name: "Run", from: begun, to, color: task.state === "TASK_STATE_FAILED" ? "var(--bad)" : seriesColor(0) },
   ];
 });
+const forgotten = $derived(!task.endedUnixNs && (task.state === "TASK_STATE_FINISHED" || task.state === "TASK_STATE_FAILED"));
 const share = (ns: number) => `${Math.min(100, Math.max(0, (100 * ns) / (to - from || 1)))}%`;
 </script>
 
-<dl>
-  {#each phases as phase}
-    <dt>{phase.name}</dt>
-    <dd class="length">{phase.from ? duration(phase.to - phase.from) : "–"}</dd>
-    <dd class="track" aria-hidden="true">
-      {#if phase.from}<span style:left={share(phase.from - from)} style:width={share(phase.to - phase.from)} style:background={phase.color}></span>{/if}
-    </dd>
-  {/each}
-</dl>
+{#if forgotten}
+  <p class="muted">The node no longer remembers when this task ran.</p>
+{:else}
+  <dl>
+    {#each phases as phase}
+      <dt>{phase.name}</dt>
+      <dd class="length">{phase.from ? duration(phase.to - phase.from) : "–"}</dd>
+      <dd class="track" aria-hidden="true">
+        {#if phase.from}<span style:left={share(phase.from - from)} style:width={share(phase.to - phase.from)} style:background={phase.color}></span>{/if}
+      </dd>
+    {/each}
+  </dl>
+{/if}
 
 <style>
   dl {

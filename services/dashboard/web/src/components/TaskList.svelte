@@ -19,12 +19,8 @@ const list = poll(
   (_, signal) => source.call("ListTasks", { ...CLUSTER, ...filter, newestFirst: true, limit: 500 }, signal),
   { every: Number.POSITIVE_INFINITY },
 );
-// The command has no flags for the other filters.
-const command = $derived(
-  filter.actorId || filter.workerId || filter.parentTaskId
-    ? undefined
-    : ["list", "tasks", ...flags({ job: hex(filter.jobId), state: words(filter.state), function: filter.function })],
-);
+const ids = $derived({ job: hex(filter.jobId), actor: hex(filter.actorId), worker: hex(filter.workerId), parent: hex(filter.parentTaskId) });
+const command = $derived(["list", "tasks", "--newest", ...flags({ ...ids, state: words(filter.state), function: filter.function })]);
 const note = source.live ? "Each node remembers its last 10,000 finished tasks." : "A record keeps only the newest tasks and failures.";
 
 function runTime(task: TaskInfoJson): number | undefined {

@@ -2,7 +2,8 @@
 <script lang="ts">
 import type { TaskSpanJson } from "../gen/mobula/v1/activity_pb";
 import { prepare } from "../lib/canvas";
-import { count, duration, num, percent, plural, shortName } from "../lib/format";
+import { count, duration, flags, num, percent, plural, shortName } from "../lib/format";
+import { hex } from "../lib/ids";
 import { poll, useSource } from "../lib/query.svelte";
 import { route, setFilters } from "../lib/router.svelte";
 import { Stream } from "../lib/stream";
@@ -108,7 +109,7 @@ function describe(span: TaskSpanJson): string {
 }
 </script>
 
-<Card title="Task stream" note="Drag to zoom, and click a bar for its task." command={["timeline"]}>
+<Card title="Task stream" note="Drag to zoom, and click a bar for its task." command={["task-stream", hex(jobId), ...flags({ last: zoom.last ? `${zoom.last}s` : "" })]}>
   {#snippet tools()}
     {#if zoomed}
       <button class="plain busy" onclick={() => setFilters({ from: "", to: "" })}>Show the whole job</button>

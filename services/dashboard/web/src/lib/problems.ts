@@ -113,7 +113,7 @@ function* failures(evidence: Evidence): Generator<Problem> {
     const sentence = [job(evidence, record.jobId), ` failed: ${period(record.cause?.message || words(record.cause?.kind))}`];
     yield { severity: "bad", title: "Failed job", unixNs: num(record.endedUnixNs), sentence };
   }
-  for (const { jobId, failures: groups = [] } of evidence.progress?.jobs ?? []) {
+  for (const { jobId, failures: groups = [], failuresOmitted, lastFailedUnixNs } of evidence.progress?.jobs ?? []) {
     for (const group of groups) {
       if (isConsequence(group) || num(group.lastUnixNs) <= evidence.since) continue;
       const place = group.location ? ` at ${shortSite(group.location)}` : "";
@@ -121,27 +121,40 @@ function* failures(evidence: Evidence): Generator<Problem> {
       const sentence = [...what, " in ", job(evidence, jobId), ` failed${place} with ${period(headline(group))}`];
       yield { severity: "bad", title: "Failed tasks", unixNs: num(group.lastUnixNs), sentence };
     }
+    // Consequences come last. So if one of them is listed, the groups that were left out are consequences too.
+    if (num(failuresOmitted) && num(lastFailedUnixNs) > evidence.since && !groups.some(isConsequence)) {
+      const more = plural(failuresOmitted, "more task has", "more tasks have");
+      const sentence = [
+        "In ",
+        job(evidence, jobId),
+        `, ${more} failed. Only its ${count(groups.length)} largest groups of failures are listed here.`,
+      ];
+      yield { severity: "warn", title: "More failures", unixNs: num(lastFailedUnixNs), sentence };
+    }
   }
 }
 
 /** Events of one kind on one node are one problem. */
-function* memoryPressure(evidence: Evidence): Generator<Problem> {
+function* nodeEvents(evidence: Evidence): Generator<Problem> {
   const recent = (evidence.events ?? []).filter((event) => num(event.unixNs) > evidence.since);
   for (const events of Map.groupBy(recent, (event) => `${event.kind} ${event.nodeId}`).values()) {
     const { kind, nodeId, jobId, message, unixNs } = events[0] ?? {};
     const memory = { text: "See what holds memory.", href: href("memory") };
+    const predicate = period(message?.replace(/^node/, ""));
     if (kind === "EVENT_KIND_OUT_OF_MEMORY") {
       const killed = events.length > 1 ? `${count(events.length)} workers, the latest of ` : "a worker of ";
-      const sentence = ["Node ", node(nodeId), ` has killed ${killed}`, job(evidence, jobId), `: ${period(message)}`];
+      const sentence = ["Node ", node(nodeId), ` has killed ${killed}`, job(evidence, jobId), ", because its machine was short of memory."];
       yield { severity: "bad", title: "Out of memory", unixNs: num(unixNs), sentence };
     } else if (kind === "EVENT_KIND_SPILLING") {
-      yield { severity: "warn", title: "Spilling", unixNs: num(unixNs), sentence: ["On node ", node(nodeId), `, ${period(message)} `, memory] };
+      yield { severity: "warn", title: "Spilling", unixNs: num(unixNs), sentence: ["Node ", node(nodeId), `${predicate} `, memory] };
+    } else if (kind === "EVENT_KIND_NODE_RESTARTED") {
+      yield { severity: "bad", title: "Restarted node", unixNs: num(unixNs), sentence: ["Node ", node(nodeId), predicate] };
     }
   }
 }
 
 /** Lists the problems: first the work that is stuck now, then what has gone wrong, and last the warnings. */
 export function findProblems(evidence: Evidence): Problem[] {
-  const past = [...failures(evidence), ...memoryPressure(evidence)].sort((a, b) => b.unixNs - a.unixNs);
+  const past = [...failures(evidence), ...nodeEvents(evidence)].sort((a, b) => b.unixNs - a.unixNs);
   return [...stuck(evidence), ...lostNodes(evidence), ...past].sort((a, b) => Number(a.severity === "warn") - Number(b.severity === "warn"));
 }

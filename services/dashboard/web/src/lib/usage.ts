@@ -1,9 +1,21 @@
 import type { GetUsageResponseJson, NodeUsageJson } from "../gen/mobula/v1/activity_pb";
+import type { NodeInfoJson } from "../gen/mobula/v1/state_pb";
 import { CLUSTER } from "../source/methods";
 import { num } from "./format";
 import { poll, type Query, useSource } from "./query.svelte";
 
-const SERIES = ["unixS", "cpusUsed", "cpusReserved", "gpusReserved", "memoryBytes", "storeBytes", "spilledBytes", "tasksPerSecond"] as const;
+const SERIES = [
+  "unixS",
+  "cpusUsed",
+  "cpusReserved",
+  "gpusReserved",
+  "memoryBytes",
+  "storeBytes",
+  "spilledBytes",
+  "tasksPerSecond",
+  "gpusUsed",
+  "gpuMemoryBytes",
+] as const;
 export type Series = (typeof SERIES)[number];
 
 /** A node keeps this many samples that are a second apart. */
@@ -44,9 +56,20 @@ export function latest(node: NodeUsageJson | undefined, series: Series): number 
   return num(node?.[series]?.at(-1));
 }
 
+/** Nodes measure the CPUs and the memory of their whole machine. Of the nodes that share one, this keeps the node with the most samples. */
+export function oneForEachMachine(nodes: NodeUsageJson[], known: NodeInfoJson[]): NodeUsageJson[] {
+  const hosts = new Map(known.map(({ record }) => [record?.ref?.nodeId, record?.hostname]));
+  const machine = (node: NodeUsageJson) => `${hosts.get(node.nodeId) ?? node.nodeId} ${node.cpus} ${node.memoryCapacityBytes}`;
+  const byLength = nodes.toSorted((a, b) => num(a.unixS?.length) - num(b.unixS?.length));
+  return [...new Map(byLength.map((node) => [machine(node), node])).values()];
+}
+
+function timesOf(nodes: NodeUsageJson[]): number[] {
+  return [...new Set(nodes.flatMap((node) => (node.unixS ?? []).map(num)))].sort((a, b) => a - b);
+}
+
 /** Adds up the series of several nodes. A node that has missed a sample counts with its previous one. */
-export function total(nodes: NodeUsageJson[]): Record<Series, number[]> {
-  const times = [...new Set(nodes.flatMap((node) => (node.unixS ?? []).map(num)))].sort((a, b) => a - b);
+export function total(nodes: NodeUsageJson[], times = timesOf(nodes)): Record<Series, number[]> {
   const sums = Object.fromEntries(SERIES.map((name) => [name, times.map(() => 0)])) as Record<Series, number[]>;
   for (const node of nodes) {
     let sample = -1;

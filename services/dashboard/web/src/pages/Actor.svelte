@@ -3,6 +3,7 @@ import Action from "../components/Action.svelte";
 import ActorStatus from "../components/ActorStatus.svelte";
 import Answer from "../components/Answer.svelte";
 import Card from "../components/Card.svelte";
+import Constructor from "../components/Constructor.svelte";
 import CurrentStack from "../components/CurrentStack.svelte";
 import Explanation from "../components/Explanation.svelte";
 import Fact from "../components/Fact.svelte";
@@ -47,7 +48,7 @@ let allowRestart = $state(false);
       {#if record.workerId}<Fact label="Worker"><Id kind="worker" id={record.workerId} label={record.pid && `pid ${record.pid}`} /></Fact>{/if}
       {#if record.node?.nodeId}<Fact label="Node"><Id kind="node" id={record.node.nodeId} /></Fact>{/if}
       {#if actor.placementGroupId}<Fact label="Placement group"><Id kind="group" id={actor.placementGroupId} /></Fact>{/if}
-      <Fact label="Calls" text="{count(actor.runningCalls)} running, {count(actor.waitingCalls)} waiting" />
+      <Fact label="Calls" text="{count(actor.runningCalls)} in its worker, {count(actor.waitingCalls)} waiting" />
       <Fact label="Restarts" text="{count(record.restarts)} of {record.maxRestarts === -1 ? 'any number' : count(record.maxRestarts)}" />
       <Fact label="Created" text={time(record.createdUnixNs)} />
       <Fact label="Died" text={time(record.endedUnixNs)} />
@@ -60,6 +61,7 @@ let allowRestart = $state(false);
       <Card title={record.status === "ACTOR_STATUS_DEAD" ? "Cause of death" : "Cause of the last restart"}><pre>{record.cause.message}</pre></Card>
     {/if}
     {#if record.status === "ACTOR_STATUS_PENDING" || record.status === "ACTOR_STATUS_RESTARTING"}<Explanation id={actorId} />{/if}
+    <Constructor {actorId} />
     {#if record.status !== "ACTOR_STATUS_DEAD"}{#key record.workerId}<CurrentStack kind="actor" id={actorId} />{/key}{/if}
     <TaskList title="Calls" filter={{ actorId }} />
     <Log search={{ actorId }} empty="The actor has printed nothing." />

@@ -30,7 +30,7 @@ const source = useSource();
 const jobId = $derived(base64(id));
 const ofJob = () => ({ ...CLUSTER, jobId });
 
-const jobs = query("ListJobs", () => ({}), { every: 2 });
+const jobs = query("ListJobs", () => ({ jobId }), { every: 2 });
 const progress = query("GetProgress", ofJob);
 const waiting = query("GetWaiting", ofJob);
 const actors = query("ListActors", () => ({ ...ofJob(), newestFirst: true, limit: 200 }), { every: 3 });
@@ -120,7 +120,7 @@ const colorOf = (name: string) => seriesColor(order.get(name) ?? 9);
 
   <Log search={{ jobId }} empty="No worker has printed a line. The driver prints to its own terminal." />
 
-  <Card title="Events" command={["list", "events"]}>
+  <Card title="Events" command={["list", "events", "--job", id]}>
     <Answer of={events}>{#snippet children(list)}<Events {list} />{/snippet}</Answer>
   </Card>
 {/if}

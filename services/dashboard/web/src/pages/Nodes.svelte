@@ -12,7 +12,7 @@ import UsageCharts from "../components/UsageCharts.svelte";
 import type { ServerHealthJson } from "../gen/mobula/servers/v1/servers_pb";
 import type { DemandJson } from "../gen/mobula/v1/activity_pb";
 import type { NodeInfoJson, PlacementGroupRowJson, WorkerInfoJson } from "../gen/mobula/v1/state_pb";
-import { count, duration, language, num, percent, plural, resources, size, time, words } from "../lib/format";
+import { count, duration, flags, language, num, percent, plural, resources, size, time, words } from "../lib/format";
 import { base64, hex, idFields } from "../lib/ids";
 import { query, useSource } from "../lib/query.svelte";
 import { route } from "../lib/router.svelte";
@@ -88,7 +88,7 @@ function bundles({ info }: PlacementGroupRowJson): string {
   </Answer>
 </Card>
 
-<Card title="Use over time">
+<Card title="Use over time" command={["usage", route.param("span") === "day" && "--day", ...flags({ node: route.param("node") })]}>
   {#snippet tools()}
     {#if source.live}<Select label="Time" param="span" options={[["", "Last 10 minutes"], ["day", "Last day"]]} />{/if}
   {/snippet}
@@ -96,7 +96,7 @@ function bundles({ info }: PlacementGroupRowJson): string {
 </Card>
 
 {#if waiting.data?.demands?.length}
-  <Card title="Demand" note="Queued work by the resources that it needs" command={["summary"]}>
+  <Card title="Demand" note="Queued work by the resources that it needs" command={["summary", "--all", "--json"]}>
     <Table
       name="demands"
       rows={waiting.data.demands}

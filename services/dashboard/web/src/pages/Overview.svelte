@@ -74,7 +74,7 @@ const alive = $derived(nodes.data?.nodes?.filter((node) => node.record?.status !
   {/if}
 </Heading>
 
-<Card title="Problems" note="Now, and in the last hour" command={["summary"]}>
+<Card title="Problems" note="Now, and in the last hour" command={["summary", "--all"]}>
   <Answer of={waiting}>
     {#if problems.length}
       <Problems {problems} {now} />
@@ -115,7 +115,7 @@ const alive = $derived(nodes.data?.nodes?.filter((node) => node.record?.status !
   </Answer>
 </Card>
 
-<Card title="Use of the cluster" command={["status"]}>
+<Card title="Use of the cluster" command={["usage", route.param("span") === "day" && "--day"]}>
   {#snippet tools()}<Select label="Time" param="span" options={[["", "Last 10 minutes"], ["day", "Last day"]]} />{/snippet}
   <Answer of={usage}>{#snippet children(data)}<UsageCharts known={nodes.data?.nodes} nodes={data.nodes ?? []} />{/snippet}</Answer>
 </Card>

@@ -1,6 +1,8 @@
 <script lang="ts">
 import Action from "../components/Action.svelte";
 import Answer from "../components/Answer.svelte";
+import Arguments from "../components/Arguments.svelte";
+import Attempts from "../components/Attempts.svelte";
 import Card from "../components/Card.svelte";
 import CurrentStack from "../components/CurrentStack.svelte";
 import ErrorDetail from "../components/ErrorDetail.svelte";
@@ -12,9 +14,7 @@ import Id from "../components/Id.svelte";
 import Log from "../components/Log.svelte";
 import Phases from "../components/Phases.svelte";
 import Status from "../components/Status.svelte";
-import Table from "../components/Table.svelte";
-import type { TaskArgumentJson, TaskAttemptJson } from "../gen/mobula/v1/activity_pb";
-import { duration, labels, language, num, resources, shortName, size, time } from "../lib/format";
+import { labels, language, resources, shortName, time } from "../lib/format";
 import { base64, short } from "../lib/ids";
 import { query, useSource } from "../lib/query.svelte";
 import { href } from "../lib/router.svelte";
@@ -29,26 +29,9 @@ const title = $derived(shortName(task?.name || task?.function) || short(id));
 const unfinished = $derived(task && task.state !== "TASK_STATE_FINISHED" && task.state !== "TASK_STATE_FAILED");
 // The expression depends on the answer, so that the present moves on with each poll.
 const now = $derived(answer.data ? source.now() : 0);
+const command = $derived(["task", id]);
 let force = $state(false);
 </script>
-
-{#snippet object(row: TaskArgumentJson)}<Id kind="object" id={row.objectId} />{/snippet}
-{#snippet other(row: TaskArgumentJson)}<Id kind="task" id={row.taskId} label={shortName(row.function)} />{/snippet}
-{#snippet bytes(row: TaskArgumentJson)}{#if row.pending}<Status of="pending" />{:else}{size(row.sizeBytes)}{/if}{/snippet}
-{#snippet worker(row: TaskAttemptJson)}<Id kind="worker" id={row.workerId} label={row.pid} />{/snippet}
-{#snippet node(row: TaskAttemptJson)}<Id kind="node" id={row.nodeId} />{/snippet}
-{#snippet objects(name: string, role: string, rows: TaskArgumentJson[], omitted: number)}
-  <Table
-    {name}
-    {rows}
-    total={rows.length + omitted}
-    columns={[
-      { name: "Object", cell: object },
-      { name: role, value: (row) => row.function, cell: other, wide: true },
-      { name: "Size", value: (row) => num(row.sizeBytes), format: size, cell: bytes },
-    ]}
-  />
-{/snippet}
 
 <Heading kind="Task" {title}>
   <Status of={task?.state} />
@@ -63,7 +46,7 @@ let force = $state(false);
 </Heading>
 
 <Answer of={answer}>
-  {#snippet children({ task = {}, error, failedAttempts, inputs, inputsOmitted = 0, consumers, consumersOmitted = 0 })}
+  {#snippet children({ task = {}, error, failedAttempts, inputs, inputsOmitted, consumers, consumersOmitted })}
     <Facts>
       <Fact label="Id"><code>{id}</code></Fact>
       <Fact label="Job"><Id kind="job" id={task.jobId} /></Fact>
@@ -81,31 +64,17 @@ let force = $state(false);
       {#if task.runtimeEnv}<Fact label="Runtime environment"><code>{task.runtimeEnv}</code></Fact>{/if}
     </Facts>
 
-    {#if error || task.error}<Card title="Error"><ErrorDetail error={error ?? { message: task.error ?? "" }} /></Card>{/if}
+    {#if error || task.error}<Card title="Error" {command}><ErrorDetail error={error ?? { message: task.error ?? "" }} /></Card>{/if}
     {#if unfinished}<Explanation id={taskId} />{/if}
-    <Card title="Phases"><Phases {task} {now} /></Card>
+    <Card title="Phases" {command}><Phases {task} {now} /></Card>
     {#if task.state === "TASK_STATE_RUNNING" || task.state === "TASK_STATE_BLOCKED"}<CurrentStack kind="task" id={taskId} />{/if}
 
-    {#if failedAttempts?.length}
-      <Card title="Failed attempts">
-        <Table
-          name="attempts"
-          rows={failedAttempts}
-          columns={[
-            { name: "Failed at", value: (row) => num(row.endedUnixNs), format: time },
-            { name: "Run time", value: (row) => (row.begunUnixNs ? num(row.endedUnixNs) - num(row.begunUnixNs) : undefined), format: duration },
-            { name: "Worker", cell: worker },
-            { name: "Node", cell: node },
-            { name: "Error", value: (row) => row.error, wide: true },
-          ]}
-        />
-      </Card>
-    {/if}
+    {#if failedAttempts?.length}<Card title="Failed attempts" {command}><Attempts rows={failedAttempts} /></Card>{/if}
 
     {#if inputs || consumers}
       <div class="columns">
-        {#if inputs}<Card title="Inputs">{@render objects("inputs", "Produced by", inputs, inputsOmitted)}</Card>{/if}
-        {#if consumers}<Card title="Consumers">{@render objects("consumers", "Used by", consumers, consumersOmitted)}</Card>{/if}
+        {#if inputs}<Card title="Inputs" {command}><Arguments name="inputs" rows={inputs} omitted={inputsOmitted} /></Card>{/if}
+        {#if consumers}<Card title="Consumers" {command}><Arguments name="consumers" rows={consumers} omitted={consumersOmitted} /></Card>{/if}
       </div>
     {/if}
 

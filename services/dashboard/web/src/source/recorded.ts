@@ -72,9 +72,12 @@ export function recordedSource(record: JobRecord): Source {
 
   const filtered: { [M in Method]?: (request: Request<M>) => Response<M> } = {
     ListTasks(want) {
-      const lists = answers("ListTasks");
+      // A record has a list of the newest tasks and, if tasks have failed, a list of those. Each has its own total.
+      const same = (request: Request<"ListTasks">) => request.state === want.state;
+      const ofState = Boolean(want.state) && has("ListTasks", same);
+      const [list] = answers("ListTasks", ofState ? same : (request) => !request.state);
       const all = unique(
-        lists.flatMap((list) => list.tasks ?? []),
+        answers("ListTasks").flatMap((list) => list.tasks ?? []),
         (task) => task.taskId,
       );
       const tasks = all
@@ -82,7 +85,7 @@ export function recordedSource(record: JobRecord): Source {
         .filter((task) => is(want.actorId, task.actorId) && is(want.parentTaskId, task.parentTaskId))
         .filter((task) => is(want.workerId, task.workerId) && is(want.nodeId, task.nodeId))
         .sort((a, b) => (num(a.submittedUnixNs) - num(b.submittedUnixNs)) * (want.newestFirst ? -1 : 1));
-      return { tasks, total: total(lists[0].total, all, tasks) };
+      return { tasks, total: total(list.total, ofState ? all.filter((task) => task.state === want.state) : all, tasks) };
     },
     ListActors(want) {
       const [list] = answers("ListActors");

@@ -18,6 +18,9 @@ def evaluate(model: None) -> None:
 
 @mobula.remote
 class Peer:
+    def __init__(self, seed: bytes = b"") -> None:
+        pass
+
     def ask(self, other: Any, me: Any) -> None:
         mobula.get(other.reply.remote(me))
 
@@ -41,7 +44,7 @@ def watch() -> None:
 
 mobula.init()
 weights = mobula.put(bytes(3 << 20))
-first, second = Peer.options(name="first").remote(), Peer.options(name="second").remote()
+first, second = Peer.options(name="first").remote(), Peer.options(name="second").remote(mobula.put(b"seed"))
 mobula.get([first.ping.remote(), second.ping.remote()])
 pending = {watch.remote(): "watch", first.ask.remote(second, first): "ask", evaluate.remote(train.remote()): "evaluate"}
 print("job", mobula.get_runtime_context().get_job_id(), flush=True)
