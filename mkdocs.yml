@@ -116,7 +116,6 @@ nav:
           - python/go.md
       - operations.md
       - dashboard.md
-      - dashboard.md
       - tracing.md
   - Libraries:
       - libraries/data.md
