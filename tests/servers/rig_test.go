@@ -69,7 +69,10 @@ const modestLease = 11 * time.Second
 var modest sync.Map
 
 // withModestLease gives a test's nodes modestLease under -short. The long tests keep the usual lease, which is shorter.
-func withModestLease(t *testing.T) { modest.Store(t, true) }
+func withModestLease(t *testing.T) {
+	t.Helper()
+	modest.Store(t, true)
+}
 
 // eventually asks less often than the harness does: most conditions here start a process.
 func eventually(t *testing.T, what string, condition func() bool) {
