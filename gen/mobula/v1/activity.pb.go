@@ -280,7 +280,7 @@ func (x *JobProgress) GetLastFailedUnixNs() int64 {
 	return 0
 }
 
-// FunctionProgress counts the tasks of one function. A task counts once, however often it is forwarded or retried. The counts are exact, and
+// FunctionProgress counts the tasks of one function. A task counts once, no matter how often it is forwarded or retried. The counts are exact, and
 // submitted = waiting + queued + running + finished + failed.
 type FunctionProgress struct {
 	state protoimpl.MessageState `protogen:"open.v1"`

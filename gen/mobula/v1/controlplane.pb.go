@@ -5,7 +5,7 @@
 // source: mobula/v1/controlplane.proto
 
 // The control plane: commands that a shard's state machine applies, the records that it keeps, and the service by which node
-// managers reach it. Commands and records are also what lies in the Raft log and in snapshots: fields are never reused, and nothing
+// managers reach it. Commands and records are also stored in the Raft log and in snapshots. So fields are never reused, and nothing
 // here is a map, so that equal states have equal bytes.
 
 package mobulav1
@@ -104,25 +104,25 @@ type CauseKind int32
 const (
 	// Not set; refused.
 	CauseKind_CAUSE_KIND_UNSPECIFIED CauseKind = 0
-	// It ended by itself, in order.
+	// It exited normally.
 	CauseKind_CAUSE_KIND_EXITED CauseKind = 1
 	// The program said that it failed.
 	CauseKind_CAUSE_KIND_FAILED CauseKind = 2
-	// Somebody stopped or killed it.
+	// It was stopped or killed.
 	CauseKind_CAUSE_KIND_KILLED CauseKind = 3
-	// Its process ended without a word.
+	// Its process exited unexpectedly.
 	CauseKind_CAUSE_KIND_CRASHED CauseKind = 4
-	// Its node ended; `node` says which.
+	// Its node was lost; `node` says which.
 	CauseKind_CAUSE_KIND_NODE_LOST CauseKind = 5
 	// The job to which it belonged ended.
 	CauseKind_CAUSE_KIND_JOB_ENDED CauseKind = 6
-	// Nobody had a handle any more.
+	// Its last handle was released.
 	CauseKind_CAUSE_KIND_OUT_OF_SCOPE CauseKind = 7
 	// Its constructor failed.
 	CauseKind_CAUSE_KIND_CREATION_FAILED CauseKind = 8
 	// The node registered again with a newer epoch.
 	CauseKind_CAUSE_KIND_SUPERSEDED CauseKind = 9
-	// Its node was drained, and has ended.
+	// Its node was drained, and has shut down.
 	CauseKind_CAUSE_KIND_DRAINED CauseKind = 10
 )
 
@@ -183,7 +183,7 @@ func (CauseKind) EnumDescriptor() ([]byte, []int) {
 	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{1}
 }
 
-// NodeStatus is where a node stands: ALIVE, then maybe DRAINING, then DEAD; a newer epoch begins at ALIVE again.
+// NodeStatus is the status of a node: ALIVE, then possibly DRAINING, then DEAD. A newer epoch begins at ALIVE again.
 type NodeStatus int32
 
 const (
@@ -193,7 +193,7 @@ const (
 	NodeStatus_NODE_STATUS_ALIVE NodeStatus = 1
 	// It takes no new work.
 	NodeStatus_NODE_STATUS_DRAINING NodeStatus = 2
-	// It is gone for good.
+	// It is permanently gone.
 	NodeStatus_NODE_STATUS_DEAD NodeStatus = 3
 )
 
@@ -240,7 +240,7 @@ func (NodeStatus) EnumDescriptor() ([]byte, []int) {
 	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{2}
 }
 
-// JobStatus is where a job stands: RUNNING, then one of the others for good.
+// JobStatus is the status of a job. It changes from RUNNING to one of the other values, which are final.
 type JobStatus int32
 
 const (
@@ -248,11 +248,11 @@ const (
 	JobStatus_JOB_STATUS_UNSPECIFIED JobStatus = 0
 	// Its driver's session is open.
 	JobStatus_JOB_STATUS_RUNNING JobStatus = 1
-	// It ended in order.
+	// It finished normally.
 	JobStatus_JOB_STATUS_SUCCEEDED JobStatus = 2
 	// It failed; the cause says how.
 	JobStatus_JOB_STATUS_FAILED JobStatus = 3
-	// Somebody stopped it.
+	// An operator stopped it.
 	JobStatus_JOB_STATUS_STOPPED JobStatus = 4
 )
 
@@ -301,7 +301,7 @@ func (JobStatus) EnumDescriptor() ([]byte, []int) {
 	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{3}
 }
 
-// ActorStatus is where an actor stands: PENDING, ALIVE, then RESTARTING and ALIVE again as often as it has restarts, then DEAD.
+// ActorStatus is the status of an actor: PENDING, then ALIVE, then RESTARTING and ALIVE again for each restart, and finally DEAD.
 type ActorStatus int32
 
 const (
@@ -313,7 +313,7 @@ const (
 	ActorStatus_ACTOR_STATUS_ALIVE ActorStatus = 2
 	// An incarnation ended and the next one is not alive yet.
 	ActorStatus_ACTOR_STATUS_RESTARTING ActorStatus = 3
-	// It is dead for good.
+	// It is permanently dead.
 	ActorStatus_ACTOR_STATUS_DEAD ActorStatus = 4
 )
 
@@ -362,7 +362,7 @@ func (ActorStatus) EnumDescriptor() ([]byte, []int) {
 	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{4}
 }
 
-// ServerStatus is where a server of the control plane stands: JOINING, VOTING, then maybe LEAVING.
+// ServerStatus is the status of a server of the control plane: JOINING, VOTING, then maybe LEAVING.
 type ServerStatus int32
 
 const (
@@ -419,7 +419,7 @@ func (ServerStatus) EnumDescriptor() ([]byte, []int) {
 	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{5}
 }
 
-// ResultCode says how one command went.
+// ResultCode is the outcome of one command.
 type ResultCode int32
 
 const (
@@ -431,15 +431,15 @@ const (
 	ResultCode_RESULT_CODE_INVALID_ARGUMENT ResultCode = 2
 	// What it names does not exist.
 	ResultCode_RESULT_CODE_NOT_FOUND ResultCode = 3
-	// What it makes exists.
+	// The record that it creates already exists.
 	ResultCode_RESULT_CODE_ALREADY_EXISTS ResultCode = 4
-	// What it expects does not hold: another version, another fingerprint.
+	// Its precondition does not hold, for example because the version or the fingerprint differs.
 	ResultCode_RESULT_CODE_CONFLICT ResultCode = 5
-	// It carries an epoch or incarnation that was superseded, or speaks for one that is dead: the sender is a zombie.
+	// It carries a superseded or dead epoch or incarnation, so its sender is out of date.
 	ResultCode_RESULT_CODE_STALE ResultCode = 6
-	// What it changes has ended for good.
+	// The job or actor that it changes has ended permanently.
 	ResultCode_RESULT_CODE_ENDED ResultCode = 7
-	// A bound of the state is reached.
+	// A limit of the state is reached.
 	ResultCode_RESULT_CODE_LIMIT_EXCEEDED ResultCode = 8
 	// This shard does not own a slot that the command, or one before it in its batch, touches. Clients never see it.
 	ResultCode_RESULT_CODE_WRONG_SHARD ResultCode = 9
@@ -563,7 +563,7 @@ type EventType int32
 const (
 	// Not set.
 	EventType_EVENT_TYPE_UNSPECIFIED EventType = 0
-	// It was made or changed.
+	// It was created or changed.
 	EventType_EVENT_TYPE_PUT EventType = 1
 	// It was deleted.
 	EventType_EVENT_TYPE_DELETE EventType = 2
@@ -1142,7 +1142,7 @@ type NodeRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The node and its epoch.
 	Ref *NodeRef `protobuf:"bytes,1,opt,name=ref,proto3" json:"ref,omitempty"`
-	// Where it stands.
+	// Its state.
 	Status NodeStatus `protobuf:"varint,2,opt,name=status,proto3,enum=mobula.v1.NodeStatus" json:"status,omitempty"`
 	// Address by which others reach it; at most 256 bytes.
 	Address string `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
@@ -1296,7 +1296,7 @@ type JobRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The job, 16 bytes.
 	JobId []byte `protobuf:"bytes,1,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
-	// Where it stands.
+	// Its state.
 	Status JobStatus `protobuf:"varint,2,opt,name=status,proto3,enum=mobula.v1.JobStatus" json:"status,omitempty"`
 	// Namespace of its names and keys; at most 256 bytes.
 	Namespace string `protobuf:"bytes,3,opt,name=namespace,proto3" json:"namespace,omitempty"`
@@ -1306,7 +1306,7 @@ type JobRecord struct {
 	Language Language `protobuf:"varint,5,opt,name=language,proto3,enum=mobula.v1.Language" json:"language,omitempty"`
 	// The driver's process.
 	Pid int32 `protobuf:"varint,6,opt,name=pid,proto3" json:"pid,omitempty"`
-	// The node at which the driver's session is.
+	// The driver's node.
 	Node *NodeRef `protobuf:"bytes,7,opt,name=node,proto3" json:"node,omitempty"`
 	// When it started, Unix time in nanoseconds.
 	StartedUnixNs int64 `protobuf:"varint,8,opt,name=started_unix_ns,json=startedUnixNs,proto3" json:"started_unix_ns,omitempty"`
@@ -1434,7 +1434,7 @@ type ActorRecord struct {
 	ActorId []byte `protobuf:"bytes,1,opt,name=actor_id,json=actorId,proto3" json:"actor_id,omitempty"`
 	// The job that created it, 16 bytes.
 	JobId []byte `protobuf:"bytes,2,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
-	// Where it stands.
+	// Its state.
 	Status ActorStatus `protobuf:"varint,3,opt,name=status,proto3,enum=mobula.v1.ActorStatus" json:"status,omitempty"`
 	// Class, "import/path.Type"; at most 256 bytes.
 	Class string `protobuf:"bytes,4,opt,name=class,proto3" json:"class,omitempty"`
@@ -1444,19 +1444,19 @@ type ActorRecord struct {
 	Namespace string `protobuf:"bytes,6,opt,name=namespace,proto3" json:"namespace,omitempty"`
 	// Whether it outlives its job.
 	Detached bool `protobuf:"varint,7,opt,name=detached,proto3" json:"detached,omitempty"`
-	// Restarts that it may have; -1 is without limit.
+	// The maximum number of restarts; -1 means no limit.
 	MaxRestarts int32 `protobuf:"varint,8,opt,name=max_restarts,json=maxRestarts,proto3" json:"max_restarts,omitempty"`
-	// Restarts that it had.
+	// The number of restarts so far.
 	Restarts uint32 `protobuf:"varint,9,opt,name=restarts,proto3" json:"restarts,omitempty"`
-	// The incarnation that lives or is coming, from 1. Whatever carries an older one is refused.
+	// The current or starting incarnation, from 1. A command with an older incarnation is refused.
 	Incarnation uint32 `protobuf:"varint,10,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	// The node that hosts it, or while it is RESTARTING the one that sees to that.
+	// The node that hosts it or, while it is RESTARTING, the node that is restarting it.
 	Node *NodeRef `protobuf:"bytes,11,opt,name=node,proto3" json:"node,omitempty"`
 	// The worker process of this incarnation, 16 bytes; empty until it is alive.
 	WorkerId []byte `protobuf:"bytes,12,opt,name=worker_id,json=workerId,proto3" json:"worker_id,omitempty"`
 	// That process's number on its node.
 	Pid int32 `protobuf:"varint,13,opt,name=pid,proto3" json:"pid,omitempty"`
-	// How it is created again; opaque here; at most 64 KiB.
+	// The spec from which it is restarted; opaque here; at most 64 KiB.
 	Spec []byte `protobuf:"bytes,14,opt,name=spec,proto3" json:"spec,omitempty"`
 	// When it was created, Unix time in nanoseconds.
 	CreatedUnixNs int64 `protobuf:"varint,15,opt,name=created_unix_ns,json=createdUnixNs,proto3" json:"created_unix_ns,omitempty"`
@@ -1645,8 +1645,8 @@ func (x *ActorRecord) GetSpared() uint32 {
 	return 0
 }
 
-// NameRecord is an actor's name. It goes with its actor, but for one case: the name of an actor that died with its node goes on
-// pointing to it, so that who looks it up learns what happened, and is free to be claimed.
+// NameRecord is an actor's name. It is deleted when its actor dies, with one exception. If the actor died with its node, the name keeps pointing to
+// it so that a lookup can report the cause, but another actor may claim the name.
 type NameRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Namespace; at most 256 bytes.
@@ -1719,7 +1719,7 @@ func (x *NameRecord) GetActor() *ActorRecord {
 	return nil
 }
 
-// FunctionRecord is a function or method that a job serves. It goes with its job's record.
+// FunctionRecord is a function or method that a job serves. It is deleted with its job's record.
 type FunctionRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The job, 16 bytes.
@@ -1888,7 +1888,7 @@ type Will struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The encoded Value of a short object.
 	Value []byte `protobuf:"bytes,1,opt,name=value,proto3" json:"value,omitempty"`
-	// The encoded Submit of the task that makes it, or of the actor whose handle it is.
+	// The encoded Submit of the task that produces the object, or of the actor whose handle it is.
 	Submit []byte `protobuf:"bytes,2,opt,name=submit,proto3" json:"submit,omitempty"`
 	// An encoded Template, which many submissions share.
 	Template []byte `protobuf:"bytes,3,opt,name=template,proto3" json:"template,omitempty"`
@@ -2118,7 +2118,7 @@ type LineageRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Its key, 16 bytes.
 	TaskId []byte `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
-	// The job, 16 bytes; its lineage goes soon after it ends.
+	// The job, 16 bytes; its lineage is deleted soon after it finishes.
 	JobId []byte `protobuf:"bytes,2,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
 	// The piece; opaque here; at most 4 KiB.
 	Spec          []byte `protobuf:"bytes,3,opt,name=spec,proto3" json:"spec,omitempty"`
@@ -2182,7 +2182,7 @@ type Command struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Number of the command at its client, from 1, never used for another command. With the client's id it is the request id.
 	Sequence uint64 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
-	// What to do. A state machine that does not know it stops for good: skipping it would make replicas differ.
+	// What to do. A state machine that does not know it halts, because skipping it would make the replicas diverge.
 	//
 	// Types that are valid to be assigned to Kind:
 	//
@@ -2490,7 +2490,7 @@ type Command_MarkActorDead struct {
 }
 
 type Command_EndActor struct {
-	// An actor shall end.
+	// An actor must be stopped.
 	EndActor *EndActor `protobuf:"bytes,10,opt,name=end_actor,json=endActor,proto3,oneof"`
 }
 
@@ -2535,7 +2535,7 @@ type Command_SetLayout struct {
 }
 
 type Command_Split struct {
-	// A shard gives slots up; sent by the control plane only.
+	// A shard gives up slots; sent by the control plane only.
 	Split *Split `protobuf:"bytes,19,opt,name=split,proto3,oneof"`
 }
 
@@ -2599,8 +2599,8 @@ func (*Command_InheritActor) isCommand_Kind() {}
 // RegisterNode starts an epoch of a node. If an older epoch of the node is still alive, it dies: its jobs fail and its actors are dead.
 type RegisterNode struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The node. Epoch 0 asks for the next one; an epoch that is older than the newest is refused as STALE; the newest one again
-	// only updates what follows.
+	// The node. Epoch 0 asks for the next one; an epoch that is older than the newest is refused as STALE; repeating the newest epoch only
+	// updates the other fields.
 	Ref *NodeRef `protobuf:"bytes,1,opt,name=ref,proto3" json:"ref,omitempty"`
 	// Address by which others reach it.
 	Address string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
@@ -2702,7 +2702,7 @@ type DrainNode struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The node; epoch 0 is the newest.
 	Ref *NodeRef `protobuf:"bytes,1,opt,name=ref,proto3" json:"ref,omitempty"`
-	// Why, for people; at most 4 KiB.
+	// The reason, as readable text; at most 4 KiB.
 	Reason        string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2898,7 +2898,7 @@ func (x *StartJob) GetNode() *NodeRef {
 	return nil
 }
 
-// FinishJob ends a job: its actors that are not detached die, its lineage goes. A job that has ended stays as it is.
+// FinishJob ends a job: its actors die unless they are detached, and its lineage is deleted. A job that has ended stays as it is.
 type FinishJob struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The job, 16 bytes.
@@ -2962,7 +2962,7 @@ func (x *FinishJob) GetCause() *Cause {
 	return nil
 }
 
-// CreateActor records an actor and claims its name in the same step. A name whose actor lives is refused as ALREADY_EXISTS, and
+// CreateActor records an actor and claims its name in the same step. The name of a live actor is refused as ALREADY_EXISTS, and
 // the result says which actor has it.
 type CreateActor struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2978,13 +2978,13 @@ type CreateActor struct {
 	Namespace string `protobuf:"bytes,5,opt,name=namespace,proto3" json:"namespace,omitempty"`
 	// Whether it outlives its job.
 	Detached bool `protobuf:"varint,6,opt,name=detached,proto3" json:"detached,omitempty"`
-	// Restarts that it may have; -1 is without limit.
+	// The maximum number of restarts; -1 means no limit.
 	MaxRestarts int32 `protobuf:"varint,7,opt,name=max_restarts,json=maxRestarts,proto3" json:"max_restarts,omitempty"`
 	// The node that will host it; it must be alive.
 	Node *NodeRef `protobuf:"bytes,8,opt,name=node,proto3" json:"node,omitempty"`
-	// How it is created again.
+	// The spec from which it is restarted.
 	Spec []byte `protobuf:"bytes,9,opt,name=spec,proto3" json:"spec,omitempty"`
-	// Whether a living actor of that name will do: then the result is OK, names it, and nothing is created.
+	// Whether to accept a live actor with that name. The result is then OK and names that actor, and nothing is created.
 	GetIfExists   bool `protobuf:"varint,10,opt,name=get_if_exists,json=getIfExists,proto3" json:"get_if_exists,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3246,14 +3246,14 @@ func (x *MarkActorDead) GetNoRestart() bool {
 	return false
 }
 
-// EndActor asks the hosting node, by an effect, to end the actor's present incarnation.
+// EndActor asks the hosting node, by an effect, to stop the actor's current incarnation.
 type EndActor struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The actor, 16 bytes.
 	ActorId []byte `protobuf:"bytes,1,opt,name=actor_id,json=actorId,proto3" json:"actor_id,omitempty"`
 	// Whether it stays dead even if it has restarts left: then it is dead at once.
 	NoRestart bool `protobuf:"varint,2,opt,name=no_restart,json=noRestart,proto3" json:"no_restart,omitempty"`
-	// Why, for people; at most 4 KiB.
+	// The reason, as readable text; at most 4 KiB.
 	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3525,7 +3525,7 @@ type InheritActor struct {
 	Node *NodeRef `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`
 	// For a detached actor, which must have been marked dead with its node: the job in which the new owner restarts it, 16 bytes.
 	JobId []byte `protobuf:"bytes,4,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
-	// If it is set and the lost node has shut down in order, the restart does not count against max_restarts.
+	// If it is set and the lost node has shut down gracefully, the restart does not count against max_restarts.
 	SpareShutdown bool `protobuf:"varint,5,opt,name=spare_shutdown,json=spareShutdown,proto3" json:"spare_shutdown,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3642,7 +3642,7 @@ func (x *PutLineage) GetRecords() []*LineageRecord {
 	return nil
 }
 
-// DeleteLineage drops lineage; what does not exist is passed over.
+// DeleteLineage deletes lineage records. Records that do not exist are ignored.
 type DeleteLineage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The tasks, 16 bytes each, one after the other; at most 4,096.
@@ -3743,15 +3743,15 @@ func (x *AckEffects) GetThrough() uint64 {
 	return 0
 }
 
-// StateLimits bound what the state keeps. They are part of the state, and change only by a command, because replicas that prune
-// differently would differ.
+// StateLimits bound what the state keeps. They are part of the state, and change only by a command, because replicas that pruned differently would
+// diverge.
 type StateLimits struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Dead nodes kept, the newest.
+	// How many of the newest dead nodes are kept.
 	DeadNodes uint32 `protobuf:"varint,1,opt,name=dead_nodes,json=deadNodes,proto3" json:"dead_nodes,omitempty"`
-	// Ended jobs kept, the newest, with their functions.
+	// How many of the newest finished jobs are kept, with their functions.
 	EndedJobs uint32 `protobuf:"varint,2,opt,name=ended_jobs,json=endedJobs,proto3" json:"ended_jobs,omitempty"`
-	// Dead actors kept, the newest.
+	// How many of the newest dead actors are kept.
 	DeadActors uint32 `protobuf:"varint,3,opt,name=dead_actors,json=deadActors,proto3" json:"dead_actors,omitempty"`
 	// Clients whose request ids are remembered; the one that was silent longest is forgotten first.
 	Clients uint32 `protobuf:"varint,4,opt,name=clients,proto3" json:"clients,omitempty"`
@@ -3929,13 +3929,13 @@ func (x *SetLimits) GetLimits() *StateLimits {
 // ServerRecord is a server of the control plane.
 type ServerRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Its id, which is made with its directory: a server that has lost its disk is another one.
+	// Its id, which is created with its directory. A server that has lost its disk gets a new id.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// What whoever runs it calls it; at most 256 bytes.
+	// The name that its operator has given it; at most 256 bytes.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// Where the other servers reach it; at most 256 bytes.
 	Address string `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
-	// Where it stands.
+	// Its state.
 	Status        ServerStatus `protobuf:"varint,4,opt,name=status,proto3,enum=mobula.v1.ServerStatus" json:"status,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3999,12 +3999,12 @@ func (x *ServerRecord) GetStatus() ServerStatus {
 	return ServerStatus_SERVER_STATUS_UNSPECIFIED
 }
 
-// Layout says which servers and shards there shall be. It lies in shard 0, and the leaders of all shards work towards it.
+// Layout is the desired set of servers and shards. It is stored in shard 0, and the leaders of all shards reconcile the cluster with it.
 type Layout struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Grows by one with each change.
 	Version uint64 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
-	// The servers, oldest first; empty for one that never had a network.
+	// The servers, oldest first; empty for a standalone control plane.
 	Servers []*ServerRecord `protobuf:"bytes,2,rep,name=servers,proto3" json:"servers,omitempty"`
 	// Ids of the servers that were removed last, oldest first.
 	Removed []string `protobuf:"bytes,3,rep,name=removed,proto3" json:"removed,omitempty"`
@@ -4173,7 +4173,7 @@ func (x *SetLayout) GetLayout() *Layout {
 	return nil
 }
 
-// Split has a shard give up the slots of a new one. Commands about them are refused from then on.
+// Split makes a shard give up the slots of a new shard. From then on, it refuses commands for those slots.
 type Split struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The new shard.
@@ -4228,10 +4228,10 @@ func (x *Split) GetAdopted() bool {
 	return false
 }
 
-// Adopt gives a new shard a part of what it begins with.
+// Adopt gives a new shard one part of its initial records.
 type Adopt struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Tells attempts apart: the first part of another one starts afresh.
+	// Identifies the attempt. The first part of another attempt restarts the adoption.
 	Attempt uint64 `protobuf:"varint,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	// Number of the part, from 0.
 	Part uint64 `protobuf:"varint,2,opt,name=part,proto3" json:"part,omitempty"`
@@ -4292,7 +4292,7 @@ func (x *Adopt) GetRecords() []*SnapshotRecord {
 	return nil
 }
 
-// Mirror tells a shard how nodes and jobs have changed in shard 0. What it knows already is passed over.
+// Mirror tells a shard how nodes and jobs have changed in shard 0. The shard ignores changes that it already knows.
 type Mirror struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The cluster revision of shard 0 at which the records were read.
@@ -4365,10 +4365,10 @@ func (x *Mirror) GetLimits() *StateLimits {
 	return nil
 }
 
-// CommandResult is how one command went.
+// CommandResult is the result of one command.
 type CommandResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// How it went.
+	// The outcome.
 	Code ResultCode `protobuf:"varint,1,opt,name=code,proto3,enum=mobula.v1.ResultCode" json:"code,omitempty"`
 	// One sentence for a person; empty when it is OK.
 	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
@@ -4380,9 +4380,9 @@ type CommandResult struct {
 	ActorId []byte `protobuf:"bytes,5,opt,name=actor_id,json=actorId,proto3" json:"actor_id,omitempty"`
 	// CreateActor: whether get_if_exists found an actor.
 	Existed bool `protobuf:"varint,6,opt,name=existed,proto3" json:"existed,omitempty"`
-	// PutKey: the version written; on CONFLICT and ALREADY_EXISTS the version that is there.
+	// PutKey: the version written; on CONFLICT and ALREADY_EXISTS the current version.
 	Version uint64 `protobuf:"varint,7,opt,name=version,proto3" json:"version,omitempty"`
-	// Commands about actors: the present incarnation.
+	// Commands about actors: the current incarnation.
 	Incarnation uint32 `protobuf:"varint,8,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// InheritActor with spare_shutdown: the number of the actor's uncounted restarts.
 	Spared        uint32 `protobuf:"varint,9,opt,name=spared,proto3" json:"spared,omitempty"`
@@ -4596,7 +4596,7 @@ func (x *BatchResult) GetResults() []*CommandResult {
 // LogEntry is one entry of a shard's Raft log: batches of many clients that were committed together.
 type LogEntry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Version of the rules by which the entry is applied; a state machine that does not know it stops for good.
+	// Version of the rules by which the entry is applied; a state machine that does not know it halts.
 	Version uint32 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
 	// The leader's clock when it proposed the entry, Unix time in nanoseconds; the only time that the state machine knows.
 	TimeUnixNs int64 `protobuf:"varint,2,opt,name=time_unix_ns,json=timeUnixNs,proto3" json:"time_unix_ns,omitempty"`
@@ -4657,12 +4657,12 @@ func (x *LogEntry) GetBatches() []*Batch {
 	return nil
 }
 
-// Effect is something that a node shall do because the state changed. It may come more than once.
+// Effect is an action that a node must take because the state changed. It may be delivered more than once.
 type Effect struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Number of the effect, growing within its shard, which the highest byte names.
+	// Number of the effect. It increases within a shard, and its highest byte is the shard's number.
 	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	// The node that shall do it.
+	// The node that must carry it out.
 	Node *NodeRef `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
 	// What to do.
 	//
@@ -4764,12 +4764,12 @@ type Effect_Drain struct {
 }
 
 type Effect_EndActor struct {
-	// End an actor's incarnation.
+	// Stop an actor's incarnation.
 	EndActor *EndActorEffect `protobuf:"bytes,4,opt,name=end_actor,json=endActor,proto3,oneof"`
 }
 
 type Effect_EndJob struct {
-	// End what the node runs for a job, but for detached actors.
+	// Stop a job's work on the node, except for detached actors.
 	EndJob *EndJobEffect `protobuf:"bytes,5,opt,name=end_job,json=endJob,proto3,oneof"`
 }
 
@@ -4782,7 +4782,7 @@ func (*Effect_EndJob) isEffect_Kind() {}
 // DrainEffect tells a node to take no new work.
 type DrainEffect struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Why, for people.
+	// The reason, as readable text.
 	Reason        string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4825,14 +4825,14 @@ func (x *DrainEffect) GetReason() string {
 	return ""
 }
 
-// EndActorEffect tells a node to end an actor's incarnation.
+// EndActorEffect tells a node to stop an actor's incarnation.
 type EndActorEffect struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The actor, 16 bytes.
 	ActorId []byte `protobuf:"bytes,1,opt,name=actor_id,json=actorId,proto3" json:"actor_id,omitempty"`
 	// The incarnation; a newer one is left alone.
 	Incarnation uint32 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	// Why, for people.
+	// The reason, as readable text.
 	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5642,12 +5642,12 @@ type ListRecordsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Consistency.
 	Consistency Consistency `protobuf:"varint,1,opt,name=consistency,proto3,enum=mobula.v1.Consistency" json:"consistency,omitempty"`
-	// The table, and what the keys begin with: an id is whole or absent; a namespace is whole, or absent for all of them; the name
-	// may be any prefix and needs what stands before it.
+	// The table, and the prefix of the keys. An id must be complete or absent. A namespace must be complete, or absent for all namespaces. The
+	// name may be any prefix, and requires the parts before it.
 	Prefix *RecordKey `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
-	// Most records wanted; 0 and anything above 1,000 is 1,000. A page also ends at 2 MiB.
+	// The maximum number of records. 0 and any value above 1,000 mean 1,000. A page also ends at 2 MiB.
 	PageSize uint32 `protobuf:"varint,3,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
-	// The token of the page before; empty for the first.
+	// The token from the previous page; empty for the first page.
 	PageToken []byte `protobuf:"bytes,4,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	// Whether dead nodes, ended jobs and dead actors are left out.
 	LiveOnly bool `protobuf:"varint,5,opt,name=live_only,json=liveOnly,proto3" json:"live_only,omitempty"`
@@ -5807,10 +5807,9 @@ type WatchRecordsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The table and the prefix, as in ListRecordsRequest.
 	Prefix *RecordKey `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
-	// Begin after this revision, to resume a watch; it fails with OUT_OF_RANGE when that is too old to be known. 0 begins with what
-	// happens from now on.
+	// Begin after this revision, to resume a watch; it fails with OUT_OF_RANGE when that is too old to be known. 0 begins with the next change.
 	AfterRevision uint64 `protobuf:"varint,2,opt,name=after_revision,json=afterRevision,proto3" json:"after_revision,omitempty"`
-	// Begin with all the records that there are, and go on from there; after_revision must be 0.
+	// Begin with all existing records, and then continue with the changes; after_revision must be 0.
 	IncludeExisting bool `protobuf:"varint,3,opt,name=include_existing,json=includeExisting,proto3" json:"include_existing,omitempty"`
 	// Actors are watched shard by shard, and where there are several this must say which. An actor that moves to a new shard is
 	// deleted in the old one. All other tables are in shard 0.
@@ -5877,17 +5876,17 @@ func (x *WatchRecordsRequest) GetShard() uint32 {
 	return 0
 }
 
-// WatchRecordsResponse is a piece of a watch.
+// WatchRecordsResponse is one message of a watch.
 type WatchRecordsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What changed, in order; records that were there at the start come as puts.
+	// The changes, in order. Records that existed at the start arrive as puts.
 	Events []*RecordEvent `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
-	// Everything up to here has been sent: resume after it. 0 while the records of the start are being sent. The changes of one
-	// command share a revision; when they need several messages, the last one tells it.
+	// The revision up to which all changes have been sent, and after which a watch can resume. It is 0 while the existing records are being
+	// sent. The changes of one command share a revision. If they need several messages, only the last message has the revision.
 	Revision uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
-	// Whether the records of the start have all been sent.
+	// Whether all existing records have been sent.
 	Synced bool `protobuf:"varint,3,opt,name=synced,proto3" json:"synced,omitempty"`
-	// The reader was too slow and what follows is no longer known. It is the last piece: watch again with include_existing.
+	// The reader was too slow, and the next changes are no longer available. This is the last message, so watch again with include_existing.
 	Cut           bool `protobuf:"varint,4,opt,name=cut,proto3" json:"cut,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5958,7 +5957,7 @@ type RecordEvent struct {
 	Type EventType `protobuf:"varint,1,opt,name=type,proto3,enum=mobula.v1.EventType" json:"type,omitempty"`
 	// Which record.
 	Key *RecordKey `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
-	// The record as it is since then; absent when it was deleted.
+	// The record after the change; absent if it was deleted.
 	Record *Record `protobuf:"bytes,3,opt,name=record,proto3" json:"record,omitempty"`
 	// The revision of the change.
 	Revision      uint64 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"`
@@ -6070,7 +6069,7 @@ func (x *WatchEffectsRequest) GetNode() *NodeRef {
 	return nil
 }
 
-// WatchEffectsResponse is a piece of it.
+// WatchEffectsResponse is one message of that stream.
 type WatchEffectsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Effects of one shard, in the order of their numbers.
@@ -6294,7 +6293,7 @@ type BeatRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The node that sends it.
 	Ref *NodeRef `protobuf:"bytes,1,opt,name=ref,proto3" json:"ref,omitempty"`
-	// What it has free, by name as in NodeRecord.resources; at most 64. Below zero where more was taken than it has.
+	// Its free resources, by name as in NodeRecord.resources; at most 64. An amount is negative if the resource is oversubscribed.
 	Free []*Quantity `protobuf:"bytes,2,rep,name=free,proto3" json:"free,omitempty"`
 	// Tasks that wait there for resources or a worker.
 	Queued        uint32 `protobuf:"varint,3,opt,name=queued,proto3" json:"queued,omitempty"`
@@ -6411,17 +6410,17 @@ func (x *BeatResponse) GetServers() []string {
 // FindRoomRequest describes work that looks for a node.
 type FindRoomRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Who asks: it is not among the answers.
+	// The calling node, which is never selected.
 	From *NodeRef `protobuf:"bytes,1,opt,name=from,proto3" json:"from,omitempty"`
 	// What one task needs, by name as in NodeRecord.resources: "CPU", "GPU", "memory" and custom names; each name once, at most 64.
 	Demand []*Quantity `protobuf:"bytes,2,rep,name=demand,proto3" json:"demand,omitempty"`
 	// Conditions on the node's labels: label and expression, as in Options.label_selector. All must hold. At most 64.
 	Labels []*NodeLabel `protobuf:"bytes,3,rep,name=labels,proto3" json:"labels,omitempty"`
-	// Selectors that do instead, as Options.fallback_strategy; at most 64.
+	// Alternative selectors, as in Options.fallback_strategy; at most 64.
 	Fallbacks []string `protobuf:"bytes,4,rep,name=fallbacks,proto3" json:"fallbacks,omitempty"`
-	// Only this node will do, 16 bytes; empty is any.
+	// Select only this node, 16 bytes; empty for any node.
 	NodeId []byte `protobuf:"bytes,5,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// Most answers; 0 is 1, and the most is 100.
+	// The maximum number of nodes, up to 100; 0 means 1.
 	Nodes uint32 `protobuf:"varint,6,opt,name=nodes,proto3" json:"nodes,omitempty"`
 	// How many such tasks wait; 0 is 1. Capacity for that many is set aside for the caller until the nodes' next heartbeats.
 	Tasks         uint32 `protobuf:"varint,7,opt,name=tasks,proto3" json:"tasks,omitempty"`
@@ -6630,16 +6629,16 @@ func (x *Room) GetTasks() uint32 {
 // PlaceBundlesRequest describes the bundles of a placement group that have no node.
 type PlaceBundlesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Who asks: it may be among the answers, and is preferred where that makes no difference.
+	// The calling node. It may be selected, and it wins ties.
 	From *NodeRef `protobuf:"bytes,1,opt,name=from,proto3" json:"from,omitempty"`
 	// What the bundles need, from 1 to 1,000; at most 1,024 different resources.
 	Bundles []*BundleDemand `protobuf:"bytes,2,rep,name=bundles,proto3" json:"bundles,omitempty"`
-	// How they shall lie on nodes.
+	// How the bundles are placed on nodes.
 	Strategy PlacementGroupStrategy `protobuf:"varint,3,opt,name=strategy,proto3,enum=mobula.v1.PlacementGroupStrategy" json:"strategy,omitempty"`
-	// Nodes, 16 bytes each, that could not reserve lately what they were asked: they are not among the answers. At most 1,000.
+	// Nodes that recently failed to reserve bundles, 16 bytes each and at most 1,000. They are not selected.
 	Avoid [][]byte `protobuf:"bytes,4,rep,name=avoid,proto3" json:"avoid,omitempty"`
-	// Nodes, 16 bytes each, that have other bundles of this group; one that has several may come as often. At most 1,000. STRICT_PACK goes to the
-	// same node, STRICT_SPREAD to none of them, PACK rather there and SPREAD rather elsewhere.
+	// The nodes that have other bundles of this group, 16 bytes each and at most 1,000. A node may be listed once for each bundle. STRICT_PACK
+	// requires the same node, and STRICT_SPREAD excludes these nodes. PACK prefers them, and SPREAD prefers other nodes.
 	Taken         [][]byte `protobuf:"bytes,5,rep,name=taken,proto3" json:"taken,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6762,9 +6761,9 @@ type PlaceBundlesResponse struct {
 	// One for each bundle, in their order, with tasks set to 1; empty if the bundles do not fit now. The capacity is set aside until
 	// the nodes' next heartbeats.
 	Rooms []*Room `protobuf:"bytes,1,rep,name=rooms,proto3" json:"rooms,omitempty"`
-	// No set of the nodes that take work could have the bundles, however idle. Only what is certain is said: a node that joins may change it.
+	// Whether the bundles certainly cannot fit on the nodes that accept work, even if all were idle. A node that joins may change that.
 	Never bool `protobuf:"varint,2,opt,name=never,proto3" json:"never,omitempty"`
-	// One sentence for a person why there is no place: which bundle lacks what, or how many nodes it needs and there are.
+	// A sentence that says why the bundles do not fit: which resources a bundle lacks, or how many nodes the group needs and how many exist.
 	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6980,7 +6979,7 @@ func (x *NodeLoad) GetAgeNs() int64 {
 // JoinRequest asks for membership.
 type JoinRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Version of the protocol between nodes that the caller speaks. Another one than that of the cluster is refused as FAILED_PRECONDITION.
+	// Version of the protocol between nodes that the caller speaks. A version that differs from the cluster's is refused as FAILED_PRECONDITION.
 	Protocol uint32 `protobuf:"varint,1,opt,name=protocol,proto3" json:"protocol,omitempty"`
 	// The secret of the join token, 16 bytes.
 	Secret []byte `protobuf:"bytes,2,opt,name=secret,proto3" json:"secret,omitempty"`
@@ -7169,7 +7168,7 @@ func (x *RenewRequest) GetSigningRequest() []byte {
 	return nil
 }
 
-// RenewResponse has it.
+// RenewResponse has the new certificate.
 type RenewResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The certificate in DER.

@@ -5,7 +5,7 @@
 // source: mobula/v1/controlplane.proto
 
 // The control plane: commands that a shard's state machine applies, the records that it keeps, and the service by which node
-// managers reach it. Commands and records are also what lies in the Raft log and in snapshots: fields are never reused, and nothing
+// managers reach it. Commands and records are also stored in the Raft log and in snapshots. So fields are never reused, and nothing
 // here is a map, so that equal states have equal bytes.
 
 package mobulav1
@@ -39,10 +39,9 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// ControlPlaneService is the control plane as a whole: every server answers every call, whichever shard it concerns and whoever
-// leads that. A call waits during an election. Every call may fail with UNAVAILABLE (no majority, closing), RESOURCE_EXHAUSTED (a
-// queue is full, the disk is full) or INVALID_ARGUMENT; the status carries an ErrorValue that says whether the work may have
-// happened.
+// ControlPlaneService is the control plane as a whole: every server answers every call, whichever shard it concerns and whichever server leads that
+// shard. A call waits during an election. Every call may fail with UNAVAILABLE (no majority, closing), RESOURCE_EXHAUSTED (a queue is full, the disk
+// is full) or INVALID_ARGUMENT; the status carries an ErrorValue that says whether the work may have happened.
 type ControlPlaneServiceClient interface {
 	// ApplyCommands runs commands in order and answers once they are durable. A command that is refused does not stop those after
 	// it. The call may be repeated with the same request ids after any error: what was applied is not applied again.
@@ -51,10 +50,11 @@ type ControlPlaneServiceClient interface {
 	GetRecords(ctx context.Context, in *GetRecordsRequest, opts ...grpc.CallOption) (*GetRecordsResponse, error)
 	// ListRecords reads the records of one table in the order of their keys, a page at a time.
 	ListRecords(ctx context.Context, in *ListRecordsRequest, opts ...grpc.CallOption) (*ListRecordsResponse, error)
-	// WatchRecords streams changes of one table in the order in which they happened, each once. A resumed watch begins where the one
-	// before ended.
+	// WatchRecords streams changes of one table in the order in which they happened, each once. A resumed watch begins where the previous watch
+	// stopped.
 	WatchRecords(ctx context.Context, in *WatchRecordsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchRecordsResponse], error)
-	// WatchEffects streams what one node shall do. An effect comes again, after a reconnect, until an AckEffects command covers it.
+	// WatchEffects streams the effects that one node must carry out. After a reconnect, an effect is sent again until an AckEffects command
+	// covers it.
 	WatchEffects(ctx context.Context, in *WatchEffectsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchEffectsResponse], error)
 	// GetShard describes this server's replica of a shard.
 	GetShard(ctx context.Context, in *GetShardRequest, opts ...grpc.CallOption) (*GetShardResponse, error)
@@ -199,10 +199,9 @@ func (c *controlPlaneServiceClient) GetLoads(ctx context.Context, in *GetLoadsRe
 // All implementations must embed UnimplementedControlPlaneServiceServer
 // for forward compatibility.
 //
-// ControlPlaneService is the control plane as a whole: every server answers every call, whichever shard it concerns and whoever
-// leads that. A call waits during an election. Every call may fail with UNAVAILABLE (no majority, closing), RESOURCE_EXHAUSTED (a
-// queue is full, the disk is full) or INVALID_ARGUMENT; the status carries an ErrorValue that says whether the work may have
-// happened.
+// ControlPlaneService is the control plane as a whole: every server answers every call, whichever shard it concerns and whichever server leads that
+// shard. A call waits during an election. Every call may fail with UNAVAILABLE (no majority, closing), RESOURCE_EXHAUSTED (a queue is full, the disk
+// is full) or INVALID_ARGUMENT; the status carries an ErrorValue that says whether the work may have happened.
 type ControlPlaneServiceServer interface {
 	// ApplyCommands runs commands in order and answers once they are durable. A command that is refused does not stop those after
 	// it. The call may be repeated with the same request ids after any error: what was applied is not applied again.
@@ -211,10 +210,11 @@ type ControlPlaneServiceServer interface {
 	GetRecords(context.Context, *GetRecordsRequest) (*GetRecordsResponse, error)
 	// ListRecords reads the records of one table in the order of their keys, a page at a time.
 	ListRecords(context.Context, *ListRecordsRequest) (*ListRecordsResponse, error)
-	// WatchRecords streams changes of one table in the order in which they happened, each once. A resumed watch begins where the one
-	// before ended.
+	// WatchRecords streams changes of one table in the order in which they happened, each once. A resumed watch begins where the previous watch
+	// stopped.
 	WatchRecords(*WatchRecordsRequest, grpc.ServerStreamingServer[WatchRecordsResponse]) error
-	// WatchEffects streams what one node shall do. An effect comes again, after a reconnect, until an AckEffects command covers it.
+	// WatchEffects streams the effects that one node must carry out. After a reconnect, an effect is sent again until an AckEffects command
+	// covers it.
 	WatchEffects(*WatchEffectsRequest, grpc.ServerStreamingServer[WatchEffectsResponse]) error
 	// GetShard describes this server's replica of a shard.
 	GetShard(context.Context, *GetShardRequest) (*GetShardResponse, error)
@@ -520,9 +520,9 @@ const (
 //
 // ClusterService is how nodes become members of a cluster. The node that has the cluster's authority serves it, over TLS.
 type ClusterServiceClient interface {
-	// Join gives a node a certificate for a token. It is the one method that may be called without a certificate.
+	// Join gives a node a certificate in exchange for a token. It is the only method that may be called without a certificate.
 	Join(ctx context.Context, in *JoinRequest, opts ...grpc.CallOption) (*JoinResponse, error)
-	// Renew gives a node that has a certificate its next one.
+	// Renew gives a node a new certificate. The node must present its current one.
 	Renew(ctx context.Context, in *RenewRequest, opts ...grpc.CallOption) (*RenewResponse, error)
 }
 
@@ -560,9 +560,9 @@ func (c *clusterServiceClient) Renew(ctx context.Context, in *RenewRequest, opts
 //
 // ClusterService is how nodes become members of a cluster. The node that has the cluster's authority serves it, over TLS.
 type ClusterServiceServer interface {
-	// Join gives a node a certificate for a token. It is the one method that may be called without a certificate.
+	// Join gives a node a certificate in exchange for a token. It is the only method that may be called without a certificate.
 	Join(context.Context, *JoinRequest) (*JoinResponse, error)
-	// Renew gives a node that has a certificate its next one.
+	// Renew gives a node a new certificate. The node must present its current one.
 	Renew(context.Context, *RenewRequest) (*RenewResponse, error)
 	mustEmbedUnimplementedClusterServiceServer()
 }

@@ -580,7 +580,7 @@ type SummarizeMemoryResponse struct {
 	CallSites []*MemoryGroup `protobuf:"bytes,2,rep,name=call_sites,json=callSites,proto3" json:"call_sites,omitempty"`
 	// By holder, the largest first. An object with several holders counts for each of them.
 	Holders []*MemoryGroup `protobuf:"bytes,3,rep,name=holders,proto3" json:"holders,omitempty"`
-	// Whether a list was cut. The total is exact all the same.
+	// Whether a list was truncated. The total is still exact.
 	Truncated bool `protobuf:"varint,4,opt,name=truncated,proto3" json:"truncated,omitempty"`
 	// The nodes that were counted.
 	Coverage      *Coverage `protobuf:"bytes,5,opt,name=coverage,proto3" json:"coverage,omitempty"`
@@ -1223,7 +1223,7 @@ type StopRequest struct {
 	Force bool `protobuf:"varint,4,opt,name=force,proto3" json:"force,omitempty"`
 	// For an actor: whether it restarts if it has restarts left.
 	AllowRestart bool `protobuf:"varint,5,opt,name=allow_restart,json=allowRestart,proto3" json:"allow_restart,omitempty"`
-	// Who asks, such as "alice from the dashboard"; required, and at most 256 bytes. The program's error says "was cancelled by" and this.
+	// Who asks, such as "alice from the dashboard"; required, and at most 256 bytes. The program's error includes it, after "was cancelled by".
 	Requester string `protobuf:"bytes,6,opt,name=requester,proto3" json:"requester,omitempty"`
 	// Whether only the node that is asked acts.
 	Local         bool `protobuf:"varint,7,opt,name=local,proto3" json:"local,omitempty"`

@@ -37,7 +37,7 @@ const (
 	FrameKind_FRAME_KIND_WELCOME FrameKind = 2
 	// Node to client: the session is refused; the node closes the connection.
 	FrameKind_FRAME_KIND_REFUSED FrameKind = 3
-	// Either way: an orderly end; the sender sends nothing more.
+	// Either way: a graceful close; the sender sends nothing more.
 	FrameKind_FRAME_KIND_GOODBYE FrameKind = 4
 	// Client to node and node to worker: a Template.
 	FrameKind_FRAME_KIND_TEMPLATE FrameKind = 8
@@ -107,7 +107,7 @@ const (
 	FrameKind_FRAME_KIND_ACTOR_GONE FrameKind = 56
 	// Worker to node: Yield.
 	FrameKind_FRAME_KIND_YIELD FrameKind = 57
-	// Worker to node, and from there to the node that had the actor made: Checkpoint.
+	// Worker to node, and from there to the actor's owner node: Checkpoint.
 	FrameKind_FRAME_KIND_CHECKPOINT FrameKind = 58
 )
 
@@ -236,7 +236,7 @@ const (
 	Role_ROLE_DRIVER Role = 1
 	// A process that the node manager started to run tasks and actors.
 	Role_ROLE_WORKER Role = 2
-	// Another node, for a job whose driver is there. Each of the two is client and node to the other: both submit, hold, get and answer.
+	// Another node, for a job whose driver is there. Each end acts as both client and node: both submit, hold, get and answer.
 	Role_ROLE_NODE Role = 3
 )
 
@@ -283,13 +283,13 @@ func (Role) EnumDescriptor() ([]byte, []int) {
 	return file_mobula_v1_session_proto_rawDescGZIP(), []int{1}
 }
 
-// Draining is how far a node is that is about to leave its cluster.
+// Draining is the phase of a node's drain.
 type Draining int32
 
 const (
 	// Not set: it is not about to leave.
 	Draining_DRAINING_UNSPECIFIED Draining = 0
-	// It takes no more tasks, and the values that lie there are to be fetched. It says so, or what follows, once a second.
+	// It accepts no more tasks, and peers must pull the values that they need from it. It reports this phase or a later one once a second.
 	Draining_DRAINING_BEGUN Draining = 1
 	// It only waits for the calls of its actors. Actors that can restart on another node are sent no more calls.
 	Draining_DRAINING_LAST Draining = 2
@@ -340,7 +340,7 @@ func (Draining) EnumDescriptor() ([]byte, []int) {
 	return file_mobula_v1_session_proto_rawDescGZIP(), []int{2}
 }
 
-// PlacementGroupStrategy says how the bundles of a group lie on nodes.
+// PlacementGroupStrategy says how the bundles of a group are placed on nodes.
 type PlacementGroupStrategy int32
 
 const (
@@ -724,7 +724,7 @@ func (x *FunctionInfo) GetSignature() string {
 // Hello opens a session. A driver that serves functions from its own executable sends that executable's descriptor beside it.
 type Hello struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Version of this protocol; a node refuses what it does not speak.
+	// Version of this protocol; a node refuses a version that it does not support.
 	ProtocolVersion uint32 `protobuf:"varint,1,opt,name=protocol_version,json=protocolVersion,proto3" json:"protocol_version,omitempty"`
 	// Build of the client, for people.
 	Build string `protobuf:"bytes,2,opt,name=build,proto3" json:"build,omitempty"`
@@ -753,23 +753,23 @@ type Hello struct {
 	WorkerArgs []string `protobuf:"bytes,13,rep,name=worker_args,json=workerArgs,proto3" json:"worker_args,omitempty"`
 	// Working directory of the driver, in which its workers start.
 	WorkingDir string `protobuf:"bytes,14,opt,name=working_dir,json=workingDir,proto3" json:"working_dir,omitempty"`
-	// Environment that the job's workers get, beside the node's own allow-list.
+	// Environment variables of the job's workers, in addition to those that they inherit from the node.
 	WorkerEnv map[string]string `protobuf:"bytes,15,rep,name=worker_env,json=workerEnv,proto3" json:"worker_env,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Worker id, 16 bytes, when the role is worker.
 	WorkerId []byte `protobuf:"bytes,16,opt,name=worker_id,json=workerId,proto3" json:"worker_id,omitempty"`
-	// Whether the node ends when this driver's session does (embedded node).
+	// Whether the node stops when this driver's session closes (embedded node).
 	OwnsNode bool `protobuf:"varint,17,opt,name=owns_node,json=ownsNode,proto3" json:"owns_node,omitempty"`
 	// Whether log lines of workers are wanted.
 	WantsLogs bool `protobuf:"varint,18,opt,name=wants_logs,json=wantsLogs,proto3" json:"wants_logs,omitempty"`
-	// Whether the client can read values that lie on disk. A node moves nothing there that a client uses which cannot.
+	// Whether the client can read spilled values. If it cannot, the node does not spill the values that the client uses.
 	ReadsFiles bool `protobuf:"varint,19,opt,name=reads_files,json=readsFiles,proto3" json:"reads_files,omitempty"`
-	// Whether the client unpins each value as often as it was pinned for it. For others the release of the last hold ends all their pins of an object.
+	// Whether the client sends one Unpin for each pin. Otherwise, releasing its last hold on an object removes all its pins of that object.
 	Unpins bool `protobuf:"varint,20,opt,name=unpins,proto3" json:"unpins,omitempty"`
 	// The job, 16 bytes, when the role is node.
 	JobId []byte `protobuf:"bytes,21,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
 	// Address of the node that says hello, where the bytes of its values are fetched, when the role is node.
 	Address string `protobuf:"bytes,22,opt,name=address,proto3" json:"address,omitempty"`
-	// Whether the job's executable is to be fetched there.
+	// Whether the receiver must fetch the job's executable from that address.
 	SendsExecutable bool `protobuf:"varint,23,opt,name=sends_executable,json=sendsExecutable,proto3" json:"sends_executable,omitempty"`
 	// SHA-256 of the job's executable, when the role is node: a node that has it from another job does not fetch it. Empty: it is fetched.
 	ExecutableHash []byte `protobuf:"bytes,24,opt,name=executable_hash,json=executableHash,proto3" json:"executable_hash,omitempty"`
@@ -1157,7 +1157,7 @@ type Welcome struct {
 	SessionId uint64 `protobuf:"varint,2,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	// The job, 16 bytes.
 	JobId []byte `protobuf:"bytes,3,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
-	// First 8 bytes of the ids of tasks that this session makes outside a task, and of what it puts.
+	// First 8 bytes of the ids of tasks that this session submits outside a task, and of its puts.
 	IdRoot []byte `protobuf:"bytes,4,opt,name=id_root,json=idRoot,proto3" json:"id_root,omitempty"`
 	// Build of the node, for people.
 	Build string `protobuf:"bytes,5,opt,name=build,proto3" json:"build,omitempty"`
@@ -1173,11 +1173,11 @@ type Welcome struct {
 	Address string `protobuf:"bytes,10,opt,name=address,proto3" json:"address,omitempty"`
 	// Process id of the node manager.
 	NodePid int32 `protobuf:"varint,11,opt,name=node_pid,json=nodePid,proto3" json:"node_pid,omitempty"`
-	// To a worker: bytes of items of streams that it may yield before more credit comes; 0 is as many as it likes.
+	// To a worker: bytes of items of streams that it may yield before more credit comes; 0 means no limit.
 	ItemCreditBytes uint64 `protobuf:"varint,12,opt,name=item_credit_bytes,json=itemCreditBytes,proto3" json:"item_credit_bytes,omitempty"`
-	// The "host:port" that the node advertises to its cluster; empty for a node that is alone.
+	// The "host:port" that the node advertises to its cluster; empty for a standalone node.
 	NetworkAddress string `protobuf:"bytes,13,opt,name=network_address,json=networkAddress,proto3" json:"network_address,omitempty"`
-	// Id of the cluster, 16 bytes, the same on all its nodes; empty for a node that is alone.
+	// Id of the cluster, 16 bytes, the same on all its nodes; empty for a standalone node.
 	ClusterId []byte `protobuf:"bytes,14,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	// To another node: whether the sender understands Location frames and stamps.
 	Locates bool `protobuf:"varint,15,opt,name=locates,proto3" json:"locates,omitempty"`
@@ -1329,7 +1329,7 @@ func (x *Welcome) GetFences() bool {
 	return false
 }
 
-// Refused answers Hello when the session cannot be.
+// Refused answers Hello if the session cannot be opened.
 type Refused struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Why, and what to do.
@@ -1375,10 +1375,10 @@ func (x *Refused) GetError() *ErrorValue {
 	return nil
 }
 
-// Goodbye ends a session in order.
+// Goodbye closes a session gracefully.
 type Goodbye struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Why, for people.
+	// The reason, as readable text.
 	Reason string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
 	// To a driver whose job was stopped: the error of everything that the driver waits for or asks for afterwards.
 	// From a driver: the unhandled error that makes the program close its session. The job then fails with that error's message.
@@ -1502,7 +1502,7 @@ type Submit struct {
 	RefArgs []*RefArg `protobuf:"bytes,5,rep,name=ref_args,json=refArgs,proto3" json:"ref_args,omitempty"`
 	// The actor, 16 bytes, for a call of a method.
 	ActorId []byte `protobuf:"bytes,6,opt,name=actor_id,json=actorId,proto3" json:"actor_id,omitempty"`
-	// Time that the caller gives the task from now, in nanoseconds; 0 is without limit.
+	// Time that the caller gives the task from now, in nanoseconds; 0 means no limit.
 	TimeoutNs int64 `protobuf:"varint,7,opt,name=timeout_ns,json=timeoutNs,proto3" json:"timeout_ns,omitempty"`
 	// W3C traceparent of the caller's span; empty when tracing is off.
 	Traceparent string `protobuf:"bytes,8,opt,name=traceparent,proto3" json:"traceparent,omitempty"`
@@ -1659,7 +1659,7 @@ func (x *Submit) GetCaller() uint32 {
 	return 0
 }
 
-// Put makes an object of a value that the client has.
+// Put stores a client's value as an object.
 type Put struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The object, 20 bytes, made by the client.
@@ -1728,7 +1728,7 @@ type Hold struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Ids, 20 bytes each.
 	ObjectIds []byte `protobuf:"bytes,1,opt,name=object_ids,json=objectIds,proto3" json:"object_ids,omitempty"`
-	// Whether they are pinned in place of held: the client holds them, and goes on reading arguments of a task that ends.
+	// Whether to pin the objects instead of holding them. The client already holds them, and keeps reading the arguments of a finishing task.
 	Pin           bool `protobuf:"varint,2,opt,name=pin,proto3" json:"pin,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1879,7 +1879,7 @@ func (x *Get) GetReadyOnly() bool {
 	return false
 }
 
-// Cancel ends a task; its refs resolve to a CANCELLED error unless it was done first.
+// Cancel cancels a task; its refs resolve to a CANCELLED error unless it was done first.
 type Cancel struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// An object that the task returns, 20 bytes.
@@ -1943,7 +1943,7 @@ func (x *Cancel) GetRecursive() bool {
 	return false
 }
 
-// KillActor ends an actor at once.
+// KillActor kills an actor immediately.
 type KillActor struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The actor, 16 bytes.
@@ -2001,13 +2001,13 @@ func (x *KillActor) GetNoRestart() bool {
 // Credit lets the receiver send more, and acknowledges submissions. All figures are totals since the session began.
 type Credit struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Every Submit up to this sequence number is at the node for good. From a driver: how many notices of output it has written.
+	// The node has accepted every Submit up to this sequence number. From a driver: the number of output notices that it has written.
 	Acked uint64 `protobuf:"varint,1,opt,name=acked,proto3" json:"acked,omitempty"`
 	// Bytes of Submit and Put (to a client) or of results (to the node) that may have been sent in all.
 	Bytes uint64 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	// Number of Submit and Put frames that may have been sent in all; not used towards the node.
 	Count uint64 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
-	// To a worker: bytes of items of streams that it may have yielded in all; 0 when nothing is said of that.
+	// To a worker: bytes of items of streams that it may have yielded in total; 0 leaves that credit unchanged.
 	ItemBytes     uint64 `protobuf:"varint,4,opt,name=item_bytes,json=itemBytes,proto3" json:"item_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2272,7 +2272,7 @@ func (x *Location) GetValue() []byte {
 	return nil
 }
 
-// Result tells a client of an object: its value, its error, or only that it is ready.
+// Result reports an object's value or error to a client, or only that the object is ready.
 type Result struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The submission whose result this is; 0 when it answers a Get.
@@ -2281,9 +2281,9 @@ type Result struct {
 	Index uint32 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
 	// The object, 20 bytes, when it answers a Get.
 	ObjectId []byte `protobuf:"bytes,3,opt,name=object_id,json=objectId,proto3" json:"object_id,omitempty"`
-	// The encoded Value, an error included; empty when only readiness is told.
+	// The encoded Value, an error included; empty if only readiness is reported.
 	Value []byte `protobuf:"bytes,4,opt,name=value,proto3" json:"value,omitempty"`
-	// Size of the value when only readiness is told.
+	// Size of the value if only readiness is reported.
 	Size          uint64 `protobuf:"varint,5,opt,name=size,proto3" json:"size,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2354,7 +2354,7 @@ func (x *Result) GetSize() uint64 {
 	return 0
 }
 
-// Notice is something that a person at the driver should read.
+// Notice is worker output or a warning, for the driver to show.
 type Notice struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The kind.
@@ -2635,7 +2635,7 @@ type Query_State struct {
 }
 
 type Query_CreatePlacementGroup struct {
-	// Makes a placement group; answered when it is entered, not when it has its resources.
+	// Creates a placement group. The reply comes when the group is registered, not when its resources are reserved.
 	CreatePlacementGroup *CreatePlacementGroup `protobuf:"bytes,7,opt,name=create_placement_group,json=createPlacementGroup,proto3,oneof"`
 }
 
@@ -2749,8 +2749,8 @@ func (x *Reborrow) GetPath() []byte {
 	return nil
 }
 
-// ServedModule has the schema of a module kept with the job, and compared with what a caller believes. The Reply has an error of kind STALE_STUBS
-// if calls cannot work.
+// ServedModule records a module's schema with the job, and compares it with a caller's contract. The Reply has an error of kind STALE_STUBS if calls
+// cannot work.
 type ServedModule struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A mobula.schema.v1.Schema, as JSON.
@@ -2932,7 +2932,7 @@ type CreatePlacementGroup struct {
 	PlacementGroupId []byte `protobuf:"bytes,1,opt,name=placement_group_id,json=placementGroupId,proto3" json:"placement_group_id,omitempty"`
 	// What each bundle reserves.
 	Bundles []*Bundle `protobuf:"bytes,2,rep,name=bundles,proto3" json:"bundles,omitempty"`
-	// Where they lie.
+	// How they are placed on nodes.
 	Strategy PlacementGroupStrategy `protobuf:"varint,3,opt,name=strategy,proto3,enum=mobula.v1.PlacementGroupStrategy" json:"strategy,omitempty"`
 	// Its name within the namespace of the job; empty is none.
 	Name string `protobuf:"bytes,4,opt,name=name,proto3" json:"name,omitempty"`
@@ -3053,7 +3053,7 @@ func (x *Bundle) GetResources() map[string]int64 {
 	return nil
 }
 
-// RemovePlacementGroup gives a group's resources back; what runs inside is ended.
+// RemovePlacementGroup releases a group's resources, and stops the work in it.
 type RemovePlacementGroup struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The group, 16 bytes.
@@ -3727,7 +3727,7 @@ type ActorFound struct {
 	ActorId []byte `protobuf:"bytes,1,opt,name=actor_id,json=actorId,proto3" json:"actor_id,omitempty"`
 	// Its class, "import/path.Type".
 	Class string `protobuf:"bytes,2,opt,name=class,proto3" json:"class,omitempty"`
-	// The template with which it was made, for a client that has not got its class.
+	// The template from which it was created, for a client that does not have its class.
 	Template      *Template `protobuf:"bytes,3,opt,name=template,proto3" json:"template,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3930,11 +3930,12 @@ type GrantRequest struct {
 	Bytes uint64 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	// Number of the call site; 0 is unknown.
 	CallSite uint32 `protobuf:"varint,3,opt,name=call_site,json=callSite,proto3" json:"call_site,omitempty"`
-	// How long the request may wait, in nanoseconds; 0 is without limit.
+	// How long the request may wait, in nanoseconds; 0 means no limit.
 	TimeoutNs int64 `protobuf:"varint,4,opt,name=timeout_ns,json=timeoutNs,proto3" json:"timeout_ns,omitempty"`
 	// Set to withdraw an earlier request of that id.
 	Withdraw bool `protobuf:"varint,5,opt,name=withdraw,proto3" json:"withdraw,omitempty"`
-	// Whether the node makes the segment, for a client that cannot: the object has it for itself, and nobody can write there once it is named.
+	// Whether the node creates the segment, for a client that cannot. The segment has only this object, and is sealed once the client names its
+	// location.
 	ByNode        bool `protobuf:"varint,6,opt,name=by_node,json=byNode,proto3" json:"by_node,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4019,11 +4020,11 @@ type Grant struct {
 	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	// Length of the segment that the client may create; 0 when bytes were refused.
 	Bytes uint64 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	// Id that the segment shall have.
+	// Id that the segment must have.
 	Segment uint32 `protobuf:"varint,3,opt,name=segment,proto3" json:"segment,omitempty"`
 	// Why not, when refused.
 	Error *ErrorValue `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
-	// The number that the segment has among the descriptors of the node's process, when the node has made it.
+	// The number that the segment has among the descriptors of the node's process, if the node has created it.
 	NodeFd        uint32 `protobuf:"varint,5,opt,name=node_fd,json=nodeFd,proto3" json:"node_fd,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4099,7 +4100,7 @@ type Freed struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The places.
 	Blocks []*Block `protobuf:"bytes,1,rep,name=blocks,proto3" json:"blocks,omitempty"`
-	// Whether the writer shall give back its empty segments, because others wait for memory.
+	// Whether the writer must return its empty segments, because others wait for memory.
 	GiveBack      bool `protobuf:"varint,2,opt,name=give_back,json=giveBack,proto3" json:"give_back,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4241,8 +4242,8 @@ func (x *SegmentGone) GetSegment() uint32 {
 	return 0
 }
 
-// Collect asks a client to run its garbage collector and to send releases, because memory is short, and to unpin stored values that it does not read at
-// the moment: it asks again for those that it needs. A node that is asked by another one asks its clients of the job.
+// Collect tells a client that memory is short. The client runs its garbage collector, sends its releases, and unpins the stored values that it is
+// not reading. It asks for them again when it needs them. A node that gets Collect from a peer sends it to its own clients in the job.
 type Collect struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Bytes that the client holds.
@@ -4309,13 +4310,13 @@ type Execute struct {
 	ActorId []byte `protobuf:"bytes,8,opt,name=actor_id,json=actorId,proto3" json:"actor_id,omitempty"`
 	// The actor's incarnation, from 1.
 	Incarnation uint32 `protobuf:"varint,9,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	// Time left, in nanoseconds; 0 is without limit.
+	// Time left, in nanoseconds; 0 means no limit.
 	TimeoutNs int64 `protobuf:"varint,10,opt,name=timeout_ns,json=timeoutNs,proto3" json:"timeout_ns,omitempty"`
 	// W3C traceparent.
 	Traceparent string `protobuf:"bytes,11,opt,name=traceparent,proto3" json:"traceparent,omitempty"`
 	// W3C tracestate.
 	Tracestate string `protobuf:"bytes,12,opt,name=tracestate,proto3" json:"tracestate,omitempty"`
-	// Units of resources that are assigned; set when the function asks for others than one CPU.
+	// Units of resources that are assigned; set when the function asks for anything other than one CPU.
 	Resources map[string]int64 `protobuf:"bytes,13,rep,name=resources,proto3" json:"resources,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// GPUs assigned, by index.
 	Gpus []uint32 `protobuf:"varint,14,rep,packed,name=gpus,proto3" json:"gpus,omitempty"`
@@ -4323,9 +4324,9 @@ type Execute struct {
 	Keywords []string `protobuf:"bytes,15,rep,name=keywords,proto3" json:"keywords,omitempty"`
 	// Whether ids of children are derived (the task may run again) or drawn from the root.
 	MayRunAgain bool `protobuf:"varint,16,opt,name=may_run_again,json=mayRunAgain,proto3" json:"may_run_again,omitempty"`
-	// Nanoseconds that the task waited at the node from when its arguments were there, for the trace; at least 1.
+	// Nanoseconds that the task waited at the node after its arguments were ready, for the trace; at least 1.
 	QueuedNs int64 `protobuf:"varint,17,opt,name=queued_ns,json=queuedNs,proto3" json:"queued_ns,omitempty"`
-	// For the creation of an actor that lived before: the state that it saved last. Its position says nothing.
+	// For the constructor of a restarted actor: its latest checkpoint. The field `position` is not used.
 	Checkpoint    *ResolvedArg `protobuf:"bytes,18,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4487,7 +4488,7 @@ func (x *Execute) GetCheckpoint() *ResolvedArg {
 	return nil
 }
 
-// Checkpoint gives an actor's state to the node, for the next process in which it lives. The state before goes when this one is kept.
+// Checkpoint gives the node an actor's state, for the actor's next incarnation. It replaces the previous checkpoint.
 type Checkpoint struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The actor, 16 bytes.
@@ -4562,11 +4563,11 @@ type Done struct {
 	Failed bool `protobuf:"varint,3,opt,name=failed,proto3" json:"failed,omitempty"`
 	// Nanoseconds that it ran.
 	RunNs int64 `protobuf:"varint,4,opt,name=run_ns,json=runNs,proto3" json:"run_ns,omitempty"`
-	// Whether the actor ended itself in this call.
+	// Whether the actor asked to exit in this call.
 	ExitActor bool `protobuf:"varint,5,opt,name=exit_actor,json=exitActor,proto3" json:"exit_actor,omitempty"`
 	// Names of the registered errors in the chain, for retry_exceptions.
 	ErrorNames []string `protobuf:"bytes,6,rep,name=error_names,json=errorNames,proto3" json:"error_names,omitempty"`
-	// Whether the process takes nothing new and ends after this.
+	// Whether the process accepts no new work, and exits after this task.
 	ExitWorker    bool `protobuf:"varint,7,opt,name=exit_worker,json=exitWorker,proto3" json:"exit_worker,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4717,14 +4718,14 @@ func (x *Yield) GetValue() []byte {
 	return nil
 }
 
-// Consumed says how far a stream was read. The producer of one with generator_backpressure pauses when it is as many items ahead as that option
-// says. Any producer may give the item after the one that was read last, credit or not.
+// Consumed says how many items of a stream have been read. With generator_backpressure, the producer pauses when it is that many items ahead. A
+// producer may always send the item after the last one read, even without credit.
 type Consumed struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The stream, object 0 of its task, 20 bytes; from a client.
 	ObjectId []byte `protobuf:"bytes,1,opt,name=object_id,json=objectId,proto3" json:"object_id,omitempty"`
-	// Items that were read in all; more than there are when the reader waits for the end of the stream; 2^63 when nobody
-	// reads any more, so that the producer never waits and its items are dropped.
+	// The total number of items read. It exceeds the number of items if the reader waits for the end of the stream. It is 2^63 if the stream has
+	// no reader any more, so that the producer never waits and its items are dropped.
 	Items uint64 `protobuf:"varint,2,opt,name=items,proto3" json:"items,omitempty"`
 	// The node's number of the task; to a worker.
 	Handle        uint64 `protobuf:"varint,3,opt,name=handle,proto3" json:"handle,omitempty"`
@@ -4783,19 +4784,20 @@ func (x *Consumed) GetHandle() uint64 {
 	return 0
 }
 
-// Blocked says that a running task waits in get, and gives back what stands behind it in its lane.
+// Blocked says that a running task waits in a get, and returns the tasks that are queued behind it in its lane.
 type Blocked struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The task that waits; 0 when the process does not know which.
 	Handle uint64 `protobuf:"varint,1,opt,name=handle,proto3" json:"handle,omitempty"`
 	// Tasks of the lane that have not begun and that the node must schedule again.
 	Returned []uint64 `protobuf:"varint,2,rep,packed,name=returned,proto3" json:"returned,omitempty"`
-	// What the task waits for, one entry for each of its gets: said when they have lasted for some seconds, in a further Blocked for the same task.
+	// The objects that the task waits for, with one entry for each of its gets. The worker sends them in a further Blocked, after the gets have
+	// waited for some seconds.
 	Awaited []*Awaited `protobuf:"bytes,3,rep,name=awaited,proto3" json:"awaited,omitempty"`
-	// What the task has asked for before this and waits for, where that is one get for a few objects: once enough of them are there, their values are on their
-	// way, and the task keeps its CPUs. A task that blocks without this field releases its CPUs.
+	// The objects that the task has already requested, if it waits in one get for a few objects. If enough of them are ready, their values are
+	// already on their way, and the task keeps its CPUs. A task that blocks without this field releases its CPUs.
 	Asked *Awaited `protobuf:"bytes,4,opt,name=asked,proto3" json:"asked,omitempty"`
-	// The task waits for the answer to a GrantRequest that went before. It keeps its CPUs if none of its process's waits at the node.
+	// The task waits for the answer to an earlier GrantRequest. It keeps its CPUs if the node has answered all requests of its process.
 	Room          bool `protobuf:"varint,5,opt,name=room,proto3" json:"room,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4871,7 +4873,7 @@ type Awaited struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The ids of the objects that are missing, 20 bytes each.
 	ObjectIds []byte `protobuf:"bytes,1,opt,name=object_ids,json=objectIds,proto3" json:"object_ids,omitempty"`
-	// How many of them it needs to go on; 0 is all.
+	// How many of them it needs to continue; 0 means all.
 	Need          uint32 `protobuf:"varint,2,opt,name=need,proto3" json:"need,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4921,7 +4923,7 @@ func (x *Awaited) GetNeed() uint32 {
 	return 0
 }
 
-// Unblocked says that the task goes on.
+// Unblocked says that the task has resumed.
 type Unblocked struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The task.
@@ -4967,7 +4969,7 @@ func (x *Unblocked) GetHandle() uint64 {
 	return 0
 }
 
-// Revoke asks a worker to give back what has not begun in a lane.
+// Revoke asks a worker to return the tasks of a lane that have not started.
 type Revoke struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The lane.
@@ -5018,7 +5020,7 @@ type Revoked struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The lane.
 	Lane uint32 `protobuf:"varint,1,opt,name=lane,proto3" json:"lane,omitempty"`
-	// What had not begun.
+	// The tasks that had not started.
 	Returned      []uint64 `protobuf:"varint,2,rep,packed,name=returned,proto3" json:"returned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5068,12 +5070,12 @@ func (x *Revoked) GetReturned() []uint64 {
 	return nil
 }
 
-// CancelTask ends the context of a running task.
+// CancelTask cancels a running task.
 type CancelTask struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The task.
 	Handle uint64 `protobuf:"varint,1,opt,name=handle,proto3" json:"handle,omitempty"`
-	// Why, for people.
+	// The reason, as readable text.
 	Reason        string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5123,15 +5125,15 @@ func (x *CancelTask) GetReason() string {
 	return ""
 }
 
-// ActorGone tells a worker that an actor's state may be dropped. A node tells it the one that had the actor made when its process has ended and it restarts,
-// and when it is dead for good.
+// ActorGone tells a worker that an actor's state may be dropped. The actor's node also sends it to the owner node, when the actor restarts after its
+// process has exited and when it is permanently dead.
 type ActorGone struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The actor, 16 bytes.
 	ActorId []byte `protobuf:"bytes,1,opt,name=actor_id,json=actorId,proto3" json:"actor_id,omitempty"`
 	// Between nodes: the incarnation that comes next; the last one when the actor is dead.
 	Incarnation uint32 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	// Between nodes: why the actor is dead for good.
+	// Between nodes: why the actor is permanently dead.
 	Death         *ErrorValue `protobuf:"bytes,3,opt,name=death,proto3" json:"death,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5188,10 +5190,10 @@ func (x *ActorGone) GetDeath() *ErrorValue {
 	return nil
 }
 
-// Exit asks a worker to end: it finishes nothing more and closes its session.
+// Exit asks a worker to exit. The worker finishes no further work, and closes its session.
 type Exit struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Why, for people.
+	// The reason, as readable text.
 	Reason        string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: mobula/v1/state.proto
 
-// The state of a node, for people and their tools: the command line, the dashboard, tests. Nothing here is on the way of a task.
+// The state of a node, for people and their tools: the command line, the dashboard, tests. Nothing here is on the path of a task.
 
 package mobulav1
 
@@ -23,15 +23,15 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Scope is whose part of a cluster's state is asked for.
+// Scope selects the nodes whose state is requested.
 type Scope int32
 
 const (
-	// Not set: what the node knows that is asked.
+	// Not set: the state of the node that is asked.
 	Scope_SCOPE_UNSPECIFIED Scope = 0
-	// That of all nodes. The node that is asked asks the others, and waits three seconds for each.
+	// The state of all nodes. The node that is asked asks the others, and waits three seconds for each.
 	Scope_SCOPE_CLUSTER Scope = 1
-	// What a node adds to the answer of another one for SCOPE_CLUSTER: all that no other node tells of.
+	// This node's share of another node's answer for SCOPE_CLUSTER: the rows that no other node reports.
 	Scope_SCOPE_SHARE Scope = 2
 )
 
@@ -76,7 +76,7 @@ func (Scope) EnumDescriptor() ([]byte, []int) {
 	return file_mobula_v1_state_proto_rawDescGZIP(), []int{0}
 }
 
-// TaskState is where a task stands: WAITING, QUEUED, RUNNING and BLOCKED as often as need be, then FINISHED or FAILED.
+// TaskState is the state of a task. It moves through WAITING, QUEUED, RUNNING and BLOCKED, possibly repeatedly, and then becomes FINISHED or FAILED.
 type TaskState int32
 
 const (
@@ -84,15 +84,15 @@ const (
 	TaskState_TASK_STATE_UNSPECIFIED TaskState = 0
 	// Arguments are missing.
 	TaskState_TASK_STATE_WAITING TaskState = 1
-	// Its arguments are there; it waits for resources, a worker, its turn or its actor.
+	// Its arguments are ready; it waits for resources, a worker, its turn or its actor.
 	TaskState_TASK_STATE_QUEUED TaskState = 2
 	// A worker has it: it runs, or is next there.
 	TaskState_TASK_STATE_RUNNING TaskState = 3
 	// It runs and waits in a get; it has released its CPUs.
 	TaskState_TASK_STATE_BLOCKED TaskState = 4
-	// It returned, and its results are held.
+	// It succeeded.
 	TaskState_TASK_STATE_FINISHED TaskState = 5
-	// It failed, and its error is held.
+	// It failed.
 	TaskState_TASK_STATE_FAILED TaskState = 6
 )
 
@@ -145,17 +145,17 @@ func (TaskState) EnumDescriptor() ([]byte, []int) {
 	return file_mobula_v1_state_proto_rawDescGZIP(), []int{1}
 }
 
-// ObjectState is where an object stands: PENDING, then READY or FAILED.
+// ObjectState is the state of an object: PENDING, then READY or FAILED.
 type ObjectState int32
 
 const (
 	// Not set; as a filter, any.
 	ObjectState_OBJECT_STATE_UNSPECIFIED ObjectState = 0
-	// Its value is not there.
+	// Its value is not ready.
 	ObjectState_OBJECT_STATE_PENDING ObjectState = 1
-	// Its value is there.
+	// Its value is ready.
 	ObjectState_OBJECT_STATE_READY ObjectState = 2
-	// An error stands for its value.
+	// It resolved to an error.
 	ObjectState_OBJECT_STATE_FAILED ObjectState = 3
 )
 
@@ -202,7 +202,7 @@ func (ObjectState) EnumDescriptor() ([]byte, []int) {
 	return file_mobula_v1_state_proto_rawDescGZIP(), []int{2}
 }
 
-// WorkerState is where a worker process stands.
+// WorkerState is the state of a worker process.
 type WorkerState int32
 
 const (
@@ -214,9 +214,9 @@ const (
 	WorkerState_WORKER_STATE_IDLE WorkerState = 2
 	// Runs tasks or holds actors.
 	WorkerState_WORKER_STATE_BUSY WorkerState = 3
-	// Takes nothing new and ends.
+	// Accepts no new work, and is about to exit.
 	WorkerState_WORKER_STATE_ENDING WorkerState = 4
-	// Has ended.
+	// Has exited.
 	WorkerState_WORKER_STATE_ENDED WorkerState = 5
 )
 
@@ -267,21 +267,21 @@ func (WorkerState) EnumDescriptor() ([]byte, []int) {
 	return file_mobula_v1_state_proto_rawDescGZIP(), []int{3}
 }
 
-// ExitType is why a worker process has ended.
+// ExitType is why a worker process has exited.
 type ExitType int32
 
 const (
 	// Not set: it lives.
 	ExitType_EXIT_TYPE_UNSPECIFIED ExitType = 0
-	// The node ended it, because it was idle, for instance.
+	// The node stopped it, for example because it was idle.
 	ExitType_EXIT_TYPE_INTENDED_SYSTEM_EXIT ExitType = 1
-	// It ended by itself, as it was asked to.
+	// It exited at the program's request.
 	ExitType_EXIT_TYPE_INTENDED_USER_EXIT ExitType = 2
-	// User code ended it, with an exit code that says that something is wrong.
+	// User code exited it with a non-zero exit code.
 	ExitType_EXIT_TYPE_USER_ERROR ExitType = 3
 	// It crashed, was killed by a signal, or did not start.
 	ExitType_EXIT_TYPE_SYSTEM_ERROR ExitType = 4
-	// It was ended for lack of memory.
+	// It was killed for lack of memory.
 	ExitType_EXIT_TYPE_NODE_OUT_OF_MEMORY ExitType = 5
 )
 
@@ -332,7 +332,7 @@ func (ExitType) EnumDescriptor() ([]byte, []int) {
 	return file_mobula_v1_state_proto_rawDescGZIP(), []int{4}
 }
 
-// RuntimeEnvState is where a runtime environment stands.
+// RuntimeEnvState is the state of a runtime environment.
 type RuntimeEnvState int32
 
 const (
@@ -342,7 +342,7 @@ const (
 	RuntimeEnvState_RUNTIME_ENV_STATE_IDLE RuntimeEnvState = 1
 	// It is being set up.
 	RuntimeEnvState_RUNTIME_ENV_STATE_BUILDING RuntimeEnvState = 2
-	// Workers can have it.
+	// Workers can use it.
 	RuntimeEnvState_RUNTIME_ENV_STATE_READY RuntimeEnvState = 3
 	// It could not be set up; tasks that need it fail.
 	RuntimeEnvState_RUNTIME_ENV_STATE_FAILED RuntimeEnvState = 4
@@ -454,13 +454,13 @@ func (EventSource) EnumDescriptor() ([]byte, []int) {
 	return file_mobula_v1_state_proto_rawDescGZIP(), []int{6}
 }
 
-// EventSeverity is how bad an event is.
+// EventSeverity is the severity of an event.
 type EventSeverity int32
 
 const (
 	// Not set.
 	EventSeverity_EVENT_SEVERITY_UNSPECIFIED EventSeverity = 0
-	// As it should be.
+	// A normal event.
 	EventSeverity_EVENT_SEVERITY_INFO EventSeverity = 1
 	// Something went wrong, and something may have been lost.
 	EventSeverity_EVENT_SEVERITY_ERROR EventSeverity = 2
@@ -710,12 +710,12 @@ func (WaitReason) EnumDescriptor() ([]byte, []int) {
 	return file_mobula_v1_state_proto_rawDescGZIP(), []int{10}
 }
 
-// Coverage says of which nodes an answer for SCOPE_CLUSTER tells.
+// Coverage says which nodes an answer for SCOPE_CLUSTER covers.
 type Coverage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// How many nodes live, the one that answers included.
+	// The number of live nodes, including the one that answers.
 	Nodes uint32 `protobuf:"varint,1,opt,name=nodes,proto3" json:"nodes,omitempty"`
-	// Those that did not answer in time. What they have is missing, and not counted.
+	// The nodes that did not answer in time. Their rows are neither listed nor counted.
 	Missing       []*MissingNode `protobuf:"bytes,2,rep,name=missing,proto3" json:"missing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -827,7 +827,7 @@ type ResourceUse struct {
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// What the node has, units as in Options; memory in bytes.
 	Total int64 `protobuf:"varint,2,opt,name=total,proto3" json:"total,omitempty"`
-	// What nobody has taken; below zero for a while when blocked tasks resume and take their CPUs back.
+	// The free amount. It is negative for a while if blocked tasks resume and take their CPUs back.
 	Free          int64 `protobuf:"varint,3,opt,name=free,proto3" json:"free,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -887,13 +887,13 @@ func (x *ResourceUse) GetFree() int64 {
 // StoreUse is the object store of a node; all sizes are in bytes.
 type StoreUse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The most that all segments together may be.
+	// The limit on the total length of all segments.
 	CapacityBytes uint64 `protobuf:"varint,1,opt,name=capacity_bytes,json=capacityBytes,proto3" json:"capacity_bytes,omitempty"`
 	// The length of all segments.
 	UsedBytes uint64 `protobuf:"varint,2,opt,name=used_bytes,json=usedBytes,proto3" json:"used_bytes,omitempty"`
-	// What of that objects occupy.
+	// The part of used_bytes that objects occupy.
 	ObjectBytes uint64 `protobuf:"varint,3,opt,name=object_bytes,json=objectBytes,proto3" json:"object_bytes,omitempty"`
-	// What of that is mapped by readers, and so cannot be given back.
+	// The part of object_bytes that readers have mapped, and that therefore cannot be freed.
 	PinnedBytes uint64 `protobuf:"varint,4,opt,name=pinned_bytes,json=pinnedBytes,proto3" json:"pinned_bytes,omitempty"`
 	// Number of segments.
 	Segments uint32 `protobuf:"varint,5,opt,name=segments,proto3" json:"segments,omitempty"`
@@ -901,11 +901,11 @@ type StoreUse struct {
 	Objects uint32 `protobuf:"varint,6,opt,name=objects,proto3" json:"objects,omitempty"`
 	// Writers that wait for room.
 	Waiting uint32 `protobuf:"varint,7,opt,name=waiting,proto3" json:"waiting,omitempty"`
-	// Bytes of values that lie on disk for lack of room; they are not among object_bytes.
+	// Bytes of values that are spilled to disk now; they are not part of object_bytes.
 	DiskBytes uint64 `protobuf:"varint,8,opt,name=disk_bytes,json=diskBytes,proto3" json:"disk_bytes,omitempty"`
-	// Bytes that were ever moved to disk.
+	// The total bytes that have been spilled to disk.
 	SpilledBytes uint64 `protobuf:"varint,9,opt,name=spilled_bytes,json=spilledBytes,proto3" json:"spilled_bytes,omitempty"`
-	// The directory to which they go; empty when all stays in memory.
+	// The spill directory; empty if spilling is off.
 	SpillDir string `protobuf:"bytes,10,opt,name=spill_dir,json=spillDir,proto3" json:"spill_dir,omitempty"`
 	// Bytes of stored values that the node has sent to other nodes since it started.
 	SentBytes uint64 `protobuf:"varint,11,opt,name=sent_bytes,json=sentBytes,proto3" json:"sent_bytes,omitempty"`
@@ -1040,7 +1040,7 @@ type NodeInfo struct {
 	Store *StoreUse `protobuf:"bytes,3,opt,name=store,proto3" json:"store,omitempty"`
 	// Tasks that wait there for resources or a worker.
 	Queued uint32 `protobuf:"varint,4,opt,name=queued,proto3" json:"queued,omitempty"`
-	// How long ago the node was last heard, in nanoseconds; 0 for the node that answers, and where nodes send no heartbeats.
+	// The age of the node's last heartbeat, in nanoseconds; 0 for the node that answers, and if nodes send no heartbeats.
 	HeardNs int64 `protobuf:"varint,5,opt,name=heard_ns,json=heardNs,proto3" json:"heard_ns,omitempty"`
 	// How far its clock is ahead of that of the node that answers, in nanoseconds, for SCOPE_CLUSTER; 0 when a round trip cannot tell.
 	ClockAheadNs  int64 `protobuf:"varint,6,opt,name=clock_ahead_ns,json=clockAheadNs,proto3" json:"clock_ahead_ns,omitempty"`
@@ -1120,14 +1120,14 @@ func (x *NodeInfo) GetClockAheadNs() int64 {
 	return 0
 }
 
-// TaskCounts counts the tasks of a node that have not ended.
+// TaskCounts counts the unfinished tasks of a node.
 type TaskCounts struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Wait for arguments, or are calls that wait for their actor.
+	// Tasks that wait for arguments, and calls that wait for their actor.
 	Waiting uint64 `protobuf:"varint,1,opt,name=waiting,proto3" json:"waiting,omitempty"`
-	// Wait for resources or a worker.
+	// Tasks that wait for resources or a worker.
 	Queued uint64 `protobuf:"varint,2,opt,name=queued,proto3" json:"queued,omitempty"`
-	// Are with a worker.
+	// Tasks that have been sent to a worker.
 	Running       uint64 `protobuf:"varint,3,opt,name=running,proto3" json:"running,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1187,11 +1187,11 @@ func (x *TaskCounts) GetRunning() uint64 {
 // WorkerCounts counts the worker processes of a node.
 type WorkerCounts struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Are being started.
+	// Workers that are starting.
 	Starting uint32 `protobuf:"varint,1,opt,name=starting,proto3" json:"starting,omitempty"`
-	// Have nothing to do.
+	// Workers without work.
 	Idle uint32 `protobuf:"varint,2,opt,name=idle,proto3" json:"idle,omitempty"`
-	// Run tasks or hold actors.
+	// Workers that run tasks or host actors.
 	Busy          uint32 `protobuf:"varint,3,opt,name=busy,proto3" json:"busy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1300,13 +1300,13 @@ type GetStatusResponse struct {
 	Jobs uint32 `protobuf:"varint,5,opt,name=jobs,proto3" json:"jobs,omitempty"`
 	// Actors that are not dead.
 	Actors uint32 `protobuf:"varint,6,opt,name=actors,proto3" json:"actors,omitempty"`
-	// Objects that somebody holds.
+	// Objects that are still referenced.
 	Objects uint64 `protobuf:"varint,7,opt,name=objects,proto3" json:"objects,omitempty"`
 	// Memory that the node's own process occupies, workers and shared memory not counted; 0 where the system does not say.
 	ResidentBytes uint64 `protobuf:"varint,8,opt,name=resident_bytes,json=residentBytes,proto3" json:"resident_bytes,omitempty"`
 	// Where the control plane keeps its data; empty when it keeps them in memory.
 	ControlDir string `protobuf:"bytes,9,opt,name=control_dir,json=controlDir,proto3" json:"control_dir,omitempty"`
-	// Id of the cluster, 16 bytes, the same on all its nodes; empty for a node that is alone.
+	// Id of the cluster, 16 bytes, the same on all its nodes; empty for a standalone node.
 	ClusterId     []byte `protobuf:"bytes,10,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1504,13 +1504,13 @@ type TaskInfo struct {
 	JobId []byte `protobuf:"bytes,2,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
 	// "import/path.Name" or "import/path.Type.Method".
 	Function string `protobuf:"bytes,3,opt,name=function,proto3" json:"function,omitempty"`
-	// Whether it calls a function, makes an actor or calls one.
+	// Whether it calls a function, creates an actor or calls a method.
 	Kind TemplateKind `protobuf:"varint,4,opt,name=kind,proto3,enum=mobula.v1.TemplateKind" json:"kind,omitempty"`
-	// Where it stands.
+	// Its state.
 	State TaskState `protobuf:"varint,5,opt,name=state,proto3,enum=mobula.v1.TaskState" json:"state,omitempty"`
-	// The present attempt, from 1.
+	// The current attempt, from 1.
 	Attempt uint32 `protobuf:"varint,6,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	// The actor that it makes or calls, 16 bytes; empty for others.
+	// The actor that it creates or calls, 16 bytes; empty for others.
 	ActorId []byte `protobuf:"bytes,7,opt,name=actor_id,json=actorId,proto3" json:"actor_id,omitempty"`
 	// The worker that has it, 16 bytes; empty when none has.
 	WorkerId []byte `protobuf:"bytes,8,opt,name=worker_id,json=workerId,proto3" json:"worker_id,omitempty"`
@@ -1518,7 +1518,7 @@ type TaskInfo struct {
 	Pid int32 `protobuf:"varint,9,opt,name=pid,proto3" json:"pid,omitempty"`
 	// When it was submitted, Unix time in nanoseconds.
 	SubmittedUnixNs int64 `protobuf:"varint,10,opt,name=submitted_unix_ns,json=submittedUnixNs,proto3" json:"submitted_unix_ns,omitempty"`
-	// Arguments that are not there, for WAITING.
+	// The number of arguments that are not ready, for WAITING.
 	MissingArgs uint32 `protobuf:"varint,11,opt,name=missing_args,json=missingArgs,proto3" json:"missing_args,omitempty"`
 	// Where it was submitted, "file:line"; empty when the client does not say.
 	CallSite string `protobuf:"bytes,12,opt,name=call_site,json=callSite,proto3" json:"call_site,omitempty"`
@@ -1532,7 +1532,8 @@ type TaskInfo struct {
 	BegunUnixNs int64 `protobuf:"varint,16,opt,name=begun_unix_ns,json=begunUnixNs,proto3" json:"begun_unix_ns,omitempty"`
 	// When it ended, likewise.
 	EndedUnixNs int64 `protobuf:"varint,17,opt,name=ended_unix_ns,json=endedUnixNs,proto3" json:"ended_unix_ns,omitempty"`
-	// The task that submitted it, 16 bytes, while that has not ended or had not when this one did; empty for a driver's.
+	// The task that submitted it, 16 bytes. It is set while the parent is unfinished, or if the parent was unfinished when this task finished.
+	// It is empty for a driver's task.
 	ParentTaskId []byte `protobuf:"bytes,18,opt,name=parent_task_id,json=parentTaskId,proto3" json:"parent_task_id,omitempty"`
 	// What kind of failure it was, for FAILED.
 	ErrorKind ErrorKind `protobuf:"varint,19,opt,name=error_kind,json=errorKind,proto3,enum=mobula.v1.ErrorKind" json:"error_kind,omitempty"`
@@ -1544,7 +1545,7 @@ type TaskInfo struct {
 	PlacementGroupId []byte `protobuf:"bytes,22,opt,name=placement_group_id,json=placementGroupId,proto3" json:"placement_group_id,omitempty"`
 	// Its runtime environment, JSON; empty for that of its job.
 	RuntimeEnv string `protobuf:"bytes,23,opt,name=runtime_env,json=runtimeEnv,proto3" json:"runtime_env,omitempty"`
-	// When its arguments were there, in nanoseconds since 1970; 0 when that is not known.
+	// When its arguments were ready, in nanoseconds since 1970; 0 when that is not known.
 	ArgsReadyUnixNs int64 `protobuf:"varint,24,opt,name=args_ready_unix_ns,json=argsReadyUnixNs,proto3" json:"args_ready_unix_ns,omitempty"`
 	// The node that has it, or had it last, 16 bytes; empty when none has.
 	NodeId        []byte `protobuf:"bytes,25,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -1760,7 +1761,7 @@ func (x *TaskInfo) GetNodeId() []byte {
 // ListTasksRequest asks for tasks. Filters that are set must all match.
 type ListTasksRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The most rows to answer with; 0 is 1,000, the largest is 10,000.
+	// The maximum number of rows, up to 10,000; 0 means 1,000.
 	Limit uint32 `protobuf:"varint,1,opt,name=limit,proto3" json:"limit,omitempty"`
 	// Only tasks in this state.
 	State TaskState `protobuf:"varint,2,opt,name=state,proto3,enum=mobula.v1.TaskState" json:"state,omitempty"`
@@ -1770,7 +1771,7 @@ type ListTasksRequest struct {
 	Function string `protobuf:"bytes,4,opt,name=function,proto3" json:"function,omitempty"`
 	// The task with this id, 16 bytes, and no other; empty for all.
 	TaskId []byte `protobuf:"bytes,5,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
-	// Where to go on, of the answer before; empty is the beginning.
+	// The next_page_token of the previous response; empty for the first page.
 	PageToken []byte `protobuf:"bytes,6,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	// Whose tasks.
 	Scope Scope `protobuf:"varint,7,opt,name=scope,proto3,enum=mobula.v1.Scope" json:"scope,omitempty"`
@@ -1925,9 +1926,9 @@ type ListTasksResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The tasks.
 	Tasks []*TaskInfo `protobuf:"bytes,1,rep,name=tasks,proto3" json:"tasks,omitempty"`
-	// How many match; more than there are rows when the limit cut the list.
+	// The number of matches. It exceeds the number of rows if the limit truncated the list.
 	Total uint64 `protobuf:"varint,2,opt,name=total,proto3" json:"total,omitempty"`
-	// Set when there are more rows within the limit than one answer has.
+	// Set if more rows within the limit remain for another page.
 	NextPageToken []byte `protobuf:"bytes,3,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	// Set for SCOPE_CLUSTER.
 	Coverage *Coverage `protobuf:"bytes,4,opt,name=coverage,proto3" json:"coverage,omitempty"`
@@ -2188,7 +2189,7 @@ func (x *SummarizeTasksResponse) GetCoverage() *Coverage {
 // ActorInfo is an actor.
 type ActorInfo struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What is known of it; `spec` is not set.
+	// Its record; `spec` is not set.
 	Record *ActorRecord `protobuf:"bytes,1,opt,name=record,proto3" json:"record,omitempty"`
 	// Calls that wait at the node, for an actor of this node.
 	WaitingCalls uint64 `protobuf:"varint,2,opt,name=waiting_calls,json=waitingCalls,proto3" json:"waiting_calls,omitempty"`
@@ -2297,7 +2298,7 @@ func (x *ActorInfo) GetRuntimeEnv() string {
 // ListActorsRequest asks for actors. Filters that are set must all match.
 type ListActorsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The most rows to answer with; 0 is 1,000, the largest is 10,000.
+	// The maximum number of rows, up to 10,000; 0 means 1,000.
 	Limit uint32 `protobuf:"varint,1,opt,name=limit,proto3" json:"limit,omitempty"`
 	// Only actors with this status.
 	Status ActorStatus `protobuf:"varint,2,opt,name=status,proto3,enum=mobula.v1.ActorStatus" json:"status,omitempty"`
@@ -2307,7 +2308,7 @@ type ListActorsRequest struct {
 	Class string `protobuf:"bytes,4,opt,name=class,proto3" json:"class,omitempty"`
 	// The actor with this id, 16 bytes, and no other; empty for all.
 	ActorId []byte `protobuf:"bytes,5,opt,name=actor_id,json=actorId,proto3" json:"actor_id,omitempty"`
-	// Where to go on, of the answer before; empty is the beginning.
+	// The next_page_token of the previous response; empty for the first page.
 	PageToken []byte `protobuf:"bytes,6,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	// Whose actors.
 	Scope Scope `protobuf:"varint,7,opt,name=scope,proto3,enum=mobula.v1.Scope" json:"scope,omitempty"`
@@ -2417,9 +2418,9 @@ type ListActorsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The actors.
 	Actors []*ActorInfo `protobuf:"bytes,1,rep,name=actors,proto3" json:"actors,omitempty"`
-	// How many match; more than there are rows when the limit cut the list.
+	// The number of matches. It exceeds the number of rows if the limit truncated the list.
 	Total uint64 `protobuf:"varint,2,opt,name=total,proto3" json:"total,omitempty"`
-	// Set when there are more rows within the limit than one answer has.
+	// Set if more rows within the limit remain for another page.
 	NextPageToken []byte `protobuf:"bytes,3,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	// Set for SCOPE_CLUSTER.
 	Coverage      *Coverage `protobuf:"bytes,4,opt,name=coverage,proto3" json:"coverage,omitempty"`
@@ -2561,29 +2562,29 @@ func (x *ObjectHolder) GetNodeId() []byte {
 // ObjectInfo is an object.
 type ObjectInfo struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The object, 20 bytes; the first 16 are the task that makes it.
+	// The object, 20 bytes; the first 16 are the task that produces it.
 	ObjectId []byte `protobuf:"bytes,1,opt,name=object_id,json=objectId,proto3" json:"object_id,omitempty"`
 	// Its job, 16 bytes.
 	JobId []byte `protobuf:"bytes,2,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
-	// Where it stands.
+	// Its state.
 	State ObjectState `protobuf:"varint,3,opt,name=state,proto3,enum=mobula.v1.ObjectState" json:"state,omitempty"`
 	// Length of its value in bytes; 0 while it is pending.
 	SizeBytes uint64 `protobuf:"varint,4,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
-	// Whether the value lies in the object store; else it is inline, in the node's memory.
+	// Whether the value is in the object store. Otherwise it is inline, in the node's memory.
 	Stored bool `protobuf:"varint,5,opt,name=stored,proto3" json:"stored,omitempty"`
 	// Mappings of it in readers, for a stored one.
 	Pins uint64 `protobuf:"varint,6,opt,name=pins,proto3" json:"pins,omitempty"`
 	// The processes that hold it; at most 100.
 	Holders []*ObjectHolder `protobuf:"bytes,7,rep,name=holders,proto3" json:"holders,omitempty"`
-	// Holds of the node itself: tasks that need or make it, values that contain it.
+	// Holds of the node itself: for tasks that need or produce the object, and for values that contain it.
 	InternalHolds uint32 `protobuf:"varint,8,opt,name=internal_holds,json=internalHolds,proto3" json:"internal_holds,omitempty"`
 	// Where it was submitted or put, "file:line"; empty when the client does not say.
 	CallSite string `protobuf:"bytes,9,opt,name=call_site,json=callSite,proto3" json:"call_site,omitempty"`
-	// The function that makes it; empty for a value that was put.
+	// The function that produces it; empty for a value that was put.
 	Function string `protobuf:"bytes,10,opt,name=function,proto3" json:"function,omitempty"`
-	// Whether the value lies on disk, because the object store had no room for it.
+	// Whether the value is spilled to disk.
 	OnDisk bool `protobuf:"varint,11,opt,name=on_disk,json=onDisk,proto3" json:"on_disk,omitempty"`
-	// The node where its value lies, 16 bytes; empty while it is pending.
+	// The node that stores its value, 16 bytes; empty while it is pending.
 	NodeId []byte `protobuf:"bytes,12,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	// The nodes whose object stores have the value, 16 bytes each. It is set only for a request with `copies`.
 	CopyNodeIds   [][]byte `protobuf:"bytes,13,rep,name=copy_node_ids,json=copyNodeIds,proto3" json:"copy_node_ids,omitempty"`
@@ -2715,7 +2716,7 @@ func (x *ObjectInfo) GetCopyNodeIds() [][]byte {
 // ListObjectsRequest asks for objects. Filters that are set must all match.
 type ListObjectsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The most rows to answer with; 0 is 1,000, the largest is 10,000.
+	// The maximum number of rows, up to 10,000; 0 means 1,000.
 	Limit uint32 `protobuf:"varint,1,opt,name=limit,proto3" json:"limit,omitempty"`
 	// Only objects in this state.
 	State ObjectState `protobuf:"varint,2,opt,name=state,proto3,enum=mobula.v1.ObjectState" json:"state,omitempty"`
@@ -2725,7 +2726,7 @@ type ListObjectsRequest struct {
 	MinSizeBytes uint64 `protobuf:"varint,4,opt,name=min_size_bytes,json=minSizeBytes,proto3" json:"min_size_bytes,omitempty"`
 	// The object with this id, 20 bytes, and no other; empty for all.
 	ObjectId []byte `protobuf:"bytes,5,opt,name=object_id,json=objectId,proto3" json:"object_id,omitempty"`
-	// Where to go on, of the answer before; empty is the beginning.
+	// The next_page_token of the previous response; empty for the first page.
 	PageToken []byte `protobuf:"bytes,6,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	// Whose objects.
 	Scope Scope `protobuf:"varint,7,opt,name=scope,proto3,enum=mobula.v1.Scope" json:"scope,omitempty"`
@@ -2826,9 +2827,9 @@ type ListObjectsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The objects.
 	Objects []*ObjectInfo `protobuf:"bytes,1,rep,name=objects,proto3" json:"objects,omitempty"`
-	// How many match; more than there are rows when the limit cut the list.
+	// The number of matches. It exceeds the number of rows if the limit truncated the list.
 	Total uint64 `protobuf:"varint,2,opt,name=total,proto3" json:"total,omitempty"`
-	// Set when there are more rows within the limit than one answer has.
+	// Set if more rows within the limit remain for another page.
 	NextPageToken []byte `protobuf:"bytes,3,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	// Set for SCOPE_CLUSTER.
 	Coverage      *Coverage `protobuf:"bytes,4,opt,name=coverage,proto3" json:"coverage,omitempty"`
@@ -2897,9 +2898,9 @@ func (x *ListObjectsResponse) GetCoverage() *Coverage {
 // ListNodesRequest asks for nodes.
 type ListNodesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The most rows to answer with; 0 is 1,000, the largest is 10,000.
+	// The maximum number of rows, up to 10,000; 0 means 1,000.
 	Limit uint32 `protobuf:"varint,1,opt,name=limit,proto3" json:"limit,omitempty"`
-	// Where to go on, of the answer before; empty is the beginning.
+	// The next_page_token of the previous response; empty for the first page.
 	PageToken []byte `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	// With SCOPE_CLUSTER, each node reports its own state. Otherwise the other nodes are described by their last heartbeats.
 	Scope Scope `protobuf:"varint,3,opt,name=scope,proto3,enum=mobula.v1.Scope" json:"scope,omitempty"`
@@ -2972,9 +2973,9 @@ type ListNodesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The nodes.
 	Nodes []*NodeInfo `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
-	// How many match; more than there are rows when the limit cut the list.
+	// The number of matches. It exceeds the number of rows if the limit truncated the list.
 	Total uint64 `protobuf:"varint,2,opt,name=total,proto3" json:"total,omitempty"`
-	// Set when there are more rows within the limit than one answer has.
+	// Set if more rows within the limit remain for another page.
 	NextPageToken []byte `protobuf:"bytes,3,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	// Set for SCOPE_CLUSTER.
 	Coverage      *Coverage `protobuf:"bytes,4,opt,name=coverage,proto3" json:"coverage,omitempty"`
@@ -3043,9 +3044,9 @@ func (x *ListNodesResponse) GetCoverage() *Coverage {
 // JobInfo is a job.
 type JobInfo struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What is known of it.
+	// Its record.
 	Record *JobRecord `protobuf:"bytes,1,opt,name=record,proto3" json:"record,omitempty"`
-	// Its tasks that have not ended.
+	// Its unfinished tasks.
 	Tasks uint64 `protobuf:"varint,2,opt,name=tasks,proto3" json:"tasks,omitempty"`
 	// Its workers.
 	Workers uint32 `protobuf:"varint,3,opt,name=workers,proto3" json:"workers,omitempty"`
@@ -3116,13 +3117,13 @@ func (x *JobInfo) GetInlineBytes() uint64 {
 // ListJobsRequest asks for jobs. Filters that are set must all match.
 type ListJobsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The most rows to answer with; 0 is 1,000, the largest is 10,000.
+	// The maximum number of rows, up to 10,000; 0 means 1,000.
 	Limit uint32 `protobuf:"varint,1,opt,name=limit,proto3" json:"limit,omitempty"`
 	// Only jobs with this status.
 	Status JobStatus `protobuf:"varint,2,opt,name=status,proto3,enum=mobula.v1.JobStatus" json:"status,omitempty"`
-	// Where to go on, of the answer before; empty is the beginning.
+	// The next_page_token of the previous response; empty for the first page.
 	PageToken []byte `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
-	// Whose part of the jobs: for SCOPE_CLUSTER what all nodes have of them is summed up.
+	// The nodes whose work is counted. With SCOPE_CLUSTER, each job's counts are summed over all nodes.
 	Scope Scope `protobuf:"varint,4,opt,name=scope,proto3,enum=mobula.v1.Scope" json:"scope,omitempty"`
 	// The job with this id, 16 bytes, and no other; empty for all. Older nodes ignore it.
 	JobId         []byte `protobuf:"bytes,5,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
@@ -3200,9 +3201,9 @@ type ListJobsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The jobs.
 	Jobs []*JobInfo `protobuf:"bytes,1,rep,name=jobs,proto3" json:"jobs,omitempty"`
-	// How many match; more than there are rows when the limit cut the list.
+	// The number of matches. It exceeds the number of rows if the limit truncated the list.
 	Total uint64 `protobuf:"varint,2,opt,name=total,proto3" json:"total,omitempty"`
-	// Set when there are more rows within the limit than one answer has.
+	// Set if more rows within the limit remain for another page.
 	NextPageToken []byte `protobuf:"bytes,3,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	// Set for SCOPE_CLUSTER.
 	Coverage      *Coverage `protobuf:"bytes,4,opt,name=coverage,proto3" json:"coverage,omitempty"`
@@ -3277,11 +3278,11 @@ type WorkerInfo struct {
 	JobId []byte `protobuf:"bytes,2,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
 	// The process; 0 before it is known.
 	Pid int32 `protobuf:"varint,3,opt,name=pid,proto3" json:"pid,omitempty"`
-	// Where it stands.
+	// Its state.
 	State WorkerState `protobuf:"varint,4,opt,name=state,proto3,enum=mobula.v1.WorkerState" json:"state,omitempty"`
 	// Its language.
 	Language Language `protobuf:"varint,5,opt,name=language,proto3,enum=mobula.v1.Language" json:"language,omitempty"`
-	// With whom its tasks share it.
+	// Whether its tasks share the process.
 	Isolation Isolation `protobuf:"varint,6,opt,name=isolation,proto3,enum=mobula.v1.Isolation" json:"isolation,omitempty"`
 	// Tasks that it has.
 	Tasks uint32 `protobuf:"varint,7,opt,name=tasks,proto3" json:"tasks,omitempty"`
@@ -3291,9 +3292,9 @@ type WorkerInfo struct {
 	StartedUnixNs int64 `protobuf:"varint,9,opt,name=started_unix_ns,json=startedUnixNs,proto3" json:"started_unix_ns,omitempty"`
 	// When it ended; 0 while it lives.
 	EndedUnixNs int64 `protobuf:"varint,10,opt,name=ended_unix_ns,json=endedUnixNs,proto3" json:"ended_unix_ns,omitempty"`
-	// How it ended, in words; at most 1,000 characters.
+	// Why it exited, in words; at most 1,000 characters.
 	Exit string `protobuf:"bytes,11,opt,name=exit,proto3" json:"exit,omitempty"`
-	// What kind of end it was.
+	// The kind of exit.
 	ExitType ExitType `protobuf:"varint,12,opt,name=exit_type,json=exitType,proto3,enum=mobula.v1.ExitType" json:"exit_type,omitempty"`
 	// Its node, 16 bytes.
 	NodeId        []byte `protobuf:"bytes,13,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -3425,7 +3426,7 @@ func (x *WorkerInfo) GetNodeId() []byte {
 // ListWorkersRequest asks for workers. Filters that are set must all match.
 type ListWorkersRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The most rows to answer with; 0 is 1,000, the largest is 10,000.
+	// The maximum number of rows, up to 10,000; 0 means 1,000.
 	Limit uint32 `protobuf:"varint,1,opt,name=limit,proto3" json:"limit,omitempty"`
 	// Only workers in this state.
 	State WorkerState `protobuf:"varint,2,opt,name=state,proto3,enum=mobula.v1.WorkerState" json:"state,omitempty"`
@@ -3433,7 +3434,7 @@ type ListWorkersRequest struct {
 	JobId []byte `protobuf:"bytes,3,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
 	// The worker with this id, 16 bytes, and no other; empty for all.
 	WorkerId []byte `protobuf:"bytes,4,opt,name=worker_id,json=workerId,proto3" json:"worker_id,omitempty"`
-	// Where to go on, of the answer before; empty is the beginning.
+	// The next_page_token of the previous response; empty for the first page.
 	PageToken []byte `protobuf:"bytes,5,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	// Whose workers.
 	Scope         Scope `protobuf:"varint,6,opt,name=scope,proto3,enum=mobula.v1.Scope" json:"scope,omitempty"`
@@ -3518,9 +3519,9 @@ type ListWorkersResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The workers.
 	Workers []*WorkerInfo `protobuf:"bytes,1,rep,name=workers,proto3" json:"workers,omitempty"`
-	// How many match; more than there are rows when the limit cut the list.
+	// The number of matches. It exceeds the number of rows if the limit truncated the list.
 	Total uint64 `protobuf:"varint,2,opt,name=total,proto3" json:"total,omitempty"`
-	// Set when there are more rows within the limit than one answer has.
+	// Set if more rows within the limit remain for another page.
 	NextPageToken []byte `protobuf:"bytes,3,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	// Set for SCOPE_CLUSTER.
 	Coverage      *Coverage `protobuf:"bytes,4,opt,name=coverage,proto3" json:"coverage,omitempty"`
@@ -3589,7 +3590,7 @@ func (x *ListWorkersResponse) GetCoverage() *Coverage {
 // PlacementGroupRow is a placement group.
 type PlacementGroupRow struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What is known of it.
+	// Its record.
 	Info *PlacementGroupInfo `protobuf:"bytes,1,opt,name=info,proto3" json:"info,omitempty"`
 	// Its job, 16 bytes.
 	JobId []byte `protobuf:"bytes,2,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
@@ -3662,13 +3663,13 @@ func (x *PlacementGroupRow) GetNamespace() string {
 // ListPlacementGroupsRequest asks for placement groups. Filters that are set must all match.
 type ListPlacementGroupsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The most rows to answer with; 0 is 1,000, the largest is 10,000.
+	// The maximum number of rows, up to 10,000; 0 means 1,000.
 	Limit uint32 `protobuf:"varint,1,opt,name=limit,proto3" json:"limit,omitempty"`
 	// Only groups in this state.
 	State PlacementGroupInfo_State `protobuf:"varint,2,opt,name=state,proto3,enum=mobula.v1.PlacementGroupInfo_State" json:"state,omitempty"`
 	// Only groups of this job, 16 bytes; empty for all.
 	JobId []byte `protobuf:"bytes,3,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
-	// Where to go on, of the answer before; empty is the beginning.
+	// The next_page_token of the previous response; empty for the first page.
 	PageToken []byte `protobuf:"bytes,4,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	// Whose groups.
 	Scope Scope `protobuf:"varint,5,opt,name=scope,proto3,enum=mobula.v1.Scope" json:"scope,omitempty"`
@@ -3755,9 +3756,9 @@ type ListPlacementGroupsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The groups.
 	Groups []*PlacementGroupRow `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"`
-	// How many match; more than there are rows when the limit cut the list.
+	// The number of matches. It exceeds the number of rows if the limit truncated the list.
 	Total uint64 `protobuf:"varint,2,opt,name=total,proto3" json:"total,omitempty"`
-	// Set when there are more rows within the limit than one answer has.
+	// Set if more rows within the limit remain for another page.
 	NextPageToken []byte `protobuf:"bytes,3,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	// Set for SCOPE_CLUSTER.
 	Coverage      *Coverage `protobuf:"bytes,4,opt,name=coverage,proto3" json:"coverage,omitempty"`
@@ -3830,7 +3831,7 @@ type RuntimeEnvInfo struct {
 	JobId []byte `protobuf:"bytes,1,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
 	// The environment, JSON.
 	RuntimeEnv string `protobuf:"bytes,2,opt,name=runtime_env,json=runtimeEnv,proto3" json:"runtime_env,omitempty"`
-	// Where it stands.
+	// Its state.
 	State RuntimeEnvState `protobuf:"varint,3,opt,name=state,proto3,enum=mobula.v1.RuntimeEnvState" json:"state,omitempty"`
 	// How long it took to set it up, or to fail, in nanoseconds; 0 when there was nothing to do, or nothing has been done.
 	SetupNs int64 `protobuf:"varint,4,opt,name=setup_ns,json=setupNs,proto3" json:"setup_ns,omitempty"`
@@ -3838,7 +3839,7 @@ type RuntimeEnvInfo struct {
 	Workers uint32 `protobuf:"varint,5,opt,name=workers,proto3" json:"workers,omitempty"`
 	// Why it failed.
 	Error string `protobuf:"bytes,6,opt,name=error,proto3" json:"error,omitempty"`
-	// The node for whose workers it is, 16 bytes.
+	// The node on which it is set up, 16 bytes.
 	NodeId        []byte `protobuf:"bytes,7,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3926,9 +3927,9 @@ func (x *RuntimeEnvInfo) GetNodeId() []byte {
 // ListRuntimeEnvsRequest asks for runtime environments.
 type ListRuntimeEnvsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The most rows to answer with; 0 is 1,000, the largest is 10,000.
+	// The maximum number of rows, up to 10,000; 0 means 1,000.
 	Limit uint32 `protobuf:"varint,1,opt,name=limit,proto3" json:"limit,omitempty"`
-	// Whose.
+	// Whose runtime environments.
 	Scope         Scope `protobuf:"varint,2,opt,name=scope,proto3,enum=mobula.v1.Scope" json:"scope,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3983,7 +3984,7 @@ type ListRuntimeEnvsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The runtime environments.
 	RuntimeEnvs []*RuntimeEnvInfo `protobuf:"bytes,1,rep,name=runtime_envs,json=runtimeEnvs,proto3" json:"runtime_envs,omitempty"`
-	// How many there are; more than there are rows when the limit, or the length of an answer, cut the list.
+	// The number of matches. It exceeds the number of rows if the limit or the size of a response truncated the list.
 	Total uint64 `protobuf:"varint,2,opt,name=total,proto3" json:"total,omitempty"`
 	// Set for SCOPE_CLUSTER.
 	Coverage      *Coverage `protobuf:"bytes,3,opt,name=coverage,proto3" json:"coverage,omitempty"`
@@ -4049,7 +4050,7 @@ type EventInfo struct {
 	UnixNs int64 `protobuf:"varint,1,opt,name=unix_ns,json=unixNs,proto3" json:"unix_ns,omitempty"`
 	// What it is about.
 	Source EventSource `protobuf:"varint,2,opt,name=source,proto3,enum=mobula.v1.EventSource" json:"source,omitempty"`
-	// How bad it is.
+	// Its severity.
 	Severity EventSeverity `protobuf:"varint,3,opt,name=severity,proto3,enum=mobula.v1.EventSeverity" json:"severity,omitempty"`
 	// The node, job, worker or actor, 16 bytes.
 	Id []byte `protobuf:"bytes,4,opt,name=id,proto3" json:"id,omitempty"`
@@ -4163,9 +4164,9 @@ func (x *EventInfo) GetKind() EventKind {
 // ListEventsRequest asks for events.
 type ListEventsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The most rows to answer with; 0 is 1,000, the largest is 10,000.
+	// The maximum number of rows, up to 10,000; 0 means 1,000.
 	Limit uint32 `protobuf:"varint,1,opt,name=limit,proto3" json:"limit,omitempty"`
-	// Whose.
+	// Whose events.
 	Scope Scope `protobuf:"varint,2,opt,name=scope,proto3,enum=mobula.v1.Scope" json:"scope,omitempty"`
 	// Only events after this time, Unix time in nanoseconds; 0 for all. To follow the events, pass a time some seconds before the newest
 	// event that you have, because clocks differ and records arrive late. Then drop the events whose unix_ns and id you have.
@@ -4248,7 +4249,7 @@ type ListEventsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The events.
 	Events []*EventInfo `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
-	// How many there are; more than there are rows when the limit, or the length of an answer, cut the list.
+	// The number of matches. It exceeds the number of rows if the limit or the size of a response truncated the list.
 	Total uint64 `protobuf:"varint,2,opt,name=total,proto3" json:"total,omitempty"`
 	// Set for SCOPE_CLUSTER.
 	Coverage      *Coverage `protobuf:"bytes,3,opt,name=coverage,proto3" json:"coverage,omitempty"`
@@ -4318,7 +4319,7 @@ type LogFile struct {
 	ModifiedUnixNs int64 `protobuf:"varint,3,opt,name=modified_unix_ns,json=modifiedUnixNs,proto3" json:"modified_unix_ns,omitempty"`
 	// Whether it may still grow.
 	Live bool `protobuf:"varint,4,opt,name=live,proto3" json:"live,omitempty"`
-	// What it is of: "worker_out", "worker_err", "runtime_env_setup" or "node".
+	// Its category: "worker_out", "worker_err", "runtime_env_setup" or "node".
 	Kind string `protobuf:"bytes,5,opt,name=kind,proto3" json:"kind,omitempty"`
 	// The node that has it, 16 bytes.
 	NodeId        []byte `protobuf:"bytes,6,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -4405,7 +4406,7 @@ type ListLogsRequest struct {
 	Glob string `protobuf:"bytes,1,opt,name=glob,proto3" json:"glob,omitempty"`
 	// Whose logs. With SCOPE_CLUSTER the answer has at most 10,000 files.
 	Scope Scope `protobuf:"varint,2,opt,name=scope,proto3,enum=mobula.v1.Scope" json:"scope,omitempty"`
-	// Only those of this node, 16 bytes; empty for what scope says.
+	// Only the logs of this node, 16 bytes. If it is empty, scope applies.
 	NodeId        []byte `protobuf:"bytes,3,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4517,8 +4518,8 @@ func (x *ListLogsResponse) GetCoverage() *Coverage {
 	return nil
 }
 
-// ReadLogRequest asks for a part of a log. One of name, worker_id, actor_id, task_id and pid says which; a task_id beside a name leaves only
-// that task's lines. A pid beside a task_id finds the lines of a task that the node has forgotten, and all lines of a Go task's process.
+// ReadLogRequest asks for a part of a log. One of name, worker_id, actor_id, task_id and pid selects the log. A task_id together with a name selects
+// only that task's lines. A pid together with a task_id finds the lines of a task that the node has forgotten, and all lines of a Go task's process.
 type ReadLogRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A file that ListLogs lists. An old one, NAME.1, is read before NAME as one log, and can be named to read only it.
@@ -4535,13 +4536,13 @@ type ReadLogRequest struct {
 	Stream LogStream `protobuf:"varint,6,opt,name=stream,proto3,enum=mobula.v1.LogStream" json:"stream,omitempty"`
 	// Begin this many lines before the end, at most 1,000,000; not set: at offset.
 	Tail *uint32 `protobuf:"varint,7,opt,name=tail,proto3,oneof" json:"tail,omitempty"`
-	// Where to begin, 0 or next_offset of the answer before.
+	// Where to begin: 0, or next_offset from the previous response.
 	Offset int64 `protobuf:"varint,8,opt,name=offset,proto3" json:"offset,omitempty"`
-	// Likewise inside of the answer before.
+	// The value of `inside` from the previous response.
 	Inside bool `protobuf:"varint,9,opt,name=inside,proto3" json:"inside,omitempty"`
 	// SCOPE_CLUSTER looks for the log at the other nodes too, if this one does not have it.
 	Scope Scope `protobuf:"varint,10,opt,name=scope,proto3,enum=mobula.v1.Scope" json:"scope,omitempty"`
-	// The node that has the log, 16 bytes; empty for what scope says. To go on, that of the answer before.
+	// The node that has the log, 16 bytes. If it is empty, scope applies. To continue reading, pass node_id from the previous response.
 	NodeId        []byte `protobuf:"bytes,11,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4657,15 +4658,15 @@ func (x *ReadLogRequest) GetNodeId() []byte {
 // ReadLogResponse has a part of a log.
 type ReadLogResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The log's name, to go on with.
+	// The log's name, for the next request.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Whole lines, 256 KiB or a little more at most; they need not be UTF-8. Empty when there are none, or none yet.
 	Data []byte `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`
 	// Where the next part begins.
 	NextOffset int64 `protobuf:"varint,3,opt,name=next_offset,json=nextOffset,proto3" json:"next_offset,omitempty"`
-	// Whether that is inside the output of the task that is asked for.
+	// Whether next_offset is inside the output of the requested task.
 	Inside bool `protobuf:"varint,4,opt,name=inside,proto3" json:"inside,omitempty"`
-	// Bytes after the offset that are no longer there: newer ones took their place.
+	// Bytes after the offset that log rotation has dropped.
 	LostBytes int64 `protobuf:"varint,5,opt,name=lost_bytes,json=lostBytes,proto3" json:"lost_bytes,omitempty"`
 	// Whether there is nothing more at present.
 	End bool `protobuf:"varint,6,opt,name=end,proto3" json:"end,omitempty"`
@@ -4768,7 +4769,7 @@ type ExplainRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Its id: 16 bytes for a task or an actor, 20 for an object.
 	Id []byte `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// SCOPE_CLUSTER goes on at the nodes to which the explanation leads.
+	// With SCOPE_CLUSTER, the explanation continues on the nodes to which it leads.
 	Scope Scope `protobuf:"varint,2,opt,name=scope,proto3,enum=mobula.v1.Scope" json:"scope,omitempty"`
 	// How many nodes have passed the question on, for SCOPE_CLUSTER; at 4 it goes no further.
 	Hops          uint32 `protobuf:"varint,3,opt,name=hops,proto3" json:"hops,omitempty"`
@@ -4982,14 +4983,14 @@ func (x *ExplanationStep) GetNodeId() []byte {
 	return nil
 }
 
-// DrainRequest has a node leave.
+// DrainRequest asks a node to drain.
 type DrainRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The node, 16 bytes.
 	NodeId []byte `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// Why, for people; at most 256 bytes.
+	// The reason, as readable text; at most 256 bytes.
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
-	// End the node now, whatever it still has.
+	// Stop the node now, even if it still has work.
 	Force         bool `protobuf:"varint,3,opt,name=force,proto3" json:"force,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5046,10 +5047,10 @@ func (x *DrainRequest) GetForce() bool {
 	return false
 }
 
-// DrainResponse says what a node that is about to leave still has.
+// DrainResponse describes the remaining work of a draining node.
 type DrainResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What it waits for, in words, such as "2 tasks"; empty when it ends.
+	// What it waits for, in words, such as "2 tasks"; empty if the node is shutting down.
 	Held          []string `protobuf:"bytes,1,rep,name=held,proto3" json:"held,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5092,7 +5093,7 @@ func (x *DrainResponse) GetHeld() []string {
 	return nil
 }
 
-// ShutdownRequest ends a node.
+// ShutdownRequest asks a node to shut down.
 type ShutdownRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Why, for the log; at most 256 bytes.
@@ -5138,10 +5139,10 @@ func (x *ShutdownRequest) GetReason() string {
 	return ""
 }
 
-// ShutdownResponse says that the node ends.
+// ShutdownResponse confirms that the node is shutting down.
 type ShutdownResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The process that ends.
+	// The process that will exit.
 	Pid           int32 `protobuf:"varint,1,opt,name=pid,proto3" json:"pid,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -4,7 +4,7 @@
 // - protoc             (unknown)
 // source: mobula/v1/state.proto
 
-// The state of a node, for people and their tools: the command line, the dashboard, tests. Nothing here is on the way of a task.
+// The state of a node, for people and their tools: the command line, the dashboard, tests. Nothing here is on the path of a task.
 
 package mobulav1
 
@@ -44,20 +44,22 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// NodeService tells what a node does, and ends it. A list is a copy that is taken in pieces while the node works on: each row was
-// true at a moment of the call, all rows together need not have been. An answer has at most some 512 KiB of rows: when that cuts a
-// list, next_page_token is set, and the same request with it as page_token goes on after the last row, as long as limit is counted down. A
-// request with SCOPE_CLUSTER is answered for all nodes, and goes on in the same way. Every call may fail with UNAUTHENTICATED (no token),
-// PERMISSION_DENIED (a token of another role), INVALID_ARGUMENT (a filter that cannot be, a limit above 10,000) or UNAVAILABLE
-// (the node is closing, or its control plane does not answer).
+// NodeService reports a node's state, and shuts the node down.
+//
+// A list is copied in pieces while the node keeps working. Each row was true at some moment of the call, but the rows are not a consistent snapshot.
+// A response has at most about 512 KiB of rows. If that truncates a list, next_page_token is set. To get the next rows, repeat the request with that
+// page_token, and subtract the received rows from limit. A request with SCOPE_CLUSTER covers all nodes, and is paged in the same way.
+//
+// Every call may fail with UNAUTHENTICATED (no token), PERMISSION_DENIED (a token of another role), INVALID_ARGUMENT (an invalid filter, or a limit
+// above 10,000) or UNAVAILABLE (the node is closing, or its control plane does not answer).
 type NodeServiceClient interface {
-	// GetStatus sums up what the node has and does.
+	// GetStatus summarizes the node's resources and work.
 	GetStatus(ctx context.Context, in *GetStatusRequest, opts ...grpc.CallOption) (*GetStatusResponse, error)
-	// GetClock tells the time at the node, by which others know how far the two clocks are apart.
+	// GetClock returns the node's time, from which other nodes compute the offset between their clocks.
 	GetClock(ctx context.Context, in *GetClockRequest, opts ...grpc.CallOption) (*GetClockResponse, error)
-	// ListTasks lists tasks that have not ended, and those that have ended and whose results are still held, oldest first.
+	// ListTasks lists unfinished tasks, the last 10,000 finished tasks, and finished tasks whose results are still held, oldest first.
 	ListTasks(ctx context.Context, in *ListTasksRequest, opts ...grpc.CallOption) (*ListTasksResponse, error)
-	// SummarizeTasks counts the tasks that ListTasks would list, however many.
+	// SummarizeTasks counts the tasks that ListTasks would list, without a limit.
 	SummarizeTasks(ctx context.Context, in *SummarizeTasksRequest, opts ...grpc.CallOption) (*SummarizeTasksResponse, error)
 	// ListActors lists actors, including those of earlier epochs of the node, oldest first.
 	ListActors(ctx context.Context, in *ListActorsRequest, opts ...grpc.CallOption) (*ListActorsResponse, error)
@@ -65,28 +67,29 @@ type NodeServiceClient interface {
 	ListObjects(ctx context.Context, in *ListObjectsRequest, opts ...grpc.CallOption) (*ListObjectsResponse, error)
 	// ListNodes lists the nodes that the control plane knows, newest first.
 	ListNodes(ctx context.Context, in *ListNodesRequest, opts ...grpc.CallOption) (*ListNodesResponse, error)
-	// ListJobs lists jobs, those that have ended too, newest first.
+	// ListJobs lists jobs, including finished ones, newest first.
 	ListJobs(ctx context.Context, in *ListJobsRequest, opts ...grpc.CallOption) (*ListJobsResponse, error)
-	// ListWorkers lists worker processes, those that ended lately too, oldest first.
+	// ListWorkers lists worker processes, including recently exited ones, oldest first.
 	ListWorkers(ctx context.Context, in *ListWorkersRequest, opts ...grpc.CallOption) (*ListWorkersResponse, error)
-	// ListPlacementGroups lists placement groups, removed ones too while their jobs have not ended, by their ids.
+	// ListPlacementGroups lists placement groups by id. A removed group is listed until its job finishes.
 	ListPlacementGroups(ctx context.Context, in *ListPlacementGroupsRequest, opts ...grpc.CallOption) (*ListPlacementGroupsResponse, error)
-	// ListRuntimeEnvs lists the runtime environments of jobs that have not ended, newest job first.
+	// ListRuntimeEnvs lists the runtime environments of running jobs, newest job first.
 	ListRuntimeEnvs(ctx context.Context, in *ListRuntimeEnvsRequest, opts ...grpc.CallOption) (*ListRuntimeEnvsResponse, error)
-	// ListEvents lists what has happened lately to nodes, jobs, workers and actors, newest first.
+	// ListEvents lists the recent events of nodes, jobs, workers and actors, newest first.
 	ListEvents(ctx context.Context, in *ListEventsRequest, opts ...grpc.CallOption) (*ListEventsResponse, error)
 	// ListLogs lists the files in the node's directory of logs, by name. It is FAILED_PRECONDITION when the node keeps none, like ReadLog.
 	ListLogs(ctx context.Context, in *ListLogsRequest, opts ...grpc.CallOption) (*ListLogsResponse, error)
-	// ReadLog reads a part of a log. It is NOT_FOUND when there is none of that name, or the node does not know what is asked about, and
-	// FAILED_PRECONDITION when a task has not begun, or its lines cannot be told from those of others.
+	// ReadLog reads a part of a log. It fails with NOT_FOUND if there is no such log, worker, actor or task. It fails with FAILED_PRECONDITION
+	// if a task has not begun, or if its lines cannot be separated from those of other tasks.
 	ReadLog(ctx context.Context, in *ReadLogRequest, opts ...grpc.CallOption) (*ReadLogResponse, error)
 	// Explain says in words why a task, an actor or an object is not ready. It is NOT_FOUND when the node does not know it.
 	Explain(ctx context.Context, in *ExplainRequest, opts ...grpc.CallOption) (*ExplainResponse, error)
-	// Drain has a node leave its cluster: it takes no new work, and ends when it has nothing any more that somebody needs. It answers at once with what the
-	// node still has, and may be repeated. It is FAILED_PRECONDITION for a node that cannot leave, such as a head, and NOT_FOUND when the node does not live.
+	// Drain makes a node leave its cluster. The node accepts no new work, and shuts down when nothing on it is needed any more. The call returns
+	// immediately with the node's remaining work, and may be repeated. It fails with FAILED_PRECONDITION if the node cannot leave, such as the
+	// only server, and with NOT_FOUND if the node is not alive.
 	Drain(ctx context.Context, in *DrainRequest, opts ...grpc.CallOption) (*DrainResponse, error)
-	// Shutdown ends the node in order; it answers before the node has ended. It may be repeated. A node that belongs to a driver
-	// refuses with FAILED_PRECONDITION: it ends with its driver.
+	// Shutdown shuts the node down gracefully. It returns before the node has exited, and may be repeated. A driver's embedded node refuses with
+	// FAILED_PRECONDITION, because it stops with its driver.
 	Shutdown(ctx context.Context, in *ShutdownRequest, opts ...grpc.CallOption) (*ShutdownResponse, error)
 }
 
@@ -272,20 +275,22 @@ func (c *nodeServiceClient) Shutdown(ctx context.Context, in *ShutdownRequest, o
 // All implementations must embed UnimplementedNodeServiceServer
 // for forward compatibility.
 //
-// NodeService tells what a node does, and ends it. A list is a copy that is taken in pieces while the node works on: each row was
-// true at a moment of the call, all rows together need not have been. An answer has at most some 512 KiB of rows: when that cuts a
-// list, next_page_token is set, and the same request with it as page_token goes on after the last row, as long as limit is counted down. A
-// request with SCOPE_CLUSTER is answered for all nodes, and goes on in the same way. Every call may fail with UNAUTHENTICATED (no token),
-// PERMISSION_DENIED (a token of another role), INVALID_ARGUMENT (a filter that cannot be, a limit above 10,000) or UNAVAILABLE
-// (the node is closing, or its control plane does not answer).
+// NodeService reports a node's state, and shuts the node down.
+//
+// A list is copied in pieces while the node keeps working. Each row was true at some moment of the call, but the rows are not a consistent snapshot.
+// A response has at most about 512 KiB of rows. If that truncates a list, next_page_token is set. To get the next rows, repeat the request with that
+// page_token, and subtract the received rows from limit. A request with SCOPE_CLUSTER covers all nodes, and is paged in the same way.
+//
+// Every call may fail with UNAUTHENTICATED (no token), PERMISSION_DENIED (a token of another role), INVALID_ARGUMENT (an invalid filter, or a limit
+// above 10,000) or UNAVAILABLE (the node is closing, or its control plane does not answer).
 type NodeServiceServer interface {
-	// GetStatus sums up what the node has and does.
+	// GetStatus summarizes the node's resources and work.
 	GetStatus(context.Context, *GetStatusRequest) (*GetStatusResponse, error)
-	// GetClock tells the time at the node, by which others know how far the two clocks are apart.
+	// GetClock returns the node's time, from which other nodes compute the offset between their clocks.
 	GetClock(context.Context, *GetClockRequest) (*GetClockResponse, error)
-	// ListTasks lists tasks that have not ended, and those that have ended and whose results are still held, oldest first.
+	// ListTasks lists unfinished tasks, the last 10,000 finished tasks, and finished tasks whose results are still held, oldest first.
 	ListTasks(context.Context, *ListTasksRequest) (*ListTasksResponse, error)
-	// SummarizeTasks counts the tasks that ListTasks would list, however many.
+	// SummarizeTasks counts the tasks that ListTasks would list, without a limit.
 	SummarizeTasks(context.Context, *SummarizeTasksRequest) (*SummarizeTasksResponse, error)
 	// ListActors lists actors, including those of earlier epochs of the node, oldest first.
 	ListActors(context.Context, *ListActorsRequest) (*ListActorsResponse, error)
@@ -293,28 +298,29 @@ type NodeServiceServer interface {
 	ListObjects(context.Context, *ListObjectsRequest) (*ListObjectsResponse, error)
 	// ListNodes lists the nodes that the control plane knows, newest first.
 	ListNodes(context.Context, *ListNodesRequest) (*ListNodesResponse, error)
-	// ListJobs lists jobs, those that have ended too, newest first.
+	// ListJobs lists jobs, including finished ones, newest first.
 	ListJobs(context.Context, *ListJobsRequest) (*ListJobsResponse, error)
-	// ListWorkers lists worker processes, those that ended lately too, oldest first.
+	// ListWorkers lists worker processes, including recently exited ones, oldest first.
 	ListWorkers(context.Context, *ListWorkersRequest) (*ListWorkersResponse, error)
-	// ListPlacementGroups lists placement groups, removed ones too while their jobs have not ended, by their ids.
+	// ListPlacementGroups lists placement groups by id. A removed group is listed until its job finishes.
 	ListPlacementGroups(context.Context, *ListPlacementGroupsRequest) (*ListPlacementGroupsResponse, error)
-	// ListRuntimeEnvs lists the runtime environments of jobs that have not ended, newest job first.
+	// ListRuntimeEnvs lists the runtime environments of running jobs, newest job first.
 	ListRuntimeEnvs(context.Context, *ListRuntimeEnvsRequest) (*ListRuntimeEnvsResponse, error)
-	// ListEvents lists what has happened lately to nodes, jobs, workers and actors, newest first.
+	// ListEvents lists the recent events of nodes, jobs, workers and actors, newest first.
 	ListEvents(context.Context, *ListEventsRequest) (*ListEventsResponse, error)
 	// ListLogs lists the files in the node's directory of logs, by name. It is FAILED_PRECONDITION when the node keeps none, like ReadLog.
 	ListLogs(context.Context, *ListLogsRequest) (*ListLogsResponse, error)
-	// ReadLog reads a part of a log. It is NOT_FOUND when there is none of that name, or the node does not know what is asked about, and
-	// FAILED_PRECONDITION when a task has not begun, or its lines cannot be told from those of others.
+	// ReadLog reads a part of a log. It fails with NOT_FOUND if there is no such log, worker, actor or task. It fails with FAILED_PRECONDITION
+	// if a task has not begun, or if its lines cannot be separated from those of other tasks.
 	ReadLog(context.Context, *ReadLogRequest) (*ReadLogResponse, error)
 	// Explain says in words why a task, an actor or an object is not ready. It is NOT_FOUND when the node does not know it.
 	Explain(context.Context, *ExplainRequest) (*ExplainResponse, error)
-	// Drain has a node leave its cluster: it takes no new work, and ends when it has nothing any more that somebody needs. It answers at once with what the
-	// node still has, and may be repeated. It is FAILED_PRECONDITION for a node that cannot leave, such as a head, and NOT_FOUND when the node does not live.
+	// Drain makes a node leave its cluster. The node accepts no new work, and shuts down when nothing on it is needed any more. The call returns
+	// immediately with the node's remaining work, and may be repeated. It fails with FAILED_PRECONDITION if the node cannot leave, such as the
+	// only server, and with NOT_FOUND if the node is not alive.
 	Drain(context.Context, *DrainRequest) (*DrainResponse, error)
-	// Shutdown ends the node in order; it answers before the node has ended. It may be repeated. A node that belongs to a driver
-	// refuses with FAILED_PRECONDITION: it ends with its driver.
+	// Shutdown shuts the node down gracefully. It returns before the node has exited, and may be repeated. A driver's embedded node refuses with
+	// FAILED_PRECONDITION, because it stops with its driver.
 	Shutdown(context.Context, *ShutdownRequest) (*ShutdownResponse, error)
 	mustEmbedUnimplementedNodeServiceServer()
 }

@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: mobula/v1/task.proto
 
-// Templates and options: what of a task or an actor is the same for many calls, and so is sent once.
+// Templates and options: the parts of a task or an actor that many calls share, and that are therefore sent once.
 
 package mobulav1
 
@@ -80,7 +80,7 @@ func (Language) EnumDescriptor() ([]byte, []int) {
 	return file_mobula_v1_task_proto_rawDescGZIP(), []int{0}
 }
 
-// Isolation says with whom a task or an actor shares its process.
+// Isolation says whether a task or an actor shares its process.
 type Isolation int32
 
 const (
@@ -137,7 +137,7 @@ func (Isolation) EnumDescriptor() ([]byte, []int) {
 type Lifetime int32
 
 const (
-	// The default: the actor ends when no handle remains or its job ends.
+	// The default: the actor stops when no handle remains or its job finishes.
 	Lifetime_LIFETIME_UNSPECIFIED Lifetime = 0
 	// The default, said explicitly.
 	Lifetime_LIFETIME_NON_DETACHED Lifetime = 1
@@ -186,7 +186,7 @@ func (Lifetime) EnumDescriptor() ([]byte, []int) {
 	return file_mobula_v1_task_proto_rawDescGZIP(), []int{2}
 }
 
-// TemplateKind says what a template makes.
+// TemplateKind says what kind of task a template describes.
 type TemplateKind int32
 
 const (
@@ -390,7 +390,7 @@ type Options struct {
 	Streaming bool `protobuf:"varint,10,opt,name=streaming,proto3" json:"streaming,omitempty"`
 	// Unread items at which the producer of a stream pauses; 0 is off.
 	GeneratorBackpressure int32 `protobuf:"varint,11,opt,name=generator_backpressure,json=generatorBackpressure,proto3" json:"generator_backpressure,omitempty"`
-	// Retries after system failures; default 3; -1 without limit.
+	// Retries after system failures; default 3; -1 means no limit.
 	MaxRetries *int32 `protobuf:"varint,12,opt,name=max_retries,json=maxRetries,proto3,oneof" json:"max_retries,omitempty"`
 	// Whether errors of the user's function are retried too.
 	RetryExceptions bool `protobuf:"varint,13,opt,name=retry_exceptions,json=retryExceptions,proto3" json:"retry_exceptions,omitempty"`
@@ -398,11 +398,11 @@ type Options struct {
 	RetryExceptionNames []string `protobuf:"bytes,14,rep,name=retry_exception_names,json=retryExceptionNames,proto3" json:"retry_exception_names,omitempty"`
 	// Runs after which the worker exits; 0 without limit.
 	MaxCalls int32 `protobuf:"varint,15,opt,name=max_calls,json=maxCalls,proto3" json:"max_calls,omitempty"`
-	// Restarts of an actor; default 0; -1 without limit.
+	// Restarts of an actor; default 0; -1 means no limit.
 	MaxRestarts *int32 `protobuf:"varint,16,opt,name=max_restarts,json=maxRestarts,proto3,oneof" json:"max_restarts,omitempty"`
-	// Retries of an actor's method; default 0, at most once; -1 without limit.
+	// Retries of an actor's method; default 0, at most once; -1 means no limit.
 	MaxTaskRetries *int32 `protobuf:"varint,17,opt,name=max_task_retries,json=maxTaskRetries,proto3,oneof" json:"max_task_retries,omitempty"`
-	// Calls that may be pending at an actor; default -1: no limit but that on the bytes of the job.
+	// Calls that may be pending at an actor; default -1: limited only by the job's budget.
 	MaxPendingCalls *int32 `protobuf:"varint,18,opt,name=max_pending_calls,json=maxPendingCalls,proto3,oneof" json:"max_pending_calls,omitempty"`
 	// Calls that an actor runs at the same time; default 1.
 	MaxConcurrency int32 `protobuf:"varint,19,opt,name=max_concurrency,json=maxConcurrency,proto3" json:"max_concurrency,omitempty"`
@@ -424,7 +424,7 @@ type Options struct {
 	Env map[string]string `protobuf:"bytes,27,rep,name=env,proto3" json:"env,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Runtime environment, JSON, as the language's client defines it.
 	RuntimeEnv string `protobuf:"bytes,28,opt,name=runtime_env,json=runtimeEnv,proto3" json:"runtime_env,omitempty"`
-	// With whom the process is shared.
+	// Whether the process is shared.
 	Isolation Isolation `protobuf:"varint,29,opt,name=isolation,proto3,enum=mobula.v1.Isolation" json:"isolation,omitempty"`
 	// Labels for people and queries; at most 64 of 256 bytes.
 	Labels map[string]string `protobuf:"bytes,30,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
@@ -432,7 +432,7 @@ type Options struct {
 	NoTaskEvents bool `protobuf:"varint,31,opt,name=no_task_events,json=noTaskEvents,proto3" json:"no_task_events,omitempty"`
 	// Whether tensors go by a device transport.
 	TensorTransport bool `protobuf:"varint,32,opt,name=tensor_transport,json=tensorTransport,proto3" json:"tensor_transport,omitempty"`
-	// Object store memory; deprecated elsewhere, refused here.
+	// Object store memory; deprecated in Ray, and refused by the node.
 	ObjectStoreMemory int64 `protobuf:"varint,33,opt,name=object_store_memory,json=objectStoreMemory,proto3" json:"object_store_memory,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
@@ -704,7 +704,7 @@ type Template struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The number, chosen by the sender, from 1, dense; at most 65,535.
 	Id uint32 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	// What it makes.
+	// Its kind.
 	Kind TemplateKind `protobuf:"varint,2,opt,name=kind,proto3,enum=mobula.v1.TemplateKind" json:"kind,omitempty"`
 	// "import/path.Function", "import/path.Type" or "import/path.Type.Method"; at most 256 bytes.
 	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
@@ -716,19 +716,19 @@ type Template struct {
 	NumReturns uint32 `protobuf:"varint,6,opt,name=num_returns,json=numReturns,proto3" json:"num_returns,omitempty"`
 	// Options that apply to each call.
 	Options *Options `protobuf:"bytes,7,opt,name=options,proto3" json:"options,omitempty"`
-	// Class of the actor that is made or called, "import/path.Type"; empty for a function.
+	// Class of the actor that is created or called, "import/path.Type"; empty for a function.
 	Class string `protobuf:"bytes,8,opt,name=class,proto3" json:"class,omitempty"`
 	// Object whose value is the code of the function or class, 20 bytes, for a language that ships code by value: a worker gets it when it
 	// first needs it, and the node holds it for as long as the template can be used. Empty when name says where the code is.
 	Definition []byte `protobuf:"bytes,9,opt,name=definition,proto3" json:"definition,omitempty"`
-	// Whether results must be readable in every language: what only the function's own language could read is an error then.
+	// Whether results must be readable in every language. A result that only the function's own language can read is then an error.
 	Portable bool `protobuf:"varint,10,opt,name=portable,proto3" json:"portable,omitempty"`
 	// What a client that finds an actor by its name must know of its class, as the language defines it; at most 64 KiB, not read by the node.
 	Description []byte `protobuf:"bytes,11,opt,name=description,proto3" json:"description,omitempty"`
 	// Program that serves the function or class, an absolute path, when the language is Go and the driver is not such a program itself.
 	Executable string `protobuf:"bytes,12,opt,name=executable,proto3" json:"executable,omitempty"`
-	// What the caller believes of the function, as internal/contract writes it: the function's line and those of the types that it mentions. The worker
-	// refuses calls that cannot work. Empty is unchecked. The function "<connect>" has the lines of its whole module.
+	// The signature that the caller expects, in the format of internal/contract: the function's line and those of the types that it mentions.
+	// The worker refuses calls that cannot work. Empty is unchecked. The function "<connect>" has the lines of its whole module.
 	Contract      string `protobuf:"bytes,13,opt,name=contract,proto3" json:"contract,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -862,7 +862,7 @@ type RefArg struct {
 	Position uint32 `protobuf:"varint,1,opt,name=position,proto3" json:"position,omitempty"`
 	// The object, 20 bytes.
 	ObjectId []byte `protobuf:"bytes,2,opt,name=object_id,json=objectId,proto3" json:"object_id,omitempty"`
-	// Whether it is no argument but the state that an actor saved last: a node adds it to the creation that makes the actor again.
+	// Whether it is the actor's latest checkpoint instead of an argument. A node adds it to the constructor of a restart.
 	Checkpoint    bool `protobuf:"varint,3,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -926,7 +926,7 @@ type ResolvedArg struct {
 	Position uint32 `protobuf:"varint,1,opt,name=position,proto3" json:"position,omitempty"`
 	// The encoded Value.
 	Value []byte `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
-	// The object, 20 bytes: a worker that keeps what lies in shared memory beyond the task holds it before it sends Done.
+	// The object, 20 bytes. A worker that keeps the value's shared memory beyond the task must hold the object before it sends Done.
 	ObjectId      []byte `protobuf:"bytes,3,opt,name=object_id,json=objectId,proto3" json:"object_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -988,7 +988,7 @@ type SchedulingStrategy_NodeAffinity struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The node, 16 bytes.
 	NodeId []byte `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// Whether another node will do when this one cannot.
+	// Whether another node may be used if this node cannot run the work.
 	Soft          bool `protobuf:"varint,2,opt,name=soft,proto3" json:"soft,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: mobula/v1/value.proto
 
-// Values, where they lie, and errors as values. docs/values.md fixes the bytes inside a value.
+// Values, their locations, and errors as values. docs/values.md specifies the bytes inside a value.
 
 package mobulav1
 
@@ -88,9 +88,9 @@ const (
 	ErrorKind_ERROR_KIND_UNSPECIFIED ErrorKind = 0
 	// The user's function returned an error or panicked.
 	ErrorKind_ERROR_KIND_TASK_FAILED ErrorKind = 1
-	// The process that ran the task ended before the task did.
+	// The process that ran the task exited before the task finished.
 	ErrorKind_ERROR_KIND_WORKER_CRASHED ErrorKind = 2
-	// The actor is dead for good.
+	// The actor is permanently dead.
 	ErrorKind_ERROR_KIND_ACTOR_DIED ErrorKind = 3
 	// The actor is restarting; the call was not executed or its outcome is unknown, as `execution` says.
 	ErrorKind_ERROR_KIND_ACTOR_UNAVAILABLE ErrorKind = 4
@@ -100,7 +100,7 @@ const (
 	ErrorKind_ERROR_KIND_DEADLINE_EXCEEDED ErrorKind = 6
 	// No node can ever meet the demand.
 	ErrorKind_ERROR_KIND_UNSCHEDULABLE ErrorKind = 7
-	// A bound on queued work was reached.
+	// A limit on queued work was reached.
 	ErrorKind_ERROR_KIND_QUEUE_FULL ErrorKind = 8
 	// The object store cannot hold the object, now or ever, as the message says.
 	ErrorKind_ERROR_KIND_STORE_FULL ErrorKind = 9
@@ -120,21 +120,21 @@ const (
 	ErrorKind_ERROR_KIND_BAD_VALUE ErrorKind = 16
 	// The disk is full.
 	ErrorKind_ERROR_KIND_OUT_OF_DISK ErrorKind = 17
-	// A broken promise of the runtime itself: please report it.
+	// A bug in the runtime itself: please report it.
 	ErrorKind_ERROR_KIND_INTERNAL ErrorKind = 18
 	// A worker process could not be started, or did not take over.
 	ErrorKind_ERROR_KIND_WORKER_START ErrorKind = 19
 	// The caller exceeded max_pending_calls of an actor.
 	ErrorKind_ERROR_KIND_PENDING_CALLS_LIMIT ErrorKind = 20
-	// The peer may not do this.
+	// The caller is not authorized for this operation.
 	ErrorKind_ERROR_KIND_PERMISSION_DENIED ErrorKind = 21
 	// The service cannot answer now; try again.
 	ErrorKind_ERROR_KIND_UNAVAILABLE ErrorKind = 22
 	// The job or session ended before the work did.
 	ErrorKind_ERROR_KIND_SESSION_CLOSED ErrorKind = 23
-	// The process was ended because the machine, or its share of it, ran out of memory.
+	// The process was killed because its machine or container ran out of memory.
 	ErrorKind_ERROR_KIND_OUT_OF_MEMORY ErrorKind = 24
-	// The runtime environment of the task or actor could not be made.
+	// The runtime environment of the task or actor could not be set up.
 	ErrorKind_ERROR_KIND_RUNTIME_ENV ErrorKind = 25
 	// The placement group in which the work was to run was removed.
 	ErrorKind_ERROR_KIND_PLACEMENT_GROUP_REMOVED ErrorKind = 26
@@ -446,7 +446,7 @@ type Value struct {
 	Buffers [][]byte `protobuf:"bytes,3,rep,name=buffers,proto3" json:"buffers,omitempty"`
 	// The ids of all refs inside the value, 20 bytes each, one after the other, in the order in which the metadata numbers them.
 	Refs []byte `protobuf:"bytes,4,opt,name=refs,proto3" json:"refs,omitempty"`
-	// Where the value lies when it is not inline: the stored layout of docs/values.md.
+	// The value's location if it is not inline: the stored layout of docs/values.md.
 	Block *Block `protobuf:"bytes,5,opt,name=block,proto3" json:"block,omitempty"`
 	// Between nodes: the length of the stored layout, which the receiver fetches by the object's id.
 	AwayBytes uint64 `protobuf:"varint,6,opt,name=away_bytes,json=awayBytes,proto3" json:"away_bytes,omitempty"`
@@ -556,11 +556,11 @@ type ErrorLink struct {
 	Registered string `protobuf:"bytes,3,opt,name=registered,proto3" json:"registered,omitempty"`
 	// The fields of an error as an encoded value, when they can be sent; empty for a sentinel.
 	Payload *Value `protobuf:"bytes,4,opt,name=payload,proto3" json:"payload,omitempty"`
-	// How many direct causes it has: they are the next links, each followed by its own causes. A chain that says 0 throughout is a mere list.
+	// How many direct causes it has: they are the next links, each followed by its own causes. A chain that says 0 throughout is a linear list.
 	Causes uint32 `protobuf:"varint,5,opt,name=causes,proto3" json:"causes,omitempty"`
 	// The type with its import path ("*io/fs.PathError"), by which processes of one program know it; empty when it has no name.
 	TypePath string `protobuf:"bytes,6,opt,name=type_path,json=typePath,proto3" json:"type_path,omitempty"`
-	// Where a package-level error lies in the data of its program, counted from a fixed place, by which processes of one program know it; 0 for others.
+	// The offset of a package-level error in its program's data, by which processes of the same program identify it; 0 for other errors.
 	Place         int64 `protobuf:"zigzag64,7,opt,name=place,proto3" json:"place,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -4,7 +4,8 @@
 // 	protoc        (unknown)
 // source: mobula/cluster/v1/access.proto
 
-// What the servers of a cluster serve beside the control plane. It is a package of its own so that programs that only embed a node do not carry it.
+// The services that a cluster's servers offer in addition to the control plane. It is a separate package, so that programs that only embed a node do
+// not link it.
 
 package clusterv1
 
@@ -23,7 +24,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// ProbeRequest asks whether a server is of use.
+// ProbeRequest asks whether a server is usable.
 type ProbeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -63,7 +64,7 @@ func (*ProbeRequest) Descriptor() ([]byte, []int) {
 // ProbeResponse answers it.
 type ProbeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Whether it knows a leader of the shard that judges which nodes live.
+	// Whether it knows a leader of shard 0, which decides which nodes are alive.
 	Led bool `protobuf:"varint,1,opt,name=led,proto3" json:"led,omitempty"`
 	// Addresses of the servers.
 	Servers       []string `protobuf:"bytes,2,rep,name=servers,proto3" json:"servers,omitempty"`
@@ -344,12 +345,12 @@ func (x *CreateTokenRequest) GetControl() bool {
 	return false
 }
 
-// CreateTokenResponse has it.
+// CreateTokenResponse has the new token.
 type CreateTokenResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The token. The cluster keeps only its hash.
 	Token string `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
-	// What is kept of it.
+	// The token's stored description.
 	Info *TokenInfo `protobuf:"bytes,2,opt,name=info,proto3" json:"info,omitempty"`
 	// Addresses of the servers.
 	Servers       []string `protobuf:"bytes,3,rep,name=servers,proto3" json:"servers,omitempty"`
@@ -445,7 +446,7 @@ func (*ListTokensRequest) Descriptor() ([]byte, []int) {
 	return file_mobula_cluster_v1_access_proto_rawDescGZIP(), []int{7}
 }
 
-// ListTokensResponse has them.
+// ListTokensResponse has the tokens.
 type ListTokensResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The tokens, in the order of their ids.

@@ -4,7 +4,8 @@
 // - protoc             (unknown)
 // source: mobula/cluster/v1/access.proto
 
-// What the servers of a cluster serve beside the control plane. It is a package of its own so that programs that only embed a node do not carry it.
+// The services that a cluster's servers offer in addition to the control plane. It is a separate package, so that programs that only embed a node do
+// not link it.
 
 package clusterv1
 
@@ -32,13 +33,13 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// AccessService is how nodes get at the servers of a cluster, each of which serves it.
+// AccessService lets nodes probe the servers and become servers, and manages join tokens. Every server serves it.
 type AccessServiceClient interface {
-	// Probe answers at once, from what the server knows itself.
+	// Probe answers immediately, from the server's local state.
 	Probe(ctx context.Context, in *ProbeRequest, opts ...grpc.CallOption) (*ProbeResponse, error)
 	// Enlist gives a node that has joined what it needs to be a server. PERMISSION_DENIED: its token is for members only.
 	Enlist(ctx context.Context, in *EnlistRequest, opts ...grpc.CallOption) (*EnlistResponse, error)
-	// CreateToken makes a join token that expires. RESOURCE_EXHAUSTED: 1,000 have not expired yet.
+	// CreateToken creates a join token that expires. It fails with RESOURCE_EXHAUSTED if 1,000 tokens are still valid.
 	CreateToken(ctx context.Context, in *CreateTokenRequest, opts ...grpc.CallOption) (*CreateTokenResponse, error)
 	// ListTokens lists the join tokens that are valid, without their secrets.
 	ListTokens(ctx context.Context, in *ListTokensRequest, opts ...grpc.CallOption) (*ListTokensResponse, error)
@@ -108,13 +109,13 @@ func (c *accessServiceClient) RevokeToken(ctx context.Context, in *RevokeTokenRe
 // All implementations must embed UnimplementedAccessServiceServer
 // for forward compatibility.
 //
-// AccessService is how nodes get at the servers of a cluster, each of which serves it.
+// AccessService lets nodes probe the servers and become servers, and manages join tokens. Every server serves it.
 type AccessServiceServer interface {
-	// Probe answers at once, from what the server knows itself.
+	// Probe answers immediately, from the server's local state.
 	Probe(context.Context, *ProbeRequest) (*ProbeResponse, error)
 	// Enlist gives a node that has joined what it needs to be a server. PERMISSION_DENIED: its token is for members only.
 	Enlist(context.Context, *EnlistRequest) (*EnlistResponse, error)
-	// CreateToken makes a join token that expires. RESOURCE_EXHAUSTED: 1,000 have not expired yet.
+	// CreateToken creates a join token that expires. It fails with RESOURCE_EXHAUSTED if 1,000 tokens are still valid.
 	CreateToken(context.Context, *CreateTokenRequest) (*CreateTokenResponse, error)
 	// ListTokens lists the join tokens that are valid, without their secrets.
 	ListTokens(context.Context, *ListTokensRequest) (*ListTokensResponse, error)

@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: mobula/peer/v1/peer.proto
 
-// What the servers of the control plane say to each other. A connection carries frames: a length (4 bytes, big-endian) and a
+// The protocol between the servers of the control plane. A connection carries frames: a length (4 bytes, big-endian) and a
 // message. Each side sends a Hello, the caller first; then the caller sends Requests, and waits for the Response to each.
 
 package peerv1
@@ -24,11 +24,11 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// FailureKind is what a caller tells apart.
+// FailureKind distinguishes the failures that a caller handles differently.
 type FailureKind int32
 
 const (
-	// Something else, which may pass.
+	// Another failure, which may be temporary.
 	FailureKind_FAILURE_KIND_UNSPECIFIED FailureKind = 0
 	// The caller was removed from the cluster.
 	FailureKind_FAILURE_KIND_REMOVED FailureKind = 1
@@ -111,15 +111,15 @@ const (
 	Method_METHOD_PRE_VOTE Method = 3
 	// Raft: a snapshot up to index and log_term. The one entry is the configuration, and the body is the state.
 	Method_METHOD_SNAPSHOT Method = 4
-	// Raft: stand for election now.
+	// Raft: start an election now.
 	Method_METHOD_STAND Method = 5
-	// The term of the shard, by which a leader confirms that it still is one.
+	// The term of the shard, by which a leader confirms that it is still the leader.
 	Method_METHOD_TERM Method = 6
 	// To a leader: up to which index the log is committed.
 	Method_METHOD_READ_INDEX Method = 7
 	// To a leader: apply the batches of a mobula.v1.LogEntry. A mobula.v1.BatchResult with the results of all of them answers.
 	Method_METHOD_APPLY Method = 8
-	// How the server is; a Health answers.
+	// Asks for the server's health. The response is a Health.
 	Method_METHOD_HEALTH Method = 9
 	// Make the caller, a mobula.v1.ServerRecord, a server of the cluster.
 	Method_METHOD_JOIN Method = 10
@@ -207,13 +207,13 @@ type Hello struct {
 	Cluster string `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"`
 	// Its id; empty if the caller only asks who is there.
 	Server string `protobuf:"bytes,3,opt,name=server,proto3" json:"server,omitempty"`
-	// Tells processes apart that claim the same id; random.
+	// A random number that distinguishes processes that claim the same id.
 	Process uint64 `protobuf:"varint,4,opt,name=process,proto3" json:"process,omitempty"`
 	// Where it is reached.
 	Address string `protobuf:"bytes,5,opt,name=address,proto3" json:"address,omitempty"`
 	// The last index of its log, for each shard.
 	Logged []uint64 `protobuf:"varint,6,rep,packed,name=logged,proto3" json:"logged,omitempty"`
-	// In an answer: why the caller is not let in.
+	// In an answer: why the caller is refused.
 	Refusal       *Failure `protobuf:"bytes,7,opt,name=refusal,proto3" json:"refusal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -362,7 +362,7 @@ func (x *Failure) GetCode() uint32 {
 	return 0
 }
 
-// Request is one call. Its method says which fields count.
+// Request is one call. Its method says which fields apply.
 type Request struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// What is asked for.
@@ -379,7 +379,7 @@ type Request struct {
 	Commit uint64 `protobuf:"varint,6,opt,name=commit,proto3" json:"commit,omitempty"`
 	// Entries of the log.
 	Entries []*Entry `protobuf:"bytes,7,rep,name=entries,proto3" json:"entries,omitempty"`
-	// Whether the candidate stands because the leader told it to.
+	// Whether the candidate started the election because the leader told it to.
 	Invited bool `protobuf:"varint,8,opt,name=invited,proto3" json:"invited,omitempty"`
 	// An encoded message.
 	Payload []byte `protobuf:"bytes,9,opt,name=payload,proto3" json:"payload,omitempty"`
@@ -498,7 +498,7 @@ type Entry struct {
 	Term uint64 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
 	// Its type, as the Raft library numbers them.
 	Type uint32 `protobuf:"varint,3,opt,name=type,proto3" json:"type,omitempty"`
-	// What a command holds.
+	// The data of a command.
 	Data []byte `protobuf:"bytes,4,opt,name=data,proto3" json:"data,omitempty"`
 	// The servers of a configuration.
 	Members       []*Member `protobuf:"bytes,5,rep,name=members,proto3" json:"members,omitempty"`
@@ -717,7 +717,7 @@ func (x *Response) GetPayload() []byte {
 	return nil
 }
 
-// Health is how a server is.
+// Health is the health of a server.
 type Health struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Up to which index it knows its log to be committed, for each shard. Its log will never be shorter.

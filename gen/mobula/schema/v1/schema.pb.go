@@ -4,9 +4,9 @@
 // 	protoc        (unknown)
 // source: mobula/schema/v1/schema.proto
 
-// Schemas: what of a program can be called remotely, whatever language it is written in. Code generators read a source and write one; stubs for
-// every language, the command line and the check for breaking changes are made from it. In files it is JSON, as protobuf's mapping has it, so
-// that a tool in any language can write one without a runtime for protobuf.
+// A schema describes the remote functions and actors of a program in any language. Code generators write it from source code. The stubs for every
+// language, the command line and the check for breaking changes all use it. In files it is in protobuf's JSON form, so a tool in any language can
+// write one without a protobuf runtime.
 
 package schemav1
 
@@ -25,7 +25,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Language that functions are written in and whose workers run them.
+// Language is the language of a function and of the workers that run it.
 type Language int32
 
 const (
@@ -231,9 +231,9 @@ const (
 	Definition_FORM_STRUCTURE Definition_Form = 2
 	// Sent as `type` is, and one of `values`.
 	Definition_FORM_ENUM Definition_Form = 3
-	// Text that the type makes of itself.
+	// Text that the type itself encodes.
 	Definition_FORM_TEXT Definition_Form = 4
-	// Bytes that the type makes of itself.
+	// Bytes that the type itself encodes.
 	Definition_FORM_BINARY Definition_Form = 5
 	// Error that callers can tell apart, by its registered name, with `fields`.
 	Definition_FORM_ERROR Definition_Form = 6
@@ -293,7 +293,7 @@ type Schema struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The language of the source.
 	Language Language `protobuf:"varint,1,opt,name=language,proto3,enum=mobula.schema.v1.Language" json:"language,omitempty"`
-	// Where workers find it: an import path of Go, a module of Python ("shop.prices"), or a module's specifier for Node.js ("./prices.js").
+	// Where workers find it: a Go import path, a Python module ("shop.prices"), or a Node.js module specifier ("./prices.js").
 	Module string `protobuf:"bytes,2,opt,name=module,proto3" json:"module,omitempty"`
 	// Short name for generated packages and files: "prices".
 	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
@@ -303,7 +303,7 @@ type Schema struct {
 	Functions []*Function `protobuf:"bytes,5,rep,name=functions,proto3" json:"functions,omitempty"`
 	// Types whose values live in a process of the cluster.
 	Actors []*Actor `protobuf:"bytes,6,rep,name=actors,proto3" json:"actors,omitempty"`
-	// What the declared types are that signatures mention.
+	// The definitions of the declared types that the signatures mention.
 	Definitions []*Definition `protobuf:"bytes,7,rep,name=definitions,proto3" json:"definitions,omitempty"`
 	// Digest of the names and types of all that can be called, 16 hexadecimal digits: comments and options do not change it. A cluster sets it in the
 	// schemas that it keeps; tools that describe a source leave it out.
@@ -410,15 +410,15 @@ type Function struct {
 	Doc string `protobuf:"bytes,3,opt,name=doc,proto3" json:"doc,omitempty"`
 	// What is sent, in order.
 	Parameters []*Parameter `protobuf:"bytes,4,rep,name=parameters,proto3" json:"parameters,omitempty"`
-	// What comes back: none, one, or several, which are refs of their own.
+	// The results: none, one or several. Each of several results has its own ref.
 	Results []*Parameter `protobuf:"bytes,5,rep,name=results,proto3" json:"results,omitempty"`
 	// Whether the function yields values of the type of its only result, one after another.
 	Stream bool `protobuf:"varint,6,opt,name=stream,proto3" json:"stream,omitempty"`
-	// Options that hold where a call gives none, by the names of the annotations of Go: "cpu", "max_retries".
+	// The default options of its calls, under the names of Go's annotations: "cpu", "max_retries".
 	Options map[string]string `protobuf:"bytes,7,rep,name=options,proto3" json:"options,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Ids of the definitions of errors that callers can tell apart.
 	Errors []string `protobuf:"bytes,8,rep,name=errors,proto3" json:"errors,omitempty"`
-	// Type arguments, if this is a form of a generic function.
+	// Type arguments, if this is an instantiation of a generic function.
 	Arguments     []*Type `protobuf:"bytes,9,rep,name=arguments,proto3" json:"arguments,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -526,7 +526,7 @@ type Parameter struct {
 	Type *Type `protobuf:"bytes,2,opt,name=type,proto3" json:"type,omitempty"`
 	// Whether it may be left out, because the source has a default or takes any number of them.
 	Optional bool `protobuf:"varint,3,opt,name=optional,proto3" json:"optional,omitempty"`
-	// Whether the source takes any number of values here. The type is that of one.
+	// Whether the source takes any number of values here. The type is that of a single value.
 	Variadic bool `protobuf:"varint,4,opt,name=variadic,proto3" json:"variadic,omitempty"`
 	// Whether Python takes it by keyword only.
 	Keyword bool `protobuf:"varint,5,opt,name=keyword,proto3" json:"keyword,omitempty"`
@@ -617,11 +617,11 @@ type Actor struct {
 	Id string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
 	// Documentation, without the source's markers.
 	Doc string `protobuf:"bytes,3,opt,name=doc,proto3" json:"doc,omitempty"`
-	// Functions that make one; at least one. They have no results.
+	// Its constructors; at least one. They have no results.
 	Constructors []*Function `protobuf:"bytes,4,rep,name=constructors,proto3" json:"constructors,omitempty"`
-	// What can be called on it.
+	// Its remote methods.
 	Methods []*Function `protobuf:"bytes,5,rep,name=methods,proto3" json:"methods,omitempty"`
-	// Options that hold where a call gives none.
+	// The default options of its actors.
 	Options       map[string]string `protobuf:"bytes,6,rep,name=options,proto3" json:"options,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -890,7 +890,7 @@ func (x *Field) GetDoc() string {
 	return ""
 }
 
-// Definition is what a declared type is.
+// Definition defines a declared type.
 type Definition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Identity by which types refer to it: "import/path.Type", "import/path.Type[int]"; within a module of Python or TypeScript its name.
@@ -901,7 +901,7 @@ type Definition struct {
 	Doc string `protobuf:"bytes,3,opt,name=doc,proto3" json:"doc,omitempty"`
 	// How values are sent.
 	Form Definition_Form `protobuf:"varint,4,opt,name=form,proto3,enum=mobula.schema.v1.Definition_Form" json:"form,omitempty"`
-	// What a plain type or an enum is made of.
+	// The underlying type of a plain type or an enum.
 	Type *Type `protobuf:"bytes,5,opt,name=type,proto3" json:"type,omitempty"`
 	// Fields of a structure or an error, in the order of the source.
 	Fields []*Field `protobuf:"bytes,6,rep,name=fields,proto3" json:"fields,omitempty"`
@@ -1091,12 +1091,12 @@ type isEnumValue_Value interface {
 }
 
 type EnumValue_Number struct {
-	// Of an enum of numbers.
+	// The value, in an enum of numbers.
 	Number int64 `protobuf:"varint,3,opt,name=number,proto3,oneof"`
 }
 
 type EnumValue_Text struct {
-	// Of an enum of texts.
+	// The value, in an enum of strings.
 	Text string `protobuf:"bytes,4,opt,name=text,proto3,oneof"`
 }
 

@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: mobula/servers/v1/servers.proto
 
-// How the servers of the control plane are looked after. It is a package of its own so that programs which embed a node do not
+// The administration of the control plane's servers. It is a separate package, so that programs which embed a node do not
 // link it.
 
 package serversv1
@@ -62,7 +62,7 @@ func (*ListServersRequest) Descriptor() ([]byte, []int) {
 	return file_mobula_servers_v1_servers_proto_rawDescGZIP(), []int{0}
 }
 
-// ListServersResponse is how they look from the one that answers.
+// ListServersResponse has the servers, as the answering server sees them.
 type ListServersResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The servers, oldest first.
@@ -126,7 +126,7 @@ func (x *ListServersResponse) GetMajority() bool {
 	return false
 }
 
-// ServerHealth is how one server looks.
+// ServerHealth is the health of one server.
 type ServerHealth struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The server.
@@ -137,7 +137,7 @@ type ServerHealth struct {
 	Reachable bool `protobuf:"varint,3,opt,name=reachable,proto3" json:"reachable,omitempty"`
 	// The shards that it leads.
 	Leads []uint32 `protobuf:"varint,4,rep,packed,name=leads,proto3" json:"leads,omitempty"`
-	// How many entries of the logs it lacked when it was heard last.
+	// How many log entries it lacked when it last answered.
 	Behind uint64 `protobuf:"varint,5,opt,name=behind,proto3" json:"behind,omitempty"`
 	// What is wrong with its disk, for people; empty if nothing is.
 	Trouble       string `protobuf:"bytes,6,opt,name=trouble,proto3" json:"trouble,omitempty"`
@@ -263,7 +263,7 @@ func (x *RemoveServerRequest) GetServer() string {
 	return ""
 }
 
-// RemoveServerResponse says that it is out.
+// RemoveServerResponse confirms the removal.
 type RemoveServerResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The server that was removed.
@@ -312,7 +312,7 @@ func (x *RemoveServerResponse) GetServer() *v1.ServerRecord {
 // SetShardsRequest raises the number of shards.
 type SetShardsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The number, at most 16 and no less than there are.
+	// The number, at most 16 and no less than the current number.
 	Shards        uint32 `protobuf:"varint,1,opt,name=shards,proto3" json:"shards,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -355,7 +355,7 @@ func (x *SetShardsRequest) GetShards() uint32 {
 	return 0
 }
 
-// SetShardsResponse says that they serve.
+// SetShardsResponse confirms that the new shards are serving.
 type SetShardsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields

@@ -4,7 +4,7 @@
 // - protoc             (unknown)
 // source: mobula/servers/v1/servers.proto
 
-// How the servers of the control plane are looked after. It is a package of its own so that programs which embed a node do not
+// The administration of the control plane's servers. It is a separate package, so that programs which embed a node do not
 // link it.
 
 package serversv1
@@ -34,9 +34,9 @@ const (
 //
 // ServersService is served by every server, beside ControlPlaneService.
 type ServersServiceClient interface {
-	// ListServers tells how the servers look from this one. It works without a majority.
+	// ListServers lists the servers as this server sees them. It works without a majority.
 	ListServers(ctx context.Context, in *ListServersRequest, opts ...grpc.CallOption) (*ListServersResponse, error)
-	// RemoveServer takes a server out of all shards, for good. FAILED_PRECONDITION: no majority of the others answers.
+	// RemoveServer permanently removes a server from all shards. It fails with FAILED_PRECONDITION if no majority of the other servers answers.
 	RemoveServer(ctx context.Context, in *RemoveServerRequest, opts ...grpc.CallOption) (*RemoveServerResponse, error)
 	// SetShards raises the number of shards, and answers when the new ones serve.
 	SetShards(ctx context.Context, in *SetShardsRequest, opts ...grpc.CallOption) (*SetShardsResponse, error)
@@ -107,9 +107,9 @@ type ServersService_BackupClient = grpc.ServerStreamingClient[BackupResponse]
 //
 // ServersService is served by every server, beside ControlPlaneService.
 type ServersServiceServer interface {
-	// ListServers tells how the servers look from this one. It works without a majority.
+	// ListServers lists the servers as this server sees them. It works without a majority.
 	ListServers(context.Context, *ListServersRequest) (*ListServersResponse, error)
-	// RemoveServer takes a server out of all shards, for good. FAILED_PRECONDITION: no majority of the others answers.
+	// RemoveServer permanently removes a server from all shards. It fails with FAILED_PRECONDITION if no majority of the other servers answers.
 	RemoveServer(context.Context, *RemoveServerRequest) (*RemoveServerResponse, error)
 	// SetShards raises the number of shards, and answers when the new ones serve.
 	SetShards(context.Context, *SetShardsRequest) (*SetShardsResponse, error)

@@ -3,7 +3,7 @@
 /* eslint-disable */
 
 // The control plane: commands that a shard's state machine applies, the records that it keeps, and the service by which node
-// managers reach it. Commands and records are also what lies in the Raft log and in snapshots: fields are never reused, and nothing
+// managers reach it. Commands and records are also stored in the Raft log and in snapshots. So fields are never reused, and nothing
 // here is a map, so that equal states have equal bytes.
 
 import type { GenEnum, GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
@@ -272,7 +272,7 @@ export type NodeRecord = Message<"mobula.v1.NodeRecord"> & {
   ref?: NodeRef | undefined;
 
   /**
-   * Where it stands.
+   * Its state.
    *
    * @generated from field: mobula.v1.NodeStatus status = 2;
    */
@@ -377,7 +377,7 @@ export type JobRecord = Message<"mobula.v1.JobRecord"> & {
   jobId: Uint8Array;
 
   /**
-   * Where it stands.
+   * Its state.
    *
    * @generated from field: mobula.v1.JobStatus status = 2;
    */
@@ -412,7 +412,7 @@ export type JobRecord = Message<"mobula.v1.JobRecord"> & {
   pid: number;
 
   /**
-   * The node at which the driver's session is.
+   * The driver's node.
    *
    * @generated from field: mobula.v1.NodeRef node = 7;
    */
@@ -475,7 +475,7 @@ export type ActorRecord = Message<"mobula.v1.ActorRecord"> & {
   jobId: Uint8Array;
 
   /**
-   * Where it stands.
+   * Its state.
    *
    * @generated from field: mobula.v1.ActorStatus status = 3;
    */
@@ -510,28 +510,28 @@ export type ActorRecord = Message<"mobula.v1.ActorRecord"> & {
   detached: boolean;
 
   /**
-   * Restarts that it may have; -1 is without limit.
+   * The maximum number of restarts; -1 means no limit.
    *
    * @generated from field: int32 max_restarts = 8;
    */
   maxRestarts: number;
 
   /**
-   * Restarts that it had.
+   * The number of restarts so far.
    *
    * @generated from field: uint32 restarts = 9;
    */
   restarts: number;
 
   /**
-   * The incarnation that lives or is coming, from 1. Whatever carries an older one is refused.
+   * The current or starting incarnation, from 1. A command with an older incarnation is refused.
    *
    * @generated from field: uint32 incarnation = 10;
    */
   incarnation: number;
 
   /**
-   * The node that hosts it, or while it is RESTARTING the one that sees to that.
+   * The node that hosts it or, while it is RESTARTING, the node that is restarting it.
    *
    * @generated from field: mobula.v1.NodeRef node = 11;
    */
@@ -552,7 +552,7 @@ export type ActorRecord = Message<"mobula.v1.ActorRecord"> & {
   pid: number;
 
   /**
-   * How it is created again; opaque here; at most 64 KiB.
+   * The spec from which it is restarted; opaque here; at most 64 KiB.
    *
    * @generated from field: bytes spec = 14;
    */
@@ -610,8 +610,8 @@ export const ActorRecordSchema: GenMessage<ActorRecord> = /*@__PURE__*/
   messageDesc(file_mobula_v1_controlplane, 8);
 
 /**
- * NameRecord is an actor's name. It goes with its actor, but for one case: the name of an actor that died with its node goes on
- * pointing to it, so that who looks it up learns what happened, and is free to be claimed.
+ * NameRecord is an actor's name. It is deleted when its actor dies, with one exception. If the actor died with its node, the name keeps pointing to
+ * it so that a lookup can report the cause, but another actor may claim the name.
  *
  * @generated from message mobula.v1.NameRecord
  */
@@ -653,7 +653,7 @@ export const NameRecordSchema: GenMessage<NameRecord> = /*@__PURE__*/
   messageDesc(file_mobula_v1_controlplane, 9);
 
 /**
- * FunctionRecord is a function or method that a job serves. It goes with its job's record.
+ * FunctionRecord is a function or method that a job serves. It is deleted with its job's record.
  *
  * @generated from message mobula.v1.FunctionRecord
  */
@@ -764,7 +764,7 @@ export type Will = Message<"mobula.v1.Will"> & {
   value: Uint8Array;
 
   /**
-   * The encoded Submit of the task that makes it, or of the actor whose handle it is.
+   * The encoded Submit of the task that produces the object, or of the actor whose handle it is.
    *
    * @generated from field: bytes submit = 2;
    */
@@ -899,7 +899,7 @@ export type LineageRecord = Message<"mobula.v1.LineageRecord"> & {
   taskId: Uint8Array;
 
   /**
-   * The job, 16 bytes; its lineage goes soon after it ends.
+   * The job, 16 bytes; its lineage is deleted soon after it finishes.
    *
    * @generated from field: bytes job_id = 2;
    */
@@ -934,7 +934,7 @@ export type Command = Message<"mobula.v1.Command"> & {
   sequence: bigint;
 
   /**
-   * What to do. A state machine that does not know it stops for good: skipping it would make replicas differ.
+   * What to do. A state machine that does not know it halts, because skipping it would make the replicas diverge.
    *
    * @generated from oneof mobula.v1.Command.kind
    */
@@ -1004,7 +1004,7 @@ export type Command = Message<"mobula.v1.Command"> & {
     case: "markActorDead";
   } | {
     /**
-     * An actor shall end.
+     * An actor must be stopped.
      *
      * @generated from field: mobula.v1.EndActor end_actor = 10;
      */
@@ -1076,7 +1076,7 @@ export type Command = Message<"mobula.v1.Command"> & {
     case: "setLayout";
   } | {
     /**
-     * A shard gives slots up; sent by the control plane only.
+     * A shard gives up slots; sent by the control plane only.
      *
      * @generated from field: mobula.v1.Split split = 19;
      */
@@ -1123,8 +1123,8 @@ export const CommandSchema: GenMessage<Command> = /*@__PURE__*/
  */
 export type RegisterNode = Message<"mobula.v1.RegisterNode"> & {
   /**
-   * The node. Epoch 0 asks for the next one; an epoch that is older than the newest is refused as STALE; the newest one again
-   * only updates what follows.
+   * The node. Epoch 0 asks for the next one; an epoch that is older than the newest is refused as STALE; repeating the newest epoch only
+   * updates the other fields.
    *
    * @generated from field: mobula.v1.NodeRef ref = 1;
    */
@@ -1194,7 +1194,7 @@ export type DrainNode = Message<"mobula.v1.DrainNode"> & {
   ref?: NodeRef | undefined;
 
   /**
-   * Why, for people; at most 4 KiB.
+   * The reason, as readable text; at most 4 KiB.
    *
    * @generated from field: string reason = 2;
    */
@@ -1293,7 +1293,7 @@ export const StartJobSchema: GenMessage<StartJob> = /*@__PURE__*/
   messageDesc(file_mobula_v1_controlplane, 20);
 
 /**
- * FinishJob ends a job: its actors that are not detached die, its lineage goes. A job that has ended stays as it is.
+ * FinishJob ends a job: its actors die unless they are detached, and its lineage is deleted. A job that has ended stays as it is.
  *
  * @generated from message mobula.v1.FinishJob
  */
@@ -1328,7 +1328,7 @@ export const FinishJobSchema: GenMessage<FinishJob> = /*@__PURE__*/
   messageDesc(file_mobula_v1_controlplane, 21);
 
 /**
- * CreateActor records an actor and claims its name in the same step. A name whose actor lives is refused as ALREADY_EXISTS, and
+ * CreateActor records an actor and claims its name in the same step. The name of a live actor is refused as ALREADY_EXISTS, and
  * the result says which actor has it.
  *
  * @generated from message mobula.v1.CreateActor
@@ -1377,7 +1377,7 @@ export type CreateActor = Message<"mobula.v1.CreateActor"> & {
   detached: boolean;
 
   /**
-   * Restarts that it may have; -1 is without limit.
+   * The maximum number of restarts; -1 means no limit.
    *
    * @generated from field: int32 max_restarts = 7;
    */
@@ -1391,14 +1391,14 @@ export type CreateActor = Message<"mobula.v1.CreateActor"> & {
   node?: NodeRef | undefined;
 
   /**
-   * How it is created again.
+   * The spec from which it is restarted.
    *
    * @generated from field: bytes spec = 9;
    */
   spec: Uint8Array;
 
   /**
-   * Whether a living actor of that name will do: then the result is OK, names it, and nothing is created.
+   * Whether to accept a live actor with that name. The result is then OK and names that actor, and nothing is created.
    *
    * @generated from field: bool get_if_exists = 10;
    */
@@ -1505,7 +1505,7 @@ export const MarkActorDeadSchema: GenMessage<MarkActorDead> = /*@__PURE__*/
   messageDesc(file_mobula_v1_controlplane, 24);
 
 /**
- * EndActor asks the hosting node, by an effect, to end the actor's present incarnation.
+ * EndActor asks the hosting node, by an effect, to stop the actor's current incarnation.
  *
  * @generated from message mobula.v1.EndActor
  */
@@ -1525,7 +1525,7 @@ export type EndActor = Message<"mobula.v1.EndActor"> & {
   noRestart: boolean;
 
   /**
-   * Why, for people; at most 4 KiB.
+   * The reason, as readable text; at most 4 KiB.
    *
    * @generated from field: string reason = 3;
    */
@@ -1723,7 +1723,7 @@ export type InheritActor = Message<"mobula.v1.InheritActor"> & {
   jobId: Uint8Array;
 
   /**
-   * If it is set and the lost node has shut down in order, the restart does not count against max_restarts.
+   * If it is set and the lost node has shut down gracefully, the restart does not count against max_restarts.
    *
    * @generated from field: bool spare_shutdown = 5;
    */
@@ -1759,7 +1759,7 @@ export const PutLineageSchema: GenMessage<PutLineage> = /*@__PURE__*/
   messageDesc(file_mobula_v1_controlplane, 30);
 
 /**
- * DeleteLineage drops lineage; what does not exist is passed over.
+ * DeleteLineage deletes lineage records. Records that do not exist are ignored.
  *
  * @generated from message mobula.v1.DeleteLineage
  */
@@ -1808,28 +1808,28 @@ export const AckEffectsSchema: GenMessage<AckEffects> = /*@__PURE__*/
   messageDesc(file_mobula_v1_controlplane, 32);
 
 /**
- * StateLimits bound what the state keeps. They are part of the state, and change only by a command, because replicas that prune
- * differently would differ.
+ * StateLimits bound what the state keeps. They are part of the state, and change only by a command, because replicas that pruned differently would
+ * diverge.
  *
  * @generated from message mobula.v1.StateLimits
  */
 export type StateLimits = Message<"mobula.v1.StateLimits"> & {
   /**
-   * Dead nodes kept, the newest.
+   * How many of the newest dead nodes are kept.
    *
    * @generated from field: uint32 dead_nodes = 1;
    */
   deadNodes: number;
 
   /**
-   * Ended jobs kept, the newest, with their functions.
+   * How many of the newest finished jobs are kept, with their functions.
    *
    * @generated from field: uint32 ended_jobs = 2;
    */
   endedJobs: number;
 
   /**
-   * Dead actors kept, the newest.
+   * How many of the newest dead actors are kept.
    *
    * @generated from field: uint32 dead_actors = 3;
    */
@@ -1927,14 +1927,14 @@ export const SetLimitsSchema: GenMessage<SetLimits> = /*@__PURE__*/
  */
 export type ServerRecord = Message<"mobula.v1.ServerRecord"> & {
   /**
-   * Its id, which is made with its directory: a server that has lost its disk is another one.
+   * Its id, which is created with its directory. A server that has lost its disk gets a new id.
    *
    * @generated from field: string id = 1;
    */
   id: string;
 
   /**
-   * What whoever runs it calls it; at most 256 bytes.
+   * The name that its operator has given it; at most 256 bytes.
    *
    * @generated from field: string name = 2;
    */
@@ -1948,7 +1948,7 @@ export type ServerRecord = Message<"mobula.v1.ServerRecord"> & {
   address: string;
 
   /**
-   * Where it stands.
+   * Its state.
    *
    * @generated from field: mobula.v1.ServerStatus status = 4;
    */
@@ -1963,7 +1963,7 @@ export const ServerRecordSchema: GenMessage<ServerRecord> = /*@__PURE__*/
   messageDesc(file_mobula_v1_controlplane, 35);
 
 /**
- * Layout says which servers and shards there shall be. It lies in shard 0, and the leaders of all shards work towards it.
+ * Layout is the desired set of servers and shards. It is stored in shard 0, and the leaders of all shards reconcile the cluster with it.
  *
  * @generated from message mobula.v1.Layout
  */
@@ -1976,7 +1976,7 @@ export type Layout = Message<"mobula.v1.Layout"> & {
   version: bigint;
 
   /**
-   * The servers, oldest first; empty for one that never had a network.
+   * The servers, oldest first; empty for a standalone control plane.
    *
    * @generated from field: repeated mobula.v1.ServerRecord servers = 2;
    */
@@ -2054,7 +2054,7 @@ export const SetLayoutSchema: GenMessage<SetLayout> = /*@__PURE__*/
   messageDesc(file_mobula_v1_controlplane, 38);
 
 /**
- * Split has a shard give up the slots of a new one. Commands about them are refused from then on.
+ * Split makes a shard give up the slots of a new shard. From then on, it refuses commands for those slots.
  *
  * @generated from message mobula.v1.Split
  */
@@ -2082,13 +2082,13 @@ export const SplitSchema: GenMessage<Split> = /*@__PURE__*/
   messageDesc(file_mobula_v1_controlplane, 39);
 
 /**
- * Adopt gives a new shard a part of what it begins with.
+ * Adopt gives a new shard one part of its initial records.
  *
  * @generated from message mobula.v1.Adopt
  */
 export type Adopt = Message<"mobula.v1.Adopt"> & {
   /**
-   * Tells attempts apart: the first part of another one starts afresh.
+   * Identifies the attempt. The first part of another attempt restarts the adoption.
    *
    * @generated from field: uint64 attempt = 1;
    */
@@ -2117,7 +2117,7 @@ export const AdoptSchema: GenMessage<Adopt> = /*@__PURE__*/
   messageDesc(file_mobula_v1_controlplane, 40);
 
 /**
- * Mirror tells a shard how nodes and jobs have changed in shard 0. What it knows already is passed over.
+ * Mirror tells a shard how nodes and jobs have changed in shard 0. The shard ignores changes that it already knows.
  *
  * @generated from message mobula.v1.Mirror
  */
@@ -2159,13 +2159,13 @@ export const MirrorSchema: GenMessage<Mirror> = /*@__PURE__*/
   messageDesc(file_mobula_v1_controlplane, 41);
 
 /**
- * CommandResult is how one command went.
+ * CommandResult is the result of one command.
  *
  * @generated from message mobula.v1.CommandResult
  */
 export type CommandResult = Message<"mobula.v1.CommandResult"> & {
   /**
-   * How it went.
+   * The outcome.
    *
    * @generated from field: mobula.v1.ResultCode code = 1;
    */
@@ -2207,14 +2207,14 @@ export type CommandResult = Message<"mobula.v1.CommandResult"> & {
   existed: boolean;
 
   /**
-   * PutKey: the version written; on CONFLICT and ALREADY_EXISTS the version that is there.
+   * PutKey: the version written; on CONFLICT and ALREADY_EXISTS the current version.
    *
    * @generated from field: uint64 version = 7;
    */
   version: bigint;
 
   /**
-   * Commands about actors: the present incarnation.
+   * Commands about actors: the current incarnation.
    *
    * @generated from field: uint32 incarnation = 8;
    */
@@ -2298,7 +2298,7 @@ export const BatchResultSchema: GenMessage<BatchResult> = /*@__PURE__*/
  */
 export type LogEntry = Message<"mobula.v1.LogEntry"> & {
   /**
-   * Version of the rules by which the entry is applied; a state machine that does not know it stops for good.
+   * Version of the rules by which the entry is applied; a state machine that does not know it halts.
    *
    * @generated from field: uint32 version = 1;
    */
@@ -2327,20 +2327,20 @@ export const LogEntrySchema: GenMessage<LogEntry> = /*@__PURE__*/
   messageDesc(file_mobula_v1_controlplane, 45);
 
 /**
- * Effect is something that a node shall do because the state changed. It may come more than once.
+ * Effect is an action that a node must take because the state changed. It may be delivered more than once.
  *
  * @generated from message mobula.v1.Effect
  */
 export type Effect = Message<"mobula.v1.Effect"> & {
   /**
-   * Number of the effect, growing within its shard, which the highest byte names.
+   * Number of the effect. It increases within a shard, and its highest byte is the shard's number.
    *
    * @generated from field: uint64 id = 1;
    */
   id: bigint;
 
   /**
-   * The node that shall do it.
+   * The node that must carry it out.
    *
    * @generated from field: mobula.v1.NodeRef node = 2;
    */
@@ -2361,7 +2361,7 @@ export type Effect = Message<"mobula.v1.Effect"> & {
     case: "drain";
   } | {
     /**
-     * End an actor's incarnation.
+     * Stop an actor's incarnation.
      *
      * @generated from field: mobula.v1.EndActorEffect end_actor = 4;
      */
@@ -2369,7 +2369,7 @@ export type Effect = Message<"mobula.v1.Effect"> & {
     case: "endActor";
   } | {
     /**
-     * End what the node runs for a job, but for detached actors.
+     * Stop a job's work on the node, except for detached actors.
      *
      * @generated from field: mobula.v1.EndJobEffect end_job = 5;
      */
@@ -2392,7 +2392,7 @@ export const EffectSchema: GenMessage<Effect> = /*@__PURE__*/
  */
 export type DrainEffect = Message<"mobula.v1.DrainEffect"> & {
   /**
-   * Why, for people.
+   * The reason, as readable text.
    *
    * @generated from field: string reason = 1;
    */
@@ -2407,7 +2407,7 @@ export const DrainEffectSchema: GenMessage<DrainEffect> = /*@__PURE__*/
   messageDesc(file_mobula_v1_controlplane, 47);
 
 /**
- * EndActorEffect tells a node to end an actor's incarnation.
+ * EndActorEffect tells a node to stop an actor's incarnation.
  *
  * @generated from message mobula.v1.EndActorEffect
  */
@@ -2427,7 +2427,7 @@ export type EndActorEffect = Message<"mobula.v1.EndActorEffect"> & {
   incarnation: number;
 
   /**
-   * Why, for people.
+   * The reason, as readable text.
    *
    * @generated from field: string reason = 3;
    */
@@ -2847,22 +2847,22 @@ export type ListRecordsRequest = Message<"mobula.v1.ListRecordsRequest"> & {
   consistency: Consistency;
 
   /**
-   * The table, and what the keys begin with: an id is whole or absent; a namespace is whole, or absent for all of them; the name
-   * may be any prefix and needs what stands before it.
+   * The table, and the prefix of the keys. An id must be complete or absent. A namespace must be complete, or absent for all namespaces. The
+   * name may be any prefix, and requires the parts before it.
    *
    * @generated from field: mobula.v1.RecordKey prefix = 2;
    */
   prefix?: RecordKey | undefined;
 
   /**
-   * Most records wanted; 0 and anything above 1,000 is 1,000. A page also ends at 2 MiB.
+   * The maximum number of records. 0 and any value above 1,000 mean 1,000. A page also ends at 2 MiB.
    *
    * @generated from field: uint32 page_size = 3;
    */
   pageSize: number;
 
   /**
-   * The token of the page before; empty for the first.
+   * The token from the previous page; empty for the first page.
    *
    * @generated from field: bytes page_token = 4;
    */
@@ -2946,15 +2946,14 @@ export type WatchRecordsRequest = Message<"mobula.v1.WatchRecordsRequest"> & {
   prefix?: RecordKey | undefined;
 
   /**
-   * Begin after this revision, to resume a watch; it fails with OUT_OF_RANGE when that is too old to be known. 0 begins with what
-   * happens from now on.
+   * Begin after this revision, to resume a watch; it fails with OUT_OF_RANGE when that is too old to be known. 0 begins with the next change.
    *
    * @generated from field: uint64 after_revision = 2;
    */
   afterRevision: bigint;
 
   /**
-   * Begin with all the records that there are, and go on from there; after_revision must be 0.
+   * Begin with all existing records, and then continue with the changes; after_revision must be 0.
    *
    * @generated from field: bool include_existing = 3;
    */
@@ -2977,35 +2976,35 @@ export const WatchRecordsRequestSchema: GenMessage<WatchRecordsRequest> = /*@__P
   messageDesc(file_mobula_v1_controlplane, 61);
 
 /**
- * WatchRecordsResponse is a piece of a watch.
+ * WatchRecordsResponse is one message of a watch.
  *
  * @generated from message mobula.v1.WatchRecordsResponse
  */
 export type WatchRecordsResponse = Message<"mobula.v1.WatchRecordsResponse"> & {
   /**
-   * What changed, in order; records that were there at the start come as puts.
+   * The changes, in order. Records that existed at the start arrive as puts.
    *
    * @generated from field: repeated mobula.v1.RecordEvent events = 1;
    */
   events: RecordEvent[];
 
   /**
-   * Everything up to here has been sent: resume after it. 0 while the records of the start are being sent. The changes of one
-   * command share a revision; when they need several messages, the last one tells it.
+   * The revision up to which all changes have been sent, and after which a watch can resume. It is 0 while the existing records are being
+   * sent. The changes of one command share a revision. If they need several messages, only the last message has the revision.
    *
    * @generated from field: uint64 revision = 2;
    */
   revision: bigint;
 
   /**
-   * Whether the records of the start have all been sent.
+   * Whether all existing records have been sent.
    *
    * @generated from field: bool synced = 3;
    */
   synced: boolean;
 
   /**
-   * The reader was too slow and what follows is no longer known. It is the last piece: watch again with include_existing.
+   * The reader was too slow, and the next changes are no longer available. This is the last message, so watch again with include_existing.
    *
    * @generated from field: bool cut = 4;
    */
@@ -3040,7 +3039,7 @@ export type RecordEvent = Message<"mobula.v1.RecordEvent"> & {
   key?: RecordKey | undefined;
 
   /**
-   * The record as it is since then; absent when it was deleted.
+   * The record after the change; absent if it was deleted.
    *
    * @generated from field: mobula.v1.Record record = 3;
    */
@@ -3083,7 +3082,7 @@ export const WatchEffectsRequestSchema: GenMessage<WatchEffectsRequest> = /*@__P
   messageDesc(file_mobula_v1_controlplane, 64);
 
 /**
- * WatchEffectsResponse is a piece of it.
+ * WatchEffectsResponse is one message of that stream.
  *
  * @generated from message mobula.v1.WatchEffectsResponse
  */
@@ -3222,7 +3221,7 @@ export type BeatRequest = Message<"mobula.v1.BeatRequest"> & {
   ref?: NodeRef | undefined;
 
   /**
-   * What it has free, by name as in NodeRecord.resources; at most 64. Below zero where more was taken than it has.
+   * Its free resources, by name as in NodeRecord.resources; at most 64. An amount is negative if the resource is oversubscribed.
    *
    * @generated from field: repeated mobula.v1.Quantity free = 2;
    */
@@ -3278,7 +3277,7 @@ export const BeatResponseSchema: GenMessage<BeatResponse> = /*@__PURE__*/
  */
 export type FindRoomRequest = Message<"mobula.v1.FindRoomRequest"> & {
   /**
-   * Who asks: it is not among the answers.
+   * The calling node, which is never selected.
    *
    * @generated from field: mobula.v1.NodeRef from = 1;
    */
@@ -3299,21 +3298,21 @@ export type FindRoomRequest = Message<"mobula.v1.FindRoomRequest"> & {
   labels: NodeLabel[];
 
   /**
-   * Selectors that do instead, as Options.fallback_strategy; at most 64.
+   * Alternative selectors, as in Options.fallback_strategy; at most 64.
    *
    * @generated from field: repeated string fallbacks = 4;
    */
   fallbacks: string[];
 
   /**
-   * Only this node will do, 16 bytes; empty is any.
+   * Select only this node, 16 bytes; empty for any node.
    *
    * @generated from field: bytes node_id = 5;
    */
   nodeId: Uint8Array;
 
   /**
-   * Most answers; 0 is 1, and the most is 100.
+   * The maximum number of nodes, up to 100; 0 means 1.
    *
    * @generated from field: uint32 nodes = 6;
    */
@@ -3404,7 +3403,7 @@ export const RoomSchema: GenMessage<Room> = /*@__PURE__*/
  */
 export type PlaceBundlesRequest = Message<"mobula.v1.PlaceBundlesRequest"> & {
   /**
-   * Who asks: it may be among the answers, and is preferred where that makes no difference.
+   * The calling node. It may be selected, and it wins ties.
    *
    * @generated from field: mobula.v1.NodeRef from = 1;
    */
@@ -3418,22 +3417,22 @@ export type PlaceBundlesRequest = Message<"mobula.v1.PlaceBundlesRequest"> & {
   bundles: BundleDemand[];
 
   /**
-   * How they shall lie on nodes.
+   * How the bundles are placed on nodes.
    *
    * @generated from field: mobula.v1.PlacementGroupStrategy strategy = 3;
    */
   strategy: PlacementGroupStrategy;
 
   /**
-   * Nodes, 16 bytes each, that could not reserve lately what they were asked: they are not among the answers. At most 1,000.
+   * Nodes that recently failed to reserve bundles, 16 bytes each and at most 1,000. They are not selected.
    *
    * @generated from field: repeated bytes avoid = 4;
    */
   avoid: Uint8Array[];
 
   /**
-   * Nodes, 16 bytes each, that have other bundles of this group; one that has several may come as often. At most 1,000. STRICT_PACK goes to the
-   * same node, STRICT_SPREAD to none of them, PACK rather there and SPREAD rather elsewhere.
+   * The nodes that have other bundles of this group, 16 bytes each and at most 1,000. A node may be listed once for each bundle. STRICT_PACK
+   * requires the same node, and STRICT_SPREAD excludes these nodes. PACK prefers them, and SPREAD prefers other nodes.
    *
    * @generated from field: repeated bytes taken = 5;
    */
@@ -3483,14 +3482,14 @@ export type PlaceBundlesResponse = Message<"mobula.v1.PlaceBundlesResponse"> & {
   rooms: Room[];
 
   /**
-   * No set of the nodes that take work could have the bundles, however idle. Only what is certain is said: a node that joins may change it.
+   * Whether the bundles certainly cannot fit on the nodes that accept work, even if all were idle. A node that joins may change that.
    *
    * @generated from field: bool never = 2;
    */
   never: boolean;
 
   /**
-   * One sentence for a person why there is no place: which bundle lacks what, or how many nodes it needs and there are.
+   * A sentence that says why the bundles do not fit: which resources a bundle lacks, or how many nodes the group needs and how many exist.
    *
    * @generated from field: string reason = 3;
    */
@@ -3589,7 +3588,7 @@ export const NodeLoadSchema: GenMessage<NodeLoad> = /*@__PURE__*/
  */
 export type JoinRequest = Message<"mobula.v1.JoinRequest"> & {
   /**
-   * Version of the protocol between nodes that the caller speaks. Another one than that of the cluster is refused as FAILED_PRECONDITION.
+   * Version of the protocol between nodes that the caller speaks. A version that differs from the cluster's is refused as FAILED_PRECONDITION.
    *
    * @generated from field: uint32 protocol = 1;
    */
@@ -3688,7 +3687,7 @@ export const RenewRequestSchema: GenMessage<RenewRequest> = /*@__PURE__*/
   messageDesc(file_mobula_v1_controlplane, 81);
 
 /**
- * RenewResponse has it.
+ * RenewResponse has the new certificate.
  *
  * @generated from message mobula.v1.RenewResponse
  */
@@ -3791,7 +3790,7 @@ export enum CauseKind {
   UNSPECIFIED = 0,
 
   /**
-   * It ended by itself, in order.
+   * It exited normally.
    *
    * @generated from enum value: CAUSE_KIND_EXITED = 1;
    */
@@ -3805,21 +3804,21 @@ export enum CauseKind {
   FAILED = 2,
 
   /**
-   * Somebody stopped or killed it.
+   * It was stopped or killed.
    *
    * @generated from enum value: CAUSE_KIND_KILLED = 3;
    */
   KILLED = 3,
 
   /**
-   * Its process ended without a word.
+   * Its process exited unexpectedly.
    *
    * @generated from enum value: CAUSE_KIND_CRASHED = 4;
    */
   CRASHED = 4,
 
   /**
-   * Its node ended; `node` says which.
+   * Its node was lost; `node` says which.
    *
    * @generated from enum value: CAUSE_KIND_NODE_LOST = 5;
    */
@@ -3833,7 +3832,7 @@ export enum CauseKind {
   JOB_ENDED = 6,
 
   /**
-   * Nobody had a handle any more.
+   * Its last handle was released.
    *
    * @generated from enum value: CAUSE_KIND_OUT_OF_SCOPE = 7;
    */
@@ -3854,7 +3853,7 @@ export enum CauseKind {
   SUPERSEDED = 9,
 
   /**
-   * Its node was drained, and has ended.
+   * Its node was drained, and has shut down.
    *
    * @generated from enum value: CAUSE_KIND_DRAINED = 10;
    */
@@ -3868,7 +3867,7 @@ export const CauseKindSchema: GenEnum<CauseKind> = /*@__PURE__*/
   enumDesc(file_mobula_v1_controlplane, 1);
 
 /**
- * NodeStatus is where a node stands: ALIVE, then maybe DRAINING, then DEAD; a newer epoch begins at ALIVE again.
+ * NodeStatus is the status of a node: ALIVE, then possibly DRAINING, then DEAD. A newer epoch begins at ALIVE again.
  *
  * @generated from enum mobula.v1.NodeStatus
  */
@@ -3895,7 +3894,7 @@ export enum NodeStatus {
   DRAINING = 2,
 
   /**
-   * It is gone for good.
+   * It is permanently gone.
    *
    * @generated from enum value: NODE_STATUS_DEAD = 3;
    */
@@ -3909,7 +3908,7 @@ export const NodeStatusSchema: GenEnum<NodeStatus> = /*@__PURE__*/
   enumDesc(file_mobula_v1_controlplane, 2);
 
 /**
- * JobStatus is where a job stands: RUNNING, then one of the others for good.
+ * JobStatus is the status of a job. It changes from RUNNING to one of the other values, which are final.
  *
  * @generated from enum mobula.v1.JobStatus
  */
@@ -3929,7 +3928,7 @@ export enum JobStatus {
   RUNNING = 1,
 
   /**
-   * It ended in order.
+   * It finished normally.
    *
    * @generated from enum value: JOB_STATUS_SUCCEEDED = 2;
    */
@@ -3943,7 +3942,7 @@ export enum JobStatus {
   FAILED = 3,
 
   /**
-   * Somebody stopped it.
+   * An operator stopped it.
    *
    * @generated from enum value: JOB_STATUS_STOPPED = 4;
    */
@@ -3957,7 +3956,7 @@ export const JobStatusSchema: GenEnum<JobStatus> = /*@__PURE__*/
   enumDesc(file_mobula_v1_controlplane, 3);
 
 /**
- * ActorStatus is where an actor stands: PENDING, ALIVE, then RESTARTING and ALIVE again as often as it has restarts, then DEAD.
+ * ActorStatus is the status of an actor: PENDING, then ALIVE, then RESTARTING and ALIVE again for each restart, and finally DEAD.
  *
  * @generated from enum mobula.v1.ActorStatus
  */
@@ -3991,7 +3990,7 @@ export enum ActorStatus {
   RESTARTING = 3,
 
   /**
-   * It is dead for good.
+   * It is permanently dead.
    *
    * @generated from enum value: ACTOR_STATUS_DEAD = 4;
    */
@@ -4005,7 +4004,7 @@ export const ActorStatusSchema: GenEnum<ActorStatus> = /*@__PURE__*/
   enumDesc(file_mobula_v1_controlplane, 4);
 
 /**
- * ServerStatus is where a server of the control plane stands: JOINING, VOTING, then maybe LEAVING.
+ * ServerStatus is the status of a server of the control plane: JOINING, VOTING, then maybe LEAVING.
  *
  * @generated from enum mobula.v1.ServerStatus
  */
@@ -4046,7 +4045,7 @@ export const ServerStatusSchema: GenEnum<ServerStatus> = /*@__PURE__*/
   enumDesc(file_mobula_v1_controlplane, 5);
 
 /**
- * ResultCode says how one command went.
+ * ResultCode is the outcome of one command.
  *
  * @generated from enum mobula.v1.ResultCode
  */
@@ -4080,35 +4079,35 @@ export enum ResultCode {
   NOT_FOUND = 3,
 
   /**
-   * What it makes exists.
+   * The record that it creates already exists.
    *
    * @generated from enum value: RESULT_CODE_ALREADY_EXISTS = 4;
    */
   ALREADY_EXISTS = 4,
 
   /**
-   * What it expects does not hold: another version, another fingerprint.
+   * Its precondition does not hold, for example because the version or the fingerprint differs.
    *
    * @generated from enum value: RESULT_CODE_CONFLICT = 5;
    */
   CONFLICT = 5,
 
   /**
-   * It carries an epoch or incarnation that was superseded, or speaks for one that is dead: the sender is a zombie.
+   * It carries a superseded or dead epoch or incarnation, so its sender is out of date.
    *
    * @generated from enum value: RESULT_CODE_STALE = 6;
    */
   STALE = 6,
 
   /**
-   * What it changes has ended for good.
+   * The job or actor that it changes has ended permanently.
    *
    * @generated from enum value: RESULT_CODE_ENDED = 7;
    */
   ENDED = 7,
 
   /**
-   * A bound of the state is reached.
+   * A limit of the state is reached.
    *
    * @generated from enum value: RESULT_CODE_LIMIT_EXCEEDED = 8;
    */
@@ -4183,7 +4182,7 @@ export enum EventType {
   UNSPECIFIED = 0,
 
   /**
-   * It was made or changed.
+   * It was created or changed.
    *
    * @generated from enum value: EVENT_TYPE_PUT = 1;
    */
@@ -4204,10 +4203,9 @@ export const EventTypeSchema: GenEnum<EventType> = /*@__PURE__*/
   enumDesc(file_mobula_v1_controlplane, 8);
 
 /**
- * ControlPlaneService is the control plane as a whole: every server answers every call, whichever shard it concerns and whoever
- * leads that. A call waits during an election. Every call may fail with UNAVAILABLE (no majority, closing), RESOURCE_EXHAUSTED (a
- * queue is full, the disk is full) or INVALID_ARGUMENT; the status carries an ErrorValue that says whether the work may have
- * happened.
+ * ControlPlaneService is the control plane as a whole: every server answers every call, whichever shard it concerns and whichever server leads that
+ * shard. A call waits during an election. Every call may fail with UNAVAILABLE (no majority, closing), RESOURCE_EXHAUSTED (a queue is full, the disk
+ * is full) or INVALID_ARGUMENT; the status carries an ErrorValue that says whether the work may have happened.
  *
  * @generated from service mobula.v1.ControlPlaneService
  */
@@ -4244,8 +4242,8 @@ export const ControlPlaneService: GenService<{
     output: typeof ListRecordsResponseSchema;
   },
   /**
-   * WatchRecords streams changes of one table in the order in which they happened, each once. A resumed watch begins where the one
-   * before ended.
+   * WatchRecords streams changes of one table in the order in which they happened, each once. A resumed watch begins where the previous watch
+   * stopped.
    *
    * @generated from rpc mobula.v1.ControlPlaneService.WatchRecords
    */
@@ -4255,7 +4253,8 @@ export const ControlPlaneService: GenService<{
     output: typeof WatchRecordsResponseSchema;
   },
   /**
-   * WatchEffects streams what one node shall do. An effect comes again, after a reconnect, until an AckEffects command covers it.
+   * WatchEffects streams the effects that one node must carry out. After a reconnect, an effect is sent again until an AckEffects command
+   * covers it.
    *
    * @generated from rpc mobula.v1.ControlPlaneService.WatchEffects
    */
@@ -4325,7 +4324,7 @@ export const ControlPlaneService: GenService<{
  */
 export const ClusterService: GenService<{
   /**
-   * Join gives a node a certificate for a token. It is the one method that may be called without a certificate.
+   * Join gives a node a certificate in exchange for a token. It is the only method that may be called without a certificate.
    *
    * @generated from rpc mobula.v1.ClusterService.Join
    */
@@ -4335,7 +4334,7 @@ export const ClusterService: GenService<{
     output: typeof JoinResponseSchema;
   },
   /**
-   * Renew gives a node that has a certificate its next one.
+   * Renew gives a node a new certificate. The node must present its current one.
    *
    * @generated from rpc mobula.v1.ClusterService.Renew
    */

@@ -62,7 +62,7 @@ export const FunctionInfoSchema: GenMessage<FunctionInfo> = /*@__PURE__*/
  */
 export type Hello = Message<"mobula.v1.Hello"> & {
   /**
-   * Version of this protocol; a node refuses what it does not speak.
+   * Version of this protocol; a node refuses a version that it does not support.
    *
    * @generated from field: uint32 protocol_version = 1;
    */
@@ -161,7 +161,7 @@ export type Hello = Message<"mobula.v1.Hello"> & {
   workingDir: string;
 
   /**
-   * Environment that the job's workers get, beside the node's own allow-list.
+   * Environment variables of the job's workers, in addition to those that they inherit from the node.
    *
    * @generated from field: map<string, string> worker_env = 15;
    */
@@ -175,7 +175,7 @@ export type Hello = Message<"mobula.v1.Hello"> & {
   workerId: Uint8Array;
 
   /**
-   * Whether the node ends when this driver's session does (embedded node).
+   * Whether the node stops when this driver's session closes (embedded node).
    *
    * @generated from field: bool owns_node = 17;
    */
@@ -189,14 +189,14 @@ export type Hello = Message<"mobula.v1.Hello"> & {
   wantsLogs: boolean;
 
   /**
-   * Whether the client can read values that lie on disk. A node moves nothing there that a client uses which cannot.
+   * Whether the client can read spilled values. If it cannot, the node does not spill the values that the client uses.
    *
    * @generated from field: bool reads_files = 19;
    */
   readsFiles: boolean;
 
   /**
-   * Whether the client unpins each value as often as it was pinned for it. For others the release of the last hold ends all their pins of an object.
+   * Whether the client sends one Unpin for each pin. Otherwise, releasing its last hold on an object removes all its pins of that object.
    *
    * @generated from field: bool unpins = 20;
    */
@@ -217,7 +217,7 @@ export type Hello = Message<"mobula.v1.Hello"> & {
   address: string;
 
   /**
-   * Whether the job's executable is to be fetched there.
+   * Whether the receiver must fetch the job's executable from that address.
    *
    * @generated from field: bool sends_executable = 23;
    */
@@ -386,7 +386,7 @@ export type Welcome = Message<"mobula.v1.Welcome"> & {
   jobId: Uint8Array;
 
   /**
-   * First 8 bytes of the ids of tasks that this session makes outside a task, and of what it puts.
+   * First 8 bytes of the ids of tasks that this session submits outside a task, and of its puts.
    *
    * @generated from field: bytes id_root = 4;
    */
@@ -442,21 +442,21 @@ export type Welcome = Message<"mobula.v1.Welcome"> & {
   nodePid: number;
 
   /**
-   * To a worker: bytes of items of streams that it may yield before more credit comes; 0 is as many as it likes.
+   * To a worker: bytes of items of streams that it may yield before more credit comes; 0 means no limit.
    *
    * @generated from field: uint64 item_credit_bytes = 12;
    */
   itemCreditBytes: bigint;
 
   /**
-   * The "host:port" that the node advertises to its cluster; empty for a node that is alone.
+   * The "host:port" that the node advertises to its cluster; empty for a standalone node.
    *
    * @generated from field: string network_address = 13;
    */
   networkAddress: string;
 
   /**
-   * Id of the cluster, 16 bytes, the same on all its nodes; empty for a node that is alone.
+   * Id of the cluster, 16 bytes, the same on all its nodes; empty for a standalone node.
    *
    * @generated from field: bytes cluster_id = 14;
    */
@@ -485,7 +485,7 @@ export const WelcomeSchema: GenMessage<Welcome> = /*@__PURE__*/
   messageDesc(file_mobula_v1_session, 3);
 
 /**
- * Refused answers Hello when the session cannot be.
+ * Refused answers Hello if the session cannot be opened.
  *
  * @generated from message mobula.v1.Refused
  */
@@ -506,13 +506,13 @@ export const RefusedSchema: GenMessage<Refused> = /*@__PURE__*/
   messageDesc(file_mobula_v1_session, 4);
 
 /**
- * Goodbye ends a session in order.
+ * Goodbye closes a session gracefully.
  *
  * @generated from message mobula.v1.Goodbye
  */
 export type Goodbye = Message<"mobula.v1.Goodbye"> & {
   /**
-   * Why, for people.
+   * The reason, as readable text.
    *
    * @generated from field: string reason = 1;
    */
@@ -612,7 +612,7 @@ export type Submit = Message<"mobula.v1.Submit"> & {
   actorId: Uint8Array;
 
   /**
-   * Time that the caller gives the task from now, in nanoseconds; 0 is without limit.
+   * Time that the caller gives the task from now, in nanoseconds; 0 means no limit.
    *
    * @generated from field: int64 timeout_ns = 7;
    */
@@ -683,7 +683,7 @@ export const SubmitSchema: GenMessage<Submit> = /*@__PURE__*/
   messageDesc(file_mobula_v1_session, 7);
 
 /**
- * Put makes an object of a value that the client has.
+ * Put stores a client's value as an object.
  *
  * @generated from message mobula.v1.Put
  */
@@ -731,7 +731,7 @@ export type Hold = Message<"mobula.v1.Hold"> & {
   objectIds: Uint8Array;
 
   /**
-   * Whether they are pinned in place of held: the client holds them, and goes on reading arguments of a task that ends.
+   * Whether to pin the objects instead of holding them. The client already holds them, and keeps reading the arguments of a finishing task.
    *
    * @generated from field: bool pin = 2;
    */
@@ -795,7 +795,7 @@ export const GetSchema: GenMessage<Get> = /*@__PURE__*/
   messageDesc(file_mobula_v1_session, 11);
 
 /**
- * Cancel ends a task; its refs resolve to a CANCELLED error unless it was done first.
+ * Cancel cancels a task; its refs resolve to a CANCELLED error unless it was done first.
  *
  * @generated from message mobula.v1.Cancel
  */
@@ -830,7 +830,7 @@ export const CancelSchema: GenMessage<Cancel> = /*@__PURE__*/
   messageDesc(file_mobula_v1_session, 12);
 
 /**
- * KillActor ends an actor at once.
+ * KillActor kills an actor immediately.
  *
  * @generated from message mobula.v1.KillActor
  */
@@ -864,7 +864,7 @@ export const KillActorSchema: GenMessage<KillActor> = /*@__PURE__*/
  */
 export type Credit = Message<"mobula.v1.Credit"> & {
   /**
-   * Every Submit up to this sequence number is at the node for good. From a driver: how many notices of output it has written.
+   * The node has accepted every Submit up to this sequence number. From a driver: the number of output notices that it has written.
    *
    * @generated from field: uint64 acked = 1;
    */
@@ -885,7 +885,7 @@ export type Credit = Message<"mobula.v1.Credit"> & {
   count: bigint;
 
   /**
-   * To a worker: bytes of items of streams that it may have yielded in all; 0 when nothing is said of that.
+   * To a worker: bytes of items of streams that it may have yielded in total; 0 leaves that credit unchanged.
    *
    * @generated from field: uint64 item_bytes = 4;
    */
@@ -1096,7 +1096,7 @@ export const Location_OpSchema: GenEnum<Location_Op> = /*@__PURE__*/
   enumDesc(file_mobula_v1_session, 16, 0);
 
 /**
- * Result tells a client of an object: its value, its error, or only that it is ready.
+ * Result reports an object's value or error to a client, or only that the object is ready.
  *
  * @generated from message mobula.v1.Result
  */
@@ -1123,14 +1123,14 @@ export type Result = Message<"mobula.v1.Result"> & {
   objectId: Uint8Array;
 
   /**
-   * The encoded Value, an error included; empty when only readiness is told.
+   * The encoded Value, an error included; empty if only readiness is reported.
    *
    * @generated from field: bytes value = 4;
    */
   value: Uint8Array;
 
   /**
-   * Size of the value when only readiness is told.
+   * Size of the value if only readiness is reported.
    *
    * @generated from field: uint64 size = 5;
    */
@@ -1145,7 +1145,7 @@ export const ResultSchema: GenMessage<Result> = /*@__PURE__*/
   messageDesc(file_mobula_v1_session, 17);
 
 /**
- * Notice is something that a person at the driver should read.
+ * Notice is worker output or a warning, for the driver to show.
  *
  * @generated from message mobula.v1.Notice
  */
@@ -1287,7 +1287,7 @@ export type Query = Message<"mobula.v1.Query"> & {
     case: "state";
   } | {
     /**
-     * Makes a placement group; answered when it is entered, not when it has its resources.
+     * Creates a placement group. The reply comes when the group is registered, not when its resources are reserved.
      *
      * @generated from field: mobula.v1.CreatePlacementGroup create_placement_group = 7;
      */
@@ -1381,8 +1381,8 @@ export const ReborrowSchema: GenMessage<Reborrow> = /*@__PURE__*/
   messageDesc(file_mobula_v1_session, 20);
 
 /**
- * ServedModule has the schema of a module kept with the job, and compared with what a caller believes. The Reply has an error of kind STALE_STUBS
- * if calls cannot work.
+ * ServedModule records a module's schema with the job, and compares it with a caller's contract. The Reply has an error of kind STALE_STUBS if calls
+ * cannot work.
  *
  * @generated from message mobula.v1.ServedModule
  */
@@ -1494,7 +1494,7 @@ export type CreatePlacementGroup = Message<"mobula.v1.CreatePlacementGroup"> & {
   bundles: Bundle[];
 
   /**
-   * Where they lie.
+   * How they are placed on nodes.
    *
    * @generated from field: mobula.v1.PlacementGroupStrategy strategy = 3;
    */
@@ -1544,7 +1544,7 @@ export const BundleSchema: GenMessage<Bundle> = /*@__PURE__*/
   messageDesc(file_mobula_v1_session, 25);
 
 /**
- * RemovePlacementGroup gives a group's resources back; what runs inside is ended.
+ * RemovePlacementGroup releases a group's resources, and stops the work in it.
  *
  * @generated from message mobula.v1.RemovePlacementGroup
  */
@@ -2039,7 +2039,7 @@ export type ActorFound = Message<"mobula.v1.ActorFound"> & {
   class: string;
 
   /**
-   * The template with which it was made, for a client that has not got its class.
+   * The template from which it was created, for a client that does not have its class.
    *
    * @generated from field: mobula.v1.Template template = 3;
    */
@@ -2158,7 +2158,7 @@ export type GrantRequest = Message<"mobula.v1.GrantRequest"> & {
   callSite: number;
 
   /**
-   * How long the request may wait, in nanoseconds; 0 is without limit.
+   * How long the request may wait, in nanoseconds; 0 means no limit.
    *
    * @generated from field: int64 timeout_ns = 4;
    */
@@ -2172,7 +2172,8 @@ export type GrantRequest = Message<"mobula.v1.GrantRequest"> & {
   withdraw: boolean;
 
   /**
-   * Whether the node makes the segment, for a client that cannot: the object has it for itself, and nobody can write there once it is named.
+   * Whether the node creates the segment, for a client that cannot. The segment has only this object, and is sealed once the client names its
+   * location.
    *
    * @generated from field: bool by_node = 6;
    */
@@ -2207,7 +2208,7 @@ export type Grant = Message<"mobula.v1.Grant"> & {
   bytes: bigint;
 
   /**
-   * Id that the segment shall have.
+   * Id that the segment must have.
    *
    * @generated from field: uint32 segment = 3;
    */
@@ -2221,7 +2222,7 @@ export type Grant = Message<"mobula.v1.Grant"> & {
   error?: ErrorValue | undefined;
 
   /**
-   * The number that the segment has among the descriptors of the node's process, when the node has made it.
+   * The number that the segment has among the descriptors of the node's process, if the node has created it.
    *
    * @generated from field: uint32 node_fd = 5;
    */
@@ -2249,7 +2250,7 @@ export type Freed = Message<"mobula.v1.Freed"> & {
   blocks: Block[];
 
   /**
-   * Whether the writer shall give back its empty segments, because others wait for memory.
+   * Whether the writer must return its empty segments, because others wait for memory.
    *
    * @generated from field: bool give_back = 2;
    */
@@ -2306,8 +2307,8 @@ export const SegmentGoneSchema: GenMessage<SegmentGone> = /*@__PURE__*/
   messageDesc(file_mobula_v1_session, 43);
 
 /**
- * Collect asks a client to run its garbage collector and to send releases, because memory is short, and to unpin stored values that it does not read at
- * the moment: it asks again for those that it needs. A node that is asked by another one asks its clients of the job.
+ * Collect tells a client that memory is short. The client runs its garbage collector, sends its releases, and unpins the stored values that it is
+ * not reading. It asks for them again when it needs them. A node that gets Collect from a peer sends it to its own clients in the job.
  *
  * @generated from message mobula.v1.Collect
  */
@@ -2397,7 +2398,7 @@ export type Execute = Message<"mobula.v1.Execute"> & {
   incarnation: number;
 
   /**
-   * Time left, in nanoseconds; 0 is without limit.
+   * Time left, in nanoseconds; 0 means no limit.
    *
    * @generated from field: int64 timeout_ns = 10;
    */
@@ -2418,7 +2419,7 @@ export type Execute = Message<"mobula.v1.Execute"> & {
   tracestate: string;
 
   /**
-   * Units of resources that are assigned; set when the function asks for others than one CPU.
+   * Units of resources that are assigned; set when the function asks for anything other than one CPU.
    *
    * @generated from field: map<string, int64> resources = 13;
    */
@@ -2446,14 +2447,14 @@ export type Execute = Message<"mobula.v1.Execute"> & {
   mayRunAgain: boolean;
 
   /**
-   * Nanoseconds that the task waited at the node from when its arguments were there, for the trace; at least 1.
+   * Nanoseconds that the task waited at the node after its arguments were ready, for the trace; at least 1.
    *
    * @generated from field: int64 queued_ns = 17;
    */
   queuedNs: bigint;
 
   /**
-   * For the creation of an actor that lived before: the state that it saved last. Its position says nothing.
+   * For the constructor of a restarted actor: its latest checkpoint. The field `position` is not used.
    *
    * @generated from field: mobula.v1.ResolvedArg checkpoint = 18;
    */
@@ -2468,7 +2469,7 @@ export const ExecuteSchema: GenMessage<Execute> = /*@__PURE__*/
   messageDesc(file_mobula_v1_session, 45);
 
 /**
- * Checkpoint gives an actor's state to the node, for the next process in which it lives. The state before goes when this one is kept.
+ * Checkpoint gives the node an actor's state, for the actor's next incarnation. It replaces the previous checkpoint.
  *
  * @generated from message mobula.v1.Checkpoint
  */
@@ -2537,7 +2538,7 @@ export type Done = Message<"mobula.v1.Done"> & {
   runNs: bigint;
 
   /**
-   * Whether the actor ended itself in this call.
+   * Whether the actor asked to exit in this call.
    *
    * @generated from field: bool exit_actor = 5;
    */
@@ -2551,7 +2552,7 @@ export type Done = Message<"mobula.v1.Done"> & {
   errorNames: string[];
 
   /**
-   * Whether the process takes nothing new and ends after this.
+   * Whether the process accepts no new work, and exits after this task.
    *
    * @generated from field: bool exit_worker = 7;
    */
@@ -2603,8 +2604,8 @@ export const YieldSchema: GenMessage<Yield> = /*@__PURE__*/
   messageDesc(file_mobula_v1_session, 48);
 
 /**
- * Consumed says how far a stream was read. The producer of one with generator_backpressure pauses when it is as many items ahead as that option
- * says. Any producer may give the item after the one that was read last, credit or not.
+ * Consumed says how many items of a stream have been read. With generator_backpressure, the producer pauses when it is that many items ahead. A
+ * producer may always send the item after the last one read, even without credit.
  *
  * @generated from message mobula.v1.Consumed
  */
@@ -2617,8 +2618,8 @@ export type Consumed = Message<"mobula.v1.Consumed"> & {
   objectId: Uint8Array;
 
   /**
-   * Items that were read in all; more than there are when the reader waits for the end of the stream; 2^63 when nobody
-   * reads any more, so that the producer never waits and its items are dropped.
+   * The total number of items read. It exceeds the number of items if the reader waits for the end of the stream. It is 2^63 if the stream has
+   * no reader any more, so that the producer never waits and its items are dropped.
    *
    * @generated from field: uint64 items = 2;
    */
@@ -2640,7 +2641,7 @@ export const ConsumedSchema: GenMessage<Consumed> = /*@__PURE__*/
   messageDesc(file_mobula_v1_session, 49);
 
 /**
- * Blocked says that a running task waits in get, and gives back what stands behind it in its lane.
+ * Blocked says that a running task waits in a get, and returns the tasks that are queued behind it in its lane.
  *
  * @generated from message mobula.v1.Blocked
  */
@@ -2660,22 +2661,23 @@ export type Blocked = Message<"mobula.v1.Blocked"> & {
   returned: bigint[];
 
   /**
-   * What the task waits for, one entry for each of its gets: said when they have lasted for some seconds, in a further Blocked for the same task.
+   * The objects that the task waits for, with one entry for each of its gets. The worker sends them in a further Blocked, after the gets have
+   * waited for some seconds.
    *
    * @generated from field: repeated mobula.v1.Awaited awaited = 3;
    */
   awaited: Awaited[];
 
   /**
-   * What the task has asked for before this and waits for, where that is one get for a few objects: once enough of them are there, their values are on their
-   * way, and the task keeps its CPUs. A task that blocks without this field releases its CPUs.
+   * The objects that the task has already requested, if it waits in one get for a few objects. If enough of them are ready, their values are
+   * already on their way, and the task keeps its CPUs. A task that blocks without this field releases its CPUs.
    *
    * @generated from field: mobula.v1.Awaited asked = 4;
    */
   asked?: Awaited | undefined;
 
   /**
-   * The task waits for the answer to a GrantRequest that went before. It keeps its CPUs if none of its process's waits at the node.
+   * The task waits for the answer to an earlier GrantRequest. It keeps its CPUs if the node has answered all requests of its process.
    *
    * @generated from field: bool room = 5;
    */
@@ -2703,7 +2705,7 @@ export type Awaited = Message<"mobula.v1.Awaited"> & {
   objectIds: Uint8Array;
 
   /**
-   * How many of them it needs to go on; 0 is all.
+   * How many of them it needs to continue; 0 means all.
    *
    * @generated from field: uint32 need = 2;
    */
@@ -2718,7 +2720,7 @@ export const AwaitedSchema: GenMessage<Awaited> = /*@__PURE__*/
   messageDesc(file_mobula_v1_session, 51);
 
 /**
- * Unblocked says that the task goes on.
+ * Unblocked says that the task has resumed.
  *
  * @generated from message mobula.v1.Unblocked
  */
@@ -2739,7 +2741,7 @@ export const UnblockedSchema: GenMessage<Unblocked> = /*@__PURE__*/
   messageDesc(file_mobula_v1_session, 52);
 
 /**
- * Revoke asks a worker to give back what has not begun in a lane.
+ * Revoke asks a worker to return the tasks of a lane that have not started.
  *
  * @generated from message mobula.v1.Revoke
  */
@@ -2773,7 +2775,7 @@ export type Revoked = Message<"mobula.v1.Revoked"> & {
   lane: number;
 
   /**
-   * What had not begun.
+   * The tasks that had not started.
    *
    * @generated from field: repeated uint64 returned = 2;
    */
@@ -2788,7 +2790,7 @@ export const RevokedSchema: GenMessage<Revoked> = /*@__PURE__*/
   messageDesc(file_mobula_v1_session, 54);
 
 /**
- * CancelTask ends the context of a running task.
+ * CancelTask cancels a running task.
  *
  * @generated from message mobula.v1.CancelTask
  */
@@ -2801,7 +2803,7 @@ export type CancelTask = Message<"mobula.v1.CancelTask"> & {
   handle: bigint;
 
   /**
-   * Why, for people.
+   * The reason, as readable text.
    *
    * @generated from field: string reason = 2;
    */
@@ -2816,8 +2818,8 @@ export const CancelTaskSchema: GenMessage<CancelTask> = /*@__PURE__*/
   messageDesc(file_mobula_v1_session, 55);
 
 /**
- * ActorGone tells a worker that an actor's state may be dropped. A node tells it the one that had the actor made when its process has ended and it restarts,
- * and when it is dead for good.
+ * ActorGone tells a worker that an actor's state may be dropped. The actor's node also sends it to the owner node, when the actor restarts after its
+ * process has exited and when it is permanently dead.
  *
  * @generated from message mobula.v1.ActorGone
  */
@@ -2837,7 +2839,7 @@ export type ActorGone = Message<"mobula.v1.ActorGone"> & {
   incarnation: number;
 
   /**
-   * Between nodes: why the actor is dead for good.
+   * Between nodes: why the actor is permanently dead.
    *
    * @generated from field: mobula.v1.ErrorValue death = 3;
    */
@@ -2852,13 +2854,13 @@ export const ActorGoneSchema: GenMessage<ActorGone> = /*@__PURE__*/
   messageDesc(file_mobula_v1_session, 56);
 
 /**
- * Exit asks a worker to end: it finishes nothing more and closes its session.
+ * Exit asks a worker to exit. The worker finishes no further work, and closes its session.
  *
  * @generated from message mobula.v1.Exit
  */
 export type Exit = Message<"mobula.v1.Exit"> & {
   /**
-   * Why, for people.
+   * The reason, as readable text.
    *
    * @generated from field: string reason = 1;
    */
@@ -2907,7 +2909,7 @@ export enum FrameKind {
   REFUSED = 3,
 
   /**
-   * Either way: an orderly end; the sender sends nothing more.
+   * Either way: a graceful close; the sender sends nothing more.
    *
    * @generated from enum value: FRAME_KIND_GOODBYE = 4;
    */
@@ -3152,7 +3154,7 @@ export enum FrameKind {
   YIELD = 57,
 
   /**
-   * Worker to node, and from there to the node that had the actor made: Checkpoint.
+   * Worker to node, and from there to the actor's owner node: Checkpoint.
    *
    * @generated from enum value: FRAME_KIND_CHECKPOINT = 58;
    */
@@ -3193,7 +3195,7 @@ export enum Role {
   WORKER = 2,
 
   /**
-   * Another node, for a job whose driver is there. Each of the two is client and node to the other: both submit, hold, get and answer.
+   * Another node, for a job whose driver is there. Each end acts as both client and node: both submit, hold, get and answer.
    *
    * @generated from enum value: ROLE_NODE = 3;
    */
@@ -3207,7 +3209,7 @@ export const RoleSchema: GenEnum<Role> = /*@__PURE__*/
   enumDesc(file_mobula_v1_session, 1);
 
 /**
- * Draining is how far a node is that is about to leave its cluster.
+ * Draining is the phase of a node's drain.
  *
  * @generated from enum mobula.v1.Draining
  */
@@ -3220,7 +3222,7 @@ export enum Draining {
   UNSPECIFIED = 0,
 
   /**
-   * It takes no more tasks, and the values that lie there are to be fetched. It says so, or what follows, once a second.
+   * It accepts no more tasks, and peers must pull the values that they need from it. It reports this phase or a later one once a second.
    *
    * @generated from enum value: DRAINING_BEGUN = 1;
    */
@@ -3248,7 +3250,7 @@ export const DrainingSchema: GenEnum<Draining> = /*@__PURE__*/
   enumDesc(file_mobula_v1_session, 2);
 
 /**
- * PlacementGroupStrategy says how the bundles of a group lie on nodes.
+ * PlacementGroupStrategy says how the bundles of a group are placed on nodes.
  *
  * @generated from enum mobula.v1.PlacementGroupStrategy
  */

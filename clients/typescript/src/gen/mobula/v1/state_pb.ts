@@ -2,7 +2,7 @@
 // @generated from file mobula/v1/state.proto (package mobula.v1, syntax proto3)
 /* eslint-disable */
 
-// The state of a node, for people and their tools: the command line, the dashboard, tests. Nothing here is on the way of a task.
+// The state of a node, for people and their tools: the command line, the dashboard, tests. Nothing here is on the path of a task.
 
 import type { GenEnum, GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import { enumDesc, fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
@@ -23,20 +23,20 @@ export const file_mobula_v1_state: GenFile = /*@__PURE__*/
   fileDesc("ChVtb2J1bGEvdjEvc3RhdGUucHJvdG8SCW1vYnVsYS52MSJCCghDb3ZlcmFnZRINCgVub2RlcxgBIAEoDRInCgdtaXNzaW5nGAIgAygLMhYubW9idWxhLnYxLk1pc3NpbmdOb2RlIi4KC01pc3NpbmdOb2RlEg8KB25vZGVfaWQYASABKAwSDgoGcmVhc29uGAIgASgJIjgKC1Jlc291cmNlVXNlEgwKBG5hbWUYASABKAkSDQoFdG90YWwYAiABKAMSDAoEZnJlZRgDIAEoAyKAAgoIU3RvcmVVc2USFgoOY2FwYWNpdHlfYnl0ZXMYASABKAQSEgoKdXNlZF9ieXRlcxgCIAEoBBIUCgxvYmplY3RfYnl0ZXMYAyABKAQSFAoMcGlubmVkX2J5dGVzGAQgASgEEhAKCHNlZ21lbnRzGAUgASgNEg8KB29iamVjdHMYBiABKA0SDwoHd2FpdGluZxgHIAEoDRISCgpkaXNrX2J5dGVzGAggASgEEhUKDXNwaWxsZWRfYnl0ZXMYCSABKAQSEQoJc3BpbGxfZGlyGAogASgJEhIKCnNlbnRfYnl0ZXMYCyABKAQSFgoOcmVjZWl2ZWRfYnl0ZXMYDCABKAQiugEKCE5vZGVJbmZvEiUKBnJlY29yZBgBIAEoCzIVLm1vYnVsYS52MS5Ob2RlUmVjb3JkEikKCXJlc291cmNlcxgCIAMoCzIWLm1vYnVsYS52MS5SZXNvdXJjZVVzZRIiCgVzdG9yZRgDIAEoCzITLm1vYnVsYS52MS5TdG9yZVVzZRIOCgZxdWV1ZWQYBCABKA0SEAoIaGVhcmRfbnMYBSABKAMSFgoOY2xvY2tfYWhlYWRfbnMYBiABKAMiPgoKVGFza0NvdW50cxIPCgd3YWl0aW5nGAEgASgEEg4KBnF1ZXVlZBgCIAEoBBIPCgdydW5uaW5nGAMgASgEIjwKDFdvcmtlckNvdW50cxIQCghzdGFydGluZxgBIAEoDRIMCgRpZGxlGAIgASgNEgwKBGJ1c3kYAyABKA0iEgoQR2V0U3RhdHVzUmVxdWVzdCKPAgoRR2V0U3RhdHVzUmVzcG9uc2USIQoEbm9kZRgBIAEoCzITLm1vYnVsYS52MS5Ob2RlSW5mbxIXCg9zdGFydGVkX3VuaXhfbnMYAiABKAMSJAoFdGFza3MYAyABKAsyFS5tb2J1bGEudjEuVGFza0NvdW50cxIoCgd3b3JrZXJzGAQgASgLMhcubW9idWxhLnYxLldvcmtlckNvdW50cxIMCgRqb2JzGAUgASgNEg4KBmFjdG9ycxgGIAEoDRIPCgdvYmplY3RzGAcgASgEEhYKDnJlc2lkZW50X2J5dGVzGAggASgEEhMKC2NvbnRyb2xfZGlyGAkgASgJEhIKCmNsdXN0ZXJfaWQYCiABKAwiEQoPR2V0Q2xvY2tSZXF1ZXN0IiMKEEdldENsb2NrUmVzcG9uc2USDwoHdW5peF9ucxgBIAEoAyLrBQoIVGFza0luZm8SDwoHdGFza19pZBgBIAEoDBIOCgZqb2JfaWQYAiABKAwSEAoIZnVuY3Rpb24YAyABKAkSJQoEa2luZBgEIAEoDjIXLm1vYnVsYS52MS5UZW1wbGF0ZUtpbmQSIwoFc3RhdGUYBSABKA4yFC5tb2J1bGEudjEuVGFza1N0YXRlEg8KB2F0dGVtcHQYBiABKA0SEAoIYWN0b3JfaWQYByABKAwSEQoJd29ya2VyX2lkGAggASgMEgsKA3BpZBgJIAEoBRIZChFzdWJtaXR0ZWRfdW5peF9ucxgKIAEoAxIUCgxtaXNzaW5nX2FyZ3MYCyABKA0SEQoJY2FsbF9zaXRlGAwgASgJEg0KBWVycm9yGA0gASgJEgwKBG5hbWUYDiABKAkSLwoGbGFiZWxzGA8gAygLMh8ubW9idWxhLnYxLlRhc2tJbmZvLkxhYmVsc0VudHJ5EhUKDWJlZ3VuX3VuaXhfbnMYECABKAMSFQoNZW5kZWRfdW5peF9ucxgRIAEoAxIWCg5wYXJlbnRfdGFza19pZBgSIAEoDBIoCgplcnJvcl9raW5kGBMgASgOMhQubW9idWxhLnYxLkVycm9yS2luZBIlCghsYW5ndWFnZRgUIAEoDjITLm1vYnVsYS52MS5MYW5ndWFnZRI1CglyZXNvdXJjZXMYFSADKAsyIi5tb2J1bGEudjEuVGFza0luZm8uUmVzb3VyY2VzRW50cnkSGgoScGxhY2VtZW50X2dyb3VwX2lkGBYgASgMEhMKC3J1bnRpbWVfZW52GBcgASgJEhoKEmFyZ3NfcmVhZHlfdW5peF9ucxgYIAEoAxIPCgdub2RlX2lkGBkgASgMGi0KC0xhYmVsc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEaMAoOUmVzb3VyY2VzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgDOgI4ASLFAgoQTGlzdFRhc2tzUmVxdWVzdBINCgVsaW1pdBgBIAEoDRIjCgVzdGF0ZRgCIAEoDjIULm1vYnVsYS52MS5UYXNrU3RhdGUSDgoGam9iX2lkGAMgASgMEhAKCGZ1bmN0aW9uGAQgASgJEg8KB3Rhc2tfaWQYBSABKAwSEgoKcGFnZV90b2tlbhgGIAEoDBIfCgVzY29wZRgHIAEoDjIQLm1vYnVsYS52MS5TY29wZRIQCgh0YXNrX2lkcxgIIAMoDBIUCgxuZXdlc3RfZmlyc3QYCSABKAgSEAoIYWN0b3JfaWQYCiABKAwSFgoOcGFyZW50X3Rhc2tfaWQYCyABKAwSDwoHbm9kZV9pZBgMIAEoDBIRCgl3b3JrZXJfaWQYDSABKAwSHwoXc3VibWl0dGVkX2FmdGVyX3VuaXhfbnMYDiABKAMioQEKEUxpc3RUYXNrc1Jlc3BvbnNlEiIKBXRhc2tzGAEgAygLMhMubW9idWxhLnYxLlRhc2tJbmZvEg0KBXRvdGFsGAIgASgEEhcKD25leHRfcGFnZV90b2tlbhgDIAEoDBIlCghjb3ZlcmFnZRgEIAEoCzITLm1vYnVsYS52MS5Db3ZlcmFnZRIZChFrbm93c19hbGxfZmlsdGVycxgFIAEoCCI4ChVTdW1tYXJpemVUYXNrc1JlcXVlc3QSHwoFc2NvcGUYASABKA4yEC5tb2J1bGEudjEuU2NvcGUiegoLVGFza1N1bW1hcnkSEAoIZnVuY3Rpb24YASABKAkSJQoEa2luZBgCIAEoDjIXLm1vYnVsYS52MS5UZW1wbGF0ZUtpbmQSIwoFc3RhdGUYAyABKA4yFC5tb2J1bGEudjEuVGFza1N0YXRlEg0KBWNvdW50GAQgASgEInQKFlN1bW1hcml6ZVRhc2tzUmVzcG9uc2USJAoEcm93cxgBIAMoCzIWLm1vYnVsYS52MS5UYXNrU3VtbWFyeRINCgV0b3RhbBgCIAEoBBIlCghjb3ZlcmFnZRgDIAEoCzITLm1vYnVsYS52MS5Db3ZlcmFnZSLwAgoJQWN0b3JJbmZvEiYKBnJlY29yZBgBIAEoCzIWLm1vYnVsYS52MS5BY3RvclJlY29yZBIVCg13YWl0aW5nX2NhbGxzGAIgASgEEhUKDXJ1bm5pbmdfY2FsbHMYAyABKAQSEQoJY2FsbF9zaXRlGAQgASgJEjAKBmxhYmVscxgFIAMoCzIgLm1vYnVsYS52MS5BY3RvckluZm8uTGFiZWxzRW50cnkSNgoJcmVzb3VyY2VzGAYgAygLMiMubW9idWxhLnYxLkFjdG9ySW5mby5SZXNvdXJjZXNFbnRyeRIaChJwbGFjZW1lbnRfZ3JvdXBfaWQYByABKAwSEwoLcnVudGltZV9lbnYYCCABKAkaLQoLTGFiZWxzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ARowCg5SZXNvdXJjZXNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAM6AjgBItkBChFMaXN0QWN0b3JzUmVxdWVzdBINCgVsaW1pdBgBIAEoDRImCgZzdGF0dXMYAiABKA4yFi5tb2J1bGEudjEuQWN0b3JTdGF0dXMSDgoGam9iX2lkGAMgASgMEg0KBWNsYXNzGAQgASgJEhAKCGFjdG9yX2lkGAUgASgMEhIKCnBhZ2VfdG9rZW4YBiABKAwSHwoFc2NvcGUYByABKA4yEC5tb2J1bGEudjEuU2NvcGUSEQoJYWN0b3JfaWRzGAggAygMEhQKDG5ld2VzdF9maXJzdBgJIAEoCCKJAQoSTGlzdEFjdG9yc1Jlc3BvbnNlEiQKBmFjdG9ycxgBIAMoCzIULm1vYnVsYS52MS5BY3RvckluZm8SDQoFdG90YWwYAiABKAQSFwoPbmV4dF9wYWdlX3Rva2VuGAMgASgMEiUKCGNvdmVyYWdlGAQgASgLMhMubW9idWxhLnYxLkNvdmVyYWdlIksKDE9iamVjdEhvbGRlchILCgNwaWQYASABKAUSDgoGd29ya2VyGAIgASgIEg0KBWhvbGRzGAMgASgNEg8KB25vZGVfaWQYBCABKAwiqAIKCk9iamVjdEluZm8SEQoJb2JqZWN0X2lkGAEgASgMEg4KBmpvYl9pZBgCIAEoDBIlCgVzdGF0ZRgDIAEoDjIWLm1vYnVsYS52MS5PYmplY3RTdGF0ZRISCgpzaXplX2J5dGVzGAQgASgEEg4KBnN0b3JlZBgFIAEoCBIMCgRwaW5zGAYgASgEEigKB2hvbGRlcnMYByADKAsyFy5tb2J1bGEudjEuT2JqZWN0SG9sZGVyEhYKDmludGVybmFsX2hvbGRzGAggASgNEhEKCWNhbGxfc2l0ZRgJIAEoCRIQCghmdW5jdGlvbhgKIAEoCRIPCgdvbl9kaXNrGAsgASgIEg8KB25vZGVfaWQYDCABKAwSFQoNY29weV9ub2RlX2lkcxgNIAMoDCLKAQoSTGlzdE9iamVjdHNSZXF1ZXN0Eg0KBWxpbWl0GAEgASgNEiUKBXN0YXRlGAIgASgOMhYubW9idWxhLnYxLk9iamVjdFN0YXRlEg4KBmpvYl9pZBgDIAEoDBIWCg5taW5fc2l6ZV9ieXRlcxgEIAEoBBIRCglvYmplY3RfaWQYBSABKAwSEgoKcGFnZV90b2tlbhgGIAEoDBIfCgVzY29wZRgHIAEoDjIQLm1vYnVsYS52MS5TY29wZRIOCgZjb3BpZXMYCCABKAgijAEKE0xpc3RPYmplY3RzUmVzcG9uc2USJgoHb2JqZWN0cxgBIAMoCzIVLm1vYnVsYS52MS5PYmplY3RJbmZvEg0KBXRvdGFsGAIgASgEEhcKD25leHRfcGFnZV90b2tlbhgDIAEoDBIlCghjb3ZlcmFnZRgEIAEoCzITLm1vYnVsYS52MS5Db3ZlcmFnZSJuChBMaXN0Tm9kZXNSZXF1ZXN0Eg0KBWxpbWl0GAEgASgNEhIKCnBhZ2VfdG9rZW4YAiABKAwSHwoFc2NvcGUYAyABKA4yEC5tb2J1bGEudjEuU2NvcGUSFgoOd2l0aG91dF9jbG9ja3MYBCABKAgihgEKEUxpc3ROb2Rlc1Jlc3BvbnNlEiIKBW5vZGVzGAEgAygLMhMubW9idWxhLnYxLk5vZGVJbmZvEg0KBXRvdGFsGAIgASgEEhcKD25leHRfcGFnZV90b2tlbhgDIAEoDBIlCghjb3ZlcmFnZRgEIAEoCzITLm1vYnVsYS52MS5Db3ZlcmFnZSJlCgdKb2JJbmZvEiQKBnJlY29yZBgBIAEoCzIULm1vYnVsYS52MS5Kb2JSZWNvcmQSDQoFdGFza3MYAiABKAQSDwoHd29ya2VycxgDIAEoDRIUCgxpbmxpbmVfYnl0ZXMYBCABKAQiiwEKD0xpc3RKb2JzUmVxdWVzdBINCgVsaW1pdBgBIAEoDRIkCgZzdGF0dXMYAiABKA4yFC5tb2J1bGEudjEuSm9iU3RhdHVzEhIKCnBhZ2VfdG9rZW4YAyABKAwSHwoFc2NvcGUYBCABKA4yEC5tb2J1bGEudjEuU2NvcGUSDgoGam9iX2lkGAUgASgMIoMBChBMaXN0Sm9ic1Jlc3BvbnNlEiAKBGpvYnMYASADKAsyEi5tb2J1bGEudjEuSm9iSW5mbxINCgV0b3RhbBgCIAEoBBIXCg9uZXh0X3BhZ2VfdG9rZW4YAyABKAwSJQoIY292ZXJhZ2UYBCABKAsyEy5tb2J1bGEudjEuQ292ZXJhZ2UiyQIKCldvcmtlckluZm8SEQoJd29ya2VyX2lkGAEgASgMEg4KBmpvYl9pZBgCIAEoDBILCgNwaWQYAyABKAUSJQoFc3RhdGUYBCABKA4yFi5tb2J1bGEudjEuV29ya2VyU3RhdGUSJQoIbGFuZ3VhZ2UYBSABKA4yEy5tb2J1bGEudjEuTGFuZ3VhZ2USJwoJaXNvbGF0aW9uGAYgASgOMhQubW9idWxhLnYxLklzb2xhdGlvbhINCgV0YXNrcxgHIAEoDRIOCgZhY3RvcnMYCCABKA0SFwoPc3RhcnRlZF91bml4X25zGAkgASgDEhUKDWVuZGVkX3VuaXhfbnMYCiABKAMSDAoEZXhpdBgLIAEoCRImCglleGl0X3R5cGUYDCABKA4yEy5tb2J1bGEudjEuRXhpdFR5cGUSDwoHbm9kZV9pZBgNIAEoDCKiAQoSTGlzdFdvcmtlcnNSZXF1ZXN0Eg0KBWxpbWl0GAEgASgNEiUKBXN0YXRlGAIgASgOMhYubW9idWxhLnYxLldvcmtlclN0YXRlEg4KBmpvYl9pZBgDIAEoDBIRCgl3b3JrZXJfaWQYBCABKAwSEgoKcGFnZV90b2tlbhgFIAEoDBIfCgVzY29wZRgGIAEoDjIQLm1vYnVsYS52MS5TY29wZSKMAQoTTGlzdFdvcmtlcnNSZXNwb25zZRImCgd3b3JrZXJzGAEgAygLMhUubW9idWxhLnYxLldvcmtlckluZm8SDQoFdG90YWwYAiABKAQSFwoPbmV4dF9wYWdlX3Rva2VuGAMgASgMEiUKCGNvdmVyYWdlGAQgASgLMhMubW9idWxhLnYxLkNvdmVyYWdlInUKEVBsYWNlbWVudEdyb3VwUm93EisKBGluZm8YASABKAsyHS5tb2J1bGEudjEuUGxhY2VtZW50R3JvdXBJbmZvEg4KBmpvYl9pZBgCIAEoDBIQCghkZXRhY2hlZBgDIAEoCBIRCgluYW1lc3BhY2UYBCABKAkiwAEKGkxpc3RQbGFjZW1lbnRHcm91cHNSZXF1ZXN0Eg0KBWxpbWl0GAEgASgNEjIKBXN0YXRlGAIgASgOMiMubW9idWxhLnYxLlBsYWNlbWVudEdyb3VwSW5mby5TdGF0ZRIOCgZqb2JfaWQYAyABKAwSEgoKcGFnZV90b2tlbhgEIAEoDBIfCgVzY29wZRgFIAEoDjIQLm1vYnVsYS52MS5TY29wZRIaChJwbGFjZW1lbnRfZ3JvdXBfaWQYBiABKAwimgEKG0xpc3RQbGFjZW1lbnRHcm91cHNSZXNwb25zZRIsCgZncm91cHMYASADKAsyHC5tb2J1bGEudjEuUGxhY2VtZW50R3JvdXBSb3cSDQoFdG90YWwYAiABKAQSFwoPbmV4dF9wYWdlX3Rva2VuGAMgASgMEiUKCGNvdmVyYWdlGAQgASgLMhMubW9idWxhLnYxLkNvdmVyYWdlIqMBCg5SdW50aW1lRW52SW5mbxIOCgZqb2JfaWQYASABKAwSEwoLcnVudGltZV9lbnYYAiABKAkSKQoFc3RhdGUYAyABKA4yGi5tb2J1bGEudjEuUnVudGltZUVudlN0YXRlEhAKCHNldHVwX25zGAQgASgDEg8KB3dvcmtlcnMYBSABKA0SDQoFZXJyb3IYBiABKAkSDwoHbm9kZV9pZBgHIAEoDCJIChZMaXN0UnVudGltZUVudnNSZXF1ZXN0Eg0KBWxpbWl0GAEgASgNEh8KBXNjb3BlGAIgASgOMhAubW9idWxhLnYxLlNjb3BlIoABChdMaXN0UnVudGltZUVudnNSZXNwb25zZRIvCgxydW50aW1lX2VudnMYASADKAsyGS5tb2J1bGEudjEuUnVudGltZUVudkluZm8SDQoFdG90YWwYAiABKAQSJQoIY292ZXJhZ2UYAyABKAsyEy5tb2J1bGEudjEuQ292ZXJhZ2Ui3wEKCUV2ZW50SW5mbxIPCgd1bml4X25zGAEgASgDEiYKBnNvdXJjZRgCIAEoDjIWLm1vYnVsYS52MS5FdmVudFNvdXJjZRIqCghzZXZlcml0eRgDIAEoDjIYLm1vYnVsYS52MS5FdmVudFNldmVyaXR5EgoKAmlkGAQgASgMEg8KB21lc3NhZ2UYBSABKAkSDgoGam9iX2lkGAYgASgMEgsKA3BpZBgHIAEoBRIPCgdub2RlX2lkGAggASgMEiIKBGtpbmQYCSABKA4yFC5tb2J1bGEudjEuRXZlbnRLaW5kIoEBChFMaXN0RXZlbnRzUmVxdWVzdBINCgVsaW1pdBgBIAEoDRIfCgVzY29wZRgCIAEoDjIQLm1vYnVsYS52MS5TY29wZRIVCg1hZnRlcl91bml4X25zGAMgASgDEg4KBmpvYl9pZBgEIAEoDBIVCg1wcm9ibGVtc19vbmx5GAUgASgIInAKEkxpc3RFdmVudHNSZXNwb25zZRIkCgZldmVudHMYASADKAsyFC5tb2J1bGEudjEuRXZlbnRJbmZvEg0KBXRvdGFsGAIgASgEEiUKCGNvdmVyYWdlGAMgASgLMhMubW9idWxhLnYxLkNvdmVyYWdlInIKB0xvZ0ZpbGUSDAoEbmFtZRgBIAEoCRISCgpzaXplX2J5dGVzGAIgASgEEhgKEG1vZGlmaWVkX3VuaXhfbnMYAyABKAMSDAoEbGl2ZRgEIAEoCBIMCgRraW5kGAUgASgJEg8KB25vZGVfaWQYBiABKAwiUQoPTGlzdExvZ3NSZXF1ZXN0EgwKBGdsb2IYASABKAkSHwoFc2NvcGUYAiABKA4yEC5tb2J1bGEudjEuU2NvcGUSDwoHbm9kZV9pZBgDIAEoDCJcChBMaXN0TG9nc1Jlc3BvbnNlEiEKBWZpbGVzGAEgAygLMhIubW9idWxhLnYxLkxvZ0ZpbGUSJQoIY292ZXJhZ2UYAiABKAsyEy5tb2J1bGEudjEuQ292ZXJhZ2Ui9QEKDlJlYWRMb2dSZXF1ZXN0EgwKBG5hbWUYASABKAkSEQoJd29ya2VyX2lkGAIgASgMEhAKCGFjdG9yX2lkGAMgASgMEg8KB3Rhc2tfaWQYBCABKAwSCwoDcGlkGAUgASgFEiQKBnN0cmVhbRgGIAEoDjIULm1vYnVsYS52MS5Mb2dTdHJlYW0SEQoEdGFpbBgHIAEoDUgAiAEBEg4KBm9mZnNldBgIIAEoAxIOCgZpbnNpZGUYCSABKAgSHwoFc2NvcGUYCiABKA4yEC5tb2J1bGEudjEuU2NvcGUSDwoHbm9kZV9pZBgLIAEoDEIHCgVfdGFpbCKSAQoPUmVhZExvZ1Jlc3BvbnNlEgwKBG5hbWUYASABKAkSDAoEZGF0YRgCIAEoDBITCgtuZXh0X29mZnNldBgDIAEoAxIOCgZpbnNpZGUYBCABKAgSEgoKbG9zdF9ieXRlcxgFIAEoAxILCgNlbmQYBiABKAgSDAoEbGl2ZRgHIAEoCBIPCgdub2RlX2lkGAggASgMIksKDkV4cGxhaW5SZXF1ZXN0EgoKAmlkGAEgASgMEh8KBXNjb3BlGAIgASgOMhAubW9idWxhLnYxLlNjb3BlEgwKBGhvcHMYAyABKA0iSgoPRXhwbGFpblJlc3BvbnNlEgwKBHRleHQYASABKAkSKQoFc3RlcHMYAiADKAsyGi5tb2J1bGEudjEuRXhwbGFuYXRpb25TdGVwIpsBCg9FeHBsYW5hdGlvblN0ZXASDQoFZGVwdGgYASABKA0SDAoEdGV4dBgCIAEoCRIlCgZyZWFzb24YAyABKA4yFS5tb2J1bGEudjEuV2FpdFJlYXNvbhIPCgd0YXNrX2lkGAQgASgMEhAKCGZ1bmN0aW9uGAUgASgJEhAKCGFjdG9yX2lkGAYgASgMEg8KB25vZGVfaWQYByABKAwiPgoMRHJhaW5SZXF1ZXN0Eg8KB25vZGVfaWQYASABKAwSDgoGcmVhc29uGAIgASgJEg0KBWZvcmNlGAMgASgIIh0KDURyYWluUmVzcG9uc2USDAoEaGVsZBgBIAMoCSIhCg9TaHV0ZG93blJlcXVlc3QSDgoGcmVhc29uGAEgASgJIh8KEFNodXRkb3duUmVzcG9uc2USCwoDcGlkGAEgASgFKkIKBVNjb3BlEhUKEVNDT1BFX1VOU1BFQ0lGSUVEEAASEQoNU0NPUEVfQ0xVU1RFUhABEg8KC1NDT1BFX1NIQVJFEAIqtgEKCVRhc2tTdGF0ZRIaChZUQVNLX1NUQVRFX1VOU1BFQ0lGSUVEEAASFgoSVEFTS19TVEFURV9XQUlUSU5HEAESFQoRVEFTS19TVEFURV9RVUVVRUQQAhIWChJUQVNLX1NUQVRFX1JVTk5JTkcQAxIWChJUQVNLX1NUQVRFX0JMT0NLRUQQBBIXChNUQVNLX1NUQVRFX0ZJTklTSEVEEAUSFQoRVEFTS19TVEFURV9GQUlMRUQQBip2CgtPYmplY3RTdGF0ZRIcChhPQkpFQ1RfU1RBVEVfVU5TUEVDSUZJRUQQABIYChRPQkpFQ1RfU1RBVEVfUEVORElORxABEhYKEk9CSkVDVF9TVEFURV9SRUFEWRACEhcKE09CSkVDVF9TVEFURV9GQUlMRUQQAyqlAQoLV29ya2VyU3RhdGUSHAoYV09SS0VSX1NUQVRFX1VOU1BFQ0lGSUVEEAASGQoVV09SS0VSX1NUQVRFX1NUQVJUSU5HEAESFQoRV09SS0VSX1NUQVRFX0lETEUQAhIVChFXT1JLRVJfU1RBVEVfQlVTWRADEhcKE1dPUktFUl9TVEFURV9FTkRJTkcQBBIWChJXT1JLRVJfU1RBVEVfRU5ERUQQBSrDAQoIRXhpdFR5cGUSGQoVRVhJVF9UWVBFX1VOU1BFQ0lGSUVEEAASIgoeRVhJVF9UWVBFX0lOVEVOREVEX1NZU1RFTV9FWElUEAESIAocRVhJVF9UWVBFX0lOVEVOREVEX1VTRVJfRVhJVBACEhgKFEVYSVRfVFlQRV9VU0VSX0VSUk9SEAMSGgoWRVhJVF9UWVBFX1NZU1RFTV9FUlJPUhAEEiAKHEVYSVRfVFlQRV9OT0RFX09VVF9PRl9NRU1PUlkQBSqrAQoPUnVudGltZUVudlN0YXRlEiEKHVJVTlRJTUVfRU5WX1NUQVRFX1VOU1BFQ0lGSUVEEAASGgoWUlVOVElNRV9FTlZfU1RBVEVfSURMRRABEh4KGlJVTlRJTUVfRU5WX1NUQVRFX0JVSUxESU5HEAISGwoXUlVOVElNRV9FTlZfU1RBVEVfUkVBRFkQAxIcChhSVU5USU1FX0VOVl9TVEFURV9GQUlMRUQQBCqJAQoLRXZlbnRTb3VyY2USHAoYRVZFTlRfU09VUkNFX1VOU1BFQ0lGSUVEEAASFQoRRVZFTlRfU09VUkNFX05PREUQARIUChBFVkVOVF9TT1VSQ0VfSk9CEAISFwoTRVZFTlRfU09VUkNFX1dPUktFUhADEhYKEkVWRU5UX1NPVVJDRV9BQ1RPUhAEKn4KDUV2ZW50U2V2ZXJpdHkSHgoaRVZFTlRfU0VWRVJJVFlfVU5TUEVDSUZJRUQQABIXChNFVkVOVF9TRVZFUklUWV9JTkZPEAESGAoURVZFTlRfU0VWRVJJVFlfRVJST1IQAhIaChZFVkVOVF9TRVZFUklUWV9XQVJOSU5HEAMqtQEKCUV2ZW50S2luZBIaChZFVkVOVF9LSU5EX1VOU1BFQ0lGSUVEEAASHAoYRVZFTlRfS0lORF9PVVRfT0ZfTUVNT1JZEAESFwoTRVZFTlRfS0lORF9TUElMTElORxACEhcKE0VWRU5UX0tJTkRfRFJBSU5JTkcQAxIdChlFVkVOVF9LSU5EX0RSSVZFUl9XQVJOSU5HEAQSHQoZRVZFTlRfS0lORF9OT0RFX1JFU1RBUlRFRBAFKk8KCUxvZ1N0cmVhbRIaChZMT0dfU1RSRUFNX1VOU1BFQ0lGSUVEEAASEgoOTE9HX1NUUkVBTV9PVVQQARISCg5MT0dfU1RSRUFNX0VSUhACKqICCgpXYWl0UmVhc29uEhsKF1dBSVRfUkVBU09OX1VOU1BFQ0lGSUVEEAASGQoVV0FJVF9SRUFTT05fQVJHVU1FTlRTEAESGwoXV0FJVF9SRUFTT05fUlVOVElNRV9FTlYQAhIZChVXQUlUX1JFQVNPTl9SRVNPVVJDRVMQAxIaChZXQUlUX1JFQVNPTl9JTkZFQVNJQkxFEAQSHwobV0FJVF9SRUFTT05fUExBQ0VNRU5UX0dST1VQEAUSFgoSV0FJVF9SRUFTT05fV09SS0VSEAYSHgoaV0FJVF9SRUFTT05fQUNUT1JfU1RBUlRJTkcQBxIaChZXQUlUX1JFQVNPTl9BQ1RPUl9CVVNZEAgSEwoPV0FJVF9SRUFTT05fR0VUEAkyggoKC05vZGVTZXJ2aWNlEkYKCUdldFN0YXR1cxIbLm1vYnVsYS52MS5HZXRTdGF0dXNSZXF1ZXN0GhwubW9idWxhLnYxLkdldFN0YXR1c1Jlc3BvbnNlEkMKCEdldENsb2NrEhoubW9idWxhLnYxLkdldENsb2NrUmVxdWVzdBobLm1vYnVsYS52MS5HZXRDbG9ja1Jlc3BvbnNlEkYKCUxpc3RUYXNrcxIbLm1vYnVsYS52MS5MaXN0VGFza3NSZXF1ZXN0GhwubW9idWxhLnYxLkxpc3RUYXNrc1Jlc3BvbnNlElUKDlN1bW1hcml6ZVRhc2tzEiAubW9idWxhLnYxLlN1bW1hcml6ZVRhc2tzUmVxdWVzdBohLm1vYnVsYS52MS5TdW1tYXJpemVUYXNrc1Jlc3BvbnNlEkkKCkxpc3RBY3RvcnMSHC5tb2J1bGEudjEuTGlzdEFjdG9yc1JlcXVlc3QaHS5tb2J1bGEudjEuTGlzdEFjdG9yc1Jlc3BvbnNlEkwKC0xpc3RPYmplY3RzEh0ubW9idWxhLnYxLkxpc3RPYmplY3RzUmVxdWVzdBoeLm1vYnVsYS52MS5MaXN0T2JqZWN0c1Jlc3BvbnNlEkYKCUxpc3ROb2RlcxIbLm1vYnVsYS52MS5MaXN0Tm9kZXNSZXF1ZXN0GhwubW9idWxhLnYxLkxpc3ROb2Rlc1Jlc3BvbnNlEkMKCExpc3RKb2JzEhoubW9idWxhLnYxLkxpc3RKb2JzUmVxdWVzdBobLm1vYnVsYS52MS5MaXN0Sm9ic1Jlc3BvbnNlEkwKC0xpc3RXb3JrZXJzEh0ubW9idWxhLnYxLkxpc3RXb3JrZXJzUmVxdWVzdBoeLm1vYnVsYS52MS5MaXN0V29ya2Vyc1Jlc3BvbnNlEmQKE0xpc3RQbGFjZW1lbnRHcm91cHMSJS5tb2J1bGEudjEuTGlzdFBsYWNlbWVudEdyb3Vwc1JlcXVlc3QaJi5tb2J1bGEudjEuTGlzdFBsYWNlbWVudEdyb3Vwc1Jlc3BvbnNlElgKD0xpc3RSdW50aW1lRW52cxIhLm1vYnVsYS52MS5MaXN0UnVudGltZUVudnNSZXF1ZXN0GiIubW9idWxhLnYxLkxpc3RSdW50aW1lRW52c1Jlc3BvbnNlEkkKCkxpc3RFdmVudHMSHC5tb2J1bGEudjEuTGlzdEV2ZW50c1JlcXVlc3QaHS5tb2J1bGEudjEuTGlzdEV2ZW50c1Jlc3BvbnNlEkMKCExpc3RMb2dzEhoubW9idWxhLnYxLkxpc3RMb2dzUmVxdWVzdBobLm1vYnVsYS52MS5MaXN0TG9nc1Jlc3BvbnNlEkAKB1JlYWRMb2cSGS5tb2J1bGEudjEuUmVhZExvZ1JlcXVlc3QaGi5tb2J1bGEudjEuUmVhZExvZ1Jlc3BvbnNlEkAKB0V4cGxhaW4SGS5tb2J1bGEudjEuRXhwbGFpblJlcXVlc3QaGi5tb2J1bGEudjEuRXhwbGFpblJlc3BvbnNlEjoKBURyYWluEhcubW9idWxhLnYxLkRyYWluUmVxdWVzdBoYLm1vYnVsYS52MS5EcmFpblJlc3BvbnNlEkMKCFNodXRkb3duEhoubW9idWxhLnYxLlNodXRkb3duUmVxdWVzdBobLm1vYnVsYS52MS5TaHV0ZG93blJlc3BvbnNlQjVaM2dpdGh1Yi5jb20vbW9idWxhLWRldi9tb2J1bGEvZ2VuL21vYnVsYS92MTttb2J1bGF2MWIGcHJvdG8z", [file_mobula_v1_controlplane, file_mobula_v1_session, file_mobula_v1_task, file_mobula_v1_value]);
 
 /**
- * Coverage says of which nodes an answer for SCOPE_CLUSTER tells.
+ * Coverage says which nodes an answer for SCOPE_CLUSTER covers.
  *
  * @generated from message mobula.v1.Coverage
  */
 export type Coverage = Message<"mobula.v1.Coverage"> & {
   /**
-   * How many nodes live, the one that answers included.
+   * The number of live nodes, including the one that answers.
    *
    * @generated from field: uint32 nodes = 1;
    */
   nodes: number;
 
   /**
-   * Those that did not answer in time. What they have is missing, and not counted.
+   * The nodes that did not answer in time. Their rows are neither listed nor counted.
    *
    * @generated from field: repeated mobula.v1.MissingNode missing = 2;
    */
@@ -99,7 +99,7 @@ export type ResourceUse = Message<"mobula.v1.ResourceUse"> & {
   total: bigint;
 
   /**
-   * What nobody has taken; below zero for a while when blocked tasks resume and take their CPUs back.
+   * The free amount. It is negative for a while if blocked tasks resume and take their CPUs back.
    *
    * @generated from field: int64 free = 3;
    */
@@ -120,7 +120,7 @@ export const ResourceUseSchema: GenMessage<ResourceUse> = /*@__PURE__*/
  */
 export type StoreUse = Message<"mobula.v1.StoreUse"> & {
   /**
-   * The most that all segments together may be.
+   * The limit on the total length of all segments.
    *
    * @generated from field: uint64 capacity_bytes = 1;
    */
@@ -134,14 +134,14 @@ export type StoreUse = Message<"mobula.v1.StoreUse"> & {
   usedBytes: bigint;
 
   /**
-   * What of that objects occupy.
+   * The part of used_bytes that objects occupy.
    *
    * @generated from field: uint64 object_bytes = 3;
    */
   objectBytes: bigint;
 
   /**
-   * What of that is mapped by readers, and so cannot be given back.
+   * The part of object_bytes that readers have mapped, and that therefore cannot be freed.
    *
    * @generated from field: uint64 pinned_bytes = 4;
    */
@@ -169,21 +169,21 @@ export type StoreUse = Message<"mobula.v1.StoreUse"> & {
   waiting: number;
 
   /**
-   * Bytes of values that lie on disk for lack of room; they are not among object_bytes.
+   * Bytes of values that are spilled to disk now; they are not part of object_bytes.
    *
    * @generated from field: uint64 disk_bytes = 8;
    */
   diskBytes: bigint;
 
   /**
-   * Bytes that were ever moved to disk.
+   * The total bytes that have been spilled to disk.
    *
    * @generated from field: uint64 spilled_bytes = 9;
    */
   spilledBytes: bigint;
 
   /**
-   * The directory to which they go; empty when all stays in memory.
+   * The spill directory; empty if spilling is off.
    *
    * @generated from field: string spill_dir = 10;
    */
@@ -246,7 +246,7 @@ export type NodeInfo = Message<"mobula.v1.NodeInfo"> & {
   queued: number;
 
   /**
-   * How long ago the node was last heard, in nanoseconds; 0 for the node that answers, and where nodes send no heartbeats.
+   * The age of the node's last heartbeat, in nanoseconds; 0 for the node that answers, and if nodes send no heartbeats.
    *
    * @generated from field: int64 heard_ns = 5;
    */
@@ -268,27 +268,27 @@ export const NodeInfoSchema: GenMessage<NodeInfo> = /*@__PURE__*/
   messageDesc(file_mobula_v1_state, 4);
 
 /**
- * TaskCounts counts the tasks of a node that have not ended.
+ * TaskCounts counts the unfinished tasks of a node.
  *
  * @generated from message mobula.v1.TaskCounts
  */
 export type TaskCounts = Message<"mobula.v1.TaskCounts"> & {
   /**
-   * Wait for arguments, or are calls that wait for their actor.
+   * Tasks that wait for arguments, and calls that wait for their actor.
    *
    * @generated from field: uint64 waiting = 1;
    */
   waiting: bigint;
 
   /**
-   * Wait for resources or a worker.
+   * Tasks that wait for resources or a worker.
    *
    * @generated from field: uint64 queued = 2;
    */
   queued: bigint;
 
   /**
-   * Are with a worker.
+   * Tasks that have been sent to a worker.
    *
    * @generated from field: uint64 running = 3;
    */
@@ -309,21 +309,21 @@ export const TaskCountsSchema: GenMessage<TaskCounts> = /*@__PURE__*/
  */
 export type WorkerCounts = Message<"mobula.v1.WorkerCounts"> & {
   /**
-   * Are being started.
+   * Workers that are starting.
    *
    * @generated from field: uint32 starting = 1;
    */
   starting: number;
 
   /**
-   * Have nothing to do.
+   * Workers without work.
    *
    * @generated from field: uint32 idle = 2;
    */
   idle: number;
 
   /**
-   * Run tasks or hold actors.
+   * Workers that run tasks or host actors.
    *
    * @generated from field: uint32 busy = 3;
    */
@@ -401,7 +401,7 @@ export type GetStatusResponse = Message<"mobula.v1.GetStatusResponse"> & {
   actors: number;
 
   /**
-   * Objects that somebody holds.
+   * Objects that are still referenced.
    *
    * @generated from field: uint64 objects = 7;
    */
@@ -422,7 +422,7 @@ export type GetStatusResponse = Message<"mobula.v1.GetStatusResponse"> & {
   controlDir: string;
 
   /**
-   * Id of the cluster, 16 bytes, the same on all its nodes; empty for a node that is alone.
+   * Id of the cluster, 16 bytes, the same on all its nodes; empty for a standalone node.
    *
    * @generated from field: bytes cluster_id = 10;
    */
@@ -500,28 +500,28 @@ export type TaskInfo = Message<"mobula.v1.TaskInfo"> & {
   function: string;
 
   /**
-   * Whether it calls a function, makes an actor or calls one.
+   * Whether it calls a function, creates an actor or calls a method.
    *
    * @generated from field: mobula.v1.TemplateKind kind = 4;
    */
   kind: TemplateKind;
 
   /**
-   * Where it stands.
+   * Its state.
    *
    * @generated from field: mobula.v1.TaskState state = 5;
    */
   state: TaskState;
 
   /**
-   * The present attempt, from 1.
+   * The current attempt, from 1.
    *
    * @generated from field: uint32 attempt = 6;
    */
   attempt: number;
 
   /**
-   * The actor that it makes or calls, 16 bytes; empty for others.
+   * The actor that it creates or calls, 16 bytes; empty for others.
    *
    * @generated from field: bytes actor_id = 7;
    */
@@ -549,7 +549,7 @@ export type TaskInfo = Message<"mobula.v1.TaskInfo"> & {
   submittedUnixNs: bigint;
 
   /**
-   * Arguments that are not there, for WAITING.
+   * The number of arguments that are not ready, for WAITING.
    *
    * @generated from field: uint32 missing_args = 11;
    */
@@ -598,7 +598,8 @@ export type TaskInfo = Message<"mobula.v1.TaskInfo"> & {
   endedUnixNs: bigint;
 
   /**
-   * The task that submitted it, 16 bytes, while that has not ended or had not when this one did; empty for a driver's.
+   * The task that submitted it, 16 bytes. It is set while the parent is unfinished, or if the parent was unfinished when this task finished.
+   * It is empty for a driver's task.
    *
    * @generated from field: bytes parent_task_id = 18;
    */
@@ -640,7 +641,7 @@ export type TaskInfo = Message<"mobula.v1.TaskInfo"> & {
   runtimeEnv: string;
 
   /**
-   * When its arguments were there, in nanoseconds since 1970; 0 when that is not known.
+   * When its arguments were ready, in nanoseconds since 1970; 0 when that is not known.
    *
    * @generated from field: int64 args_ready_unix_ns = 24;
    */
@@ -668,7 +669,7 @@ export const TaskInfoSchema: GenMessage<TaskInfo> = /*@__PURE__*/
  */
 export type ListTasksRequest = Message<"mobula.v1.ListTasksRequest"> & {
   /**
-   * The most rows to answer with; 0 is 1,000, the largest is 10,000.
+   * The maximum number of rows, up to 10,000; 0 means 1,000.
    *
    * @generated from field: uint32 limit = 1;
    */
@@ -703,7 +704,7 @@ export type ListTasksRequest = Message<"mobula.v1.ListTasksRequest"> & {
   taskId: Uint8Array;
 
   /**
-   * Where to go on, of the answer before; empty is the beginning.
+   * The next_page_token of the previous response; empty for the first page.
    *
    * @generated from field: bytes page_token = 6;
    */
@@ -787,14 +788,14 @@ export type ListTasksResponse = Message<"mobula.v1.ListTasksResponse"> & {
   tasks: TaskInfo[];
 
   /**
-   * How many match; more than there are rows when the limit cut the list.
+   * The number of matches. It exceeds the number of rows if the limit truncated the list.
    *
    * @generated from field: uint64 total = 2;
    */
   total: bigint;
 
   /**
-   * Set when there are more rows within the limit than one answer has.
+   * Set if more rows within the limit remain for another page.
    *
    * @generated from field: bytes next_page_token = 3;
    */
@@ -927,7 +928,7 @@ export const SummarizeTasksResponseSchema: GenMessage<SummarizeTasksResponse> = 
  */
 export type ActorInfo = Message<"mobula.v1.ActorInfo"> & {
   /**
-   * What is known of it; `spec` is not set.
+   * Its record; `spec` is not set.
    *
    * @generated from field: mobula.v1.ActorRecord record = 1;
    */
@@ -997,7 +998,7 @@ export const ActorInfoSchema: GenMessage<ActorInfo> = /*@__PURE__*/
  */
 export type ListActorsRequest = Message<"mobula.v1.ListActorsRequest"> & {
   /**
-   * The most rows to answer with; 0 is 1,000, the largest is 10,000.
+   * The maximum number of rows, up to 10,000; 0 means 1,000.
    *
    * @generated from field: uint32 limit = 1;
    */
@@ -1032,7 +1033,7 @@ export type ListActorsRequest = Message<"mobula.v1.ListActorsRequest"> & {
   actorId: Uint8Array;
 
   /**
-   * Where to go on, of the answer before; empty is the beginning.
+   * The next_page_token of the previous response; empty for the first page.
    *
    * @generated from field: bytes page_token = 6;
    */
@@ -1081,14 +1082,14 @@ export type ListActorsResponse = Message<"mobula.v1.ListActorsResponse"> & {
   actors: ActorInfo[];
 
   /**
-   * How many match; more than there are rows when the limit cut the list.
+   * The number of matches. It exceeds the number of rows if the limit truncated the list.
    *
    * @generated from field: uint64 total = 2;
    */
   total: bigint;
 
   /**
-   * Set when there are more rows within the limit than one answer has.
+   * Set if more rows within the limit remain for another page.
    *
    * @generated from field: bytes next_page_token = 3;
    */
@@ -1158,7 +1159,7 @@ export const ObjectHolderSchema: GenMessage<ObjectHolder> = /*@__PURE__*/
  */
 export type ObjectInfo = Message<"mobula.v1.ObjectInfo"> & {
   /**
-   * The object, 20 bytes; the first 16 are the task that makes it.
+   * The object, 20 bytes; the first 16 are the task that produces it.
    *
    * @generated from field: bytes object_id = 1;
    */
@@ -1172,7 +1173,7 @@ export type ObjectInfo = Message<"mobula.v1.ObjectInfo"> & {
   jobId: Uint8Array;
 
   /**
-   * Where it stands.
+   * Its state.
    *
    * @generated from field: mobula.v1.ObjectState state = 3;
    */
@@ -1186,7 +1187,7 @@ export type ObjectInfo = Message<"mobula.v1.ObjectInfo"> & {
   sizeBytes: bigint;
 
   /**
-   * Whether the value lies in the object store; else it is inline, in the node's memory.
+   * Whether the value is in the object store. Otherwise it is inline, in the node's memory.
    *
    * @generated from field: bool stored = 5;
    */
@@ -1207,7 +1208,7 @@ export type ObjectInfo = Message<"mobula.v1.ObjectInfo"> & {
   holders: ObjectHolder[];
 
   /**
-   * Holds of the node itself: tasks that need or make it, values that contain it.
+   * Holds of the node itself: for tasks that need or produce the object, and for values that contain it.
    *
    * @generated from field: uint32 internal_holds = 8;
    */
@@ -1221,21 +1222,21 @@ export type ObjectInfo = Message<"mobula.v1.ObjectInfo"> & {
   callSite: string;
 
   /**
-   * The function that makes it; empty for a value that was put.
+   * The function that produces it; empty for a value that was put.
    *
    * @generated from field: string function = 10;
    */
   function: string;
 
   /**
-   * Whether the value lies on disk, because the object store had no room for it.
+   * Whether the value is spilled to disk.
    *
    * @generated from field: bool on_disk = 11;
    */
   onDisk: boolean;
 
   /**
-   * The node where its value lies, 16 bytes; empty while it is pending.
+   * The node that stores its value, 16 bytes; empty while it is pending.
    *
    * @generated from field: bytes node_id = 12;
    */
@@ -1263,7 +1264,7 @@ export const ObjectInfoSchema: GenMessage<ObjectInfo> = /*@__PURE__*/
  */
 export type ListObjectsRequest = Message<"mobula.v1.ListObjectsRequest"> & {
   /**
-   * The most rows to answer with; 0 is 1,000, the largest is 10,000.
+   * The maximum number of rows, up to 10,000; 0 means 1,000.
    *
    * @generated from field: uint32 limit = 1;
    */
@@ -1298,7 +1299,7 @@ export type ListObjectsRequest = Message<"mobula.v1.ListObjectsRequest"> & {
   objectId: Uint8Array;
 
   /**
-   * Where to go on, of the answer before; empty is the beginning.
+   * The next_page_token of the previous response; empty for the first page.
    *
    * @generated from field: bytes page_token = 6;
    */
@@ -1340,14 +1341,14 @@ export type ListObjectsResponse = Message<"mobula.v1.ListObjectsResponse"> & {
   objects: ObjectInfo[];
 
   /**
-   * How many match; more than there are rows when the limit cut the list.
+   * The number of matches. It exceeds the number of rows if the limit truncated the list.
    *
    * @generated from field: uint64 total = 2;
    */
   total: bigint;
 
   /**
-   * Set when there are more rows within the limit than one answer has.
+   * Set if more rows within the limit remain for another page.
    *
    * @generated from field: bytes next_page_token = 3;
    */
@@ -1375,14 +1376,14 @@ export const ListObjectsResponseSchema: GenMessage<ListObjectsResponse> = /*@__P
  */
 export type ListNodesRequest = Message<"mobula.v1.ListNodesRequest"> & {
   /**
-   * The most rows to answer with; 0 is 1,000, the largest is 10,000.
+   * The maximum number of rows, up to 10,000; 0 means 1,000.
    *
    * @generated from field: uint32 limit = 1;
    */
   limit: number;
 
   /**
-   * Where to go on, of the answer before; empty is the beginning.
+   * The next_page_token of the previous response; empty for the first page.
    *
    * @generated from field: bytes page_token = 2;
    */
@@ -1424,14 +1425,14 @@ export type ListNodesResponse = Message<"mobula.v1.ListNodesResponse"> & {
   nodes: NodeInfo[];
 
   /**
-   * How many match; more than there are rows when the limit cut the list.
+   * The number of matches. It exceeds the number of rows if the limit truncated the list.
    *
    * @generated from field: uint64 total = 2;
    */
   total: bigint;
 
   /**
-   * Set when there are more rows within the limit than one answer has.
+   * Set if more rows within the limit remain for another page.
    *
    * @generated from field: bytes next_page_token = 3;
    */
@@ -1459,14 +1460,14 @@ export const ListNodesResponseSchema: GenMessage<ListNodesResponse> = /*@__PURE_
  */
 export type JobInfo = Message<"mobula.v1.JobInfo"> & {
   /**
-   * What is known of it.
+   * Its record.
    *
    * @generated from field: mobula.v1.JobRecord record = 1;
    */
   record?: JobRecord | undefined;
 
   /**
-   * Its tasks that have not ended.
+   * Its unfinished tasks.
    *
    * @generated from field: uint64 tasks = 2;
    */
@@ -1501,7 +1502,7 @@ export const JobInfoSchema: GenMessage<JobInfo> = /*@__PURE__*/
  */
 export type ListJobsRequest = Message<"mobula.v1.ListJobsRequest"> & {
   /**
-   * The most rows to answer with; 0 is 1,000, the largest is 10,000.
+   * The maximum number of rows, up to 10,000; 0 means 1,000.
    *
    * @generated from field: uint32 limit = 1;
    */
@@ -1515,14 +1516,14 @@ export type ListJobsRequest = Message<"mobula.v1.ListJobsRequest"> & {
   status: JobStatus;
 
   /**
-   * Where to go on, of the answer before; empty is the beginning.
+   * The next_page_token of the previous response; empty for the first page.
    *
    * @generated from field: bytes page_token = 3;
    */
   pageToken: Uint8Array;
 
   /**
-   * Whose part of the jobs: for SCOPE_CLUSTER what all nodes have of them is summed up.
+   * The nodes whose work is counted. With SCOPE_CLUSTER, each job's counts are summed over all nodes.
    *
    * @generated from field: mobula.v1.Scope scope = 4;
    */
@@ -1557,14 +1558,14 @@ export type ListJobsResponse = Message<"mobula.v1.ListJobsResponse"> & {
   jobs: JobInfo[];
 
   /**
-   * How many match; more than there are rows when the limit cut the list.
+   * The number of matches. It exceeds the number of rows if the limit truncated the list.
    *
    * @generated from field: uint64 total = 2;
    */
   total: bigint;
 
   /**
-   * Set when there are more rows within the limit than one answer has.
+   * Set if more rows within the limit remain for another page.
    *
    * @generated from field: bytes next_page_token = 3;
    */
@@ -1613,7 +1614,7 @@ export type WorkerInfo = Message<"mobula.v1.WorkerInfo"> & {
   pid: number;
 
   /**
-   * Where it stands.
+   * Its state.
    *
    * @generated from field: mobula.v1.WorkerState state = 4;
    */
@@ -1627,7 +1628,7 @@ export type WorkerInfo = Message<"mobula.v1.WorkerInfo"> & {
   language: Language;
 
   /**
-   * With whom its tasks share it.
+   * Whether its tasks share the process.
    *
    * @generated from field: mobula.v1.Isolation isolation = 6;
    */
@@ -1662,14 +1663,14 @@ export type WorkerInfo = Message<"mobula.v1.WorkerInfo"> & {
   endedUnixNs: bigint;
 
   /**
-   * How it ended, in words; at most 1,000 characters.
+   * Why it exited, in words; at most 1,000 characters.
    *
    * @generated from field: string exit = 11;
    */
   exit: string;
 
   /**
-   * What kind of end it was.
+   * The kind of exit.
    *
    * @generated from field: mobula.v1.ExitType exit_type = 12;
    */
@@ -1697,7 +1698,7 @@ export const WorkerInfoSchema: GenMessage<WorkerInfo> = /*@__PURE__*/
  */
 export type ListWorkersRequest = Message<"mobula.v1.ListWorkersRequest"> & {
   /**
-   * The most rows to answer with; 0 is 1,000, the largest is 10,000.
+   * The maximum number of rows, up to 10,000; 0 means 1,000.
    *
    * @generated from field: uint32 limit = 1;
    */
@@ -1725,7 +1726,7 @@ export type ListWorkersRequest = Message<"mobula.v1.ListWorkersRequest"> & {
   workerId: Uint8Array;
 
   /**
-   * Where to go on, of the answer before; empty is the beginning.
+   * The next_page_token of the previous response; empty for the first page.
    *
    * @generated from field: bytes page_token = 5;
    */
@@ -1760,14 +1761,14 @@ export type ListWorkersResponse = Message<"mobula.v1.ListWorkersResponse"> & {
   workers: WorkerInfo[];
 
   /**
-   * How many match; more than there are rows when the limit cut the list.
+   * The number of matches. It exceeds the number of rows if the limit truncated the list.
    *
    * @generated from field: uint64 total = 2;
    */
   total: bigint;
 
   /**
-   * Set when there are more rows within the limit than one answer has.
+   * Set if more rows within the limit remain for another page.
    *
    * @generated from field: bytes next_page_token = 3;
    */
@@ -1795,7 +1796,7 @@ export const ListWorkersResponseSchema: GenMessage<ListWorkersResponse> = /*@__P
  */
 export type PlacementGroupRow = Message<"mobula.v1.PlacementGroupRow"> & {
   /**
-   * What is known of it.
+   * Its record.
    *
    * @generated from field: mobula.v1.PlacementGroupInfo info = 1;
    */
@@ -1837,7 +1838,7 @@ export const PlacementGroupRowSchema: GenMessage<PlacementGroupRow> = /*@__PURE_
  */
 export type ListPlacementGroupsRequest = Message<"mobula.v1.ListPlacementGroupsRequest"> & {
   /**
-   * The most rows to answer with; 0 is 1,000, the largest is 10,000.
+   * The maximum number of rows, up to 10,000; 0 means 1,000.
    *
    * @generated from field: uint32 limit = 1;
    */
@@ -1858,7 +1859,7 @@ export type ListPlacementGroupsRequest = Message<"mobula.v1.ListPlacementGroupsR
   jobId: Uint8Array;
 
   /**
-   * Where to go on, of the answer before; empty is the beginning.
+   * The next_page_token of the previous response; empty for the first page.
    *
    * @generated from field: bytes page_token = 4;
    */
@@ -1900,14 +1901,14 @@ export type ListPlacementGroupsResponse = Message<"mobula.v1.ListPlacementGroups
   groups: PlacementGroupRow[];
 
   /**
-   * How many match; more than there are rows when the limit cut the list.
+   * The number of matches. It exceeds the number of rows if the limit truncated the list.
    *
    * @generated from field: uint64 total = 2;
    */
   total: bigint;
 
   /**
-   * Set when there are more rows within the limit than one answer has.
+   * Set if more rows within the limit remain for another page.
    *
    * @generated from field: bytes next_page_token = 3;
    */
@@ -1949,7 +1950,7 @@ export type RuntimeEnvInfo = Message<"mobula.v1.RuntimeEnvInfo"> & {
   runtimeEnv: string;
 
   /**
-   * Where it stands.
+   * Its state.
    *
    * @generated from field: mobula.v1.RuntimeEnvState state = 3;
    */
@@ -1977,7 +1978,7 @@ export type RuntimeEnvInfo = Message<"mobula.v1.RuntimeEnvInfo"> & {
   error: string;
 
   /**
-   * The node for whose workers it is, 16 bytes.
+   * The node on which it is set up, 16 bytes.
    *
    * @generated from field: bytes node_id = 7;
    */
@@ -1998,14 +1999,14 @@ export const RuntimeEnvInfoSchema: GenMessage<RuntimeEnvInfo> = /*@__PURE__*/
  */
 export type ListRuntimeEnvsRequest = Message<"mobula.v1.ListRuntimeEnvsRequest"> & {
   /**
-   * The most rows to answer with; 0 is 1,000, the largest is 10,000.
+   * The maximum number of rows, up to 10,000; 0 means 1,000.
    *
    * @generated from field: uint32 limit = 1;
    */
   limit: number;
 
   /**
-   * Whose.
+   * Whose runtime environments.
    *
    * @generated from field: mobula.v1.Scope scope = 2;
    */
@@ -2033,7 +2034,7 @@ export type ListRuntimeEnvsResponse = Message<"mobula.v1.ListRuntimeEnvsResponse
   runtimeEnvs: RuntimeEnvInfo[];
 
   /**
-   * How many there are; more than there are rows when the limit, or the length of an answer, cut the list.
+   * The number of matches. It exceeds the number of rows if the limit or the size of a response truncated the list.
    *
    * @generated from field: uint64 total = 2;
    */
@@ -2075,7 +2076,7 @@ export type EventInfo = Message<"mobula.v1.EventInfo"> & {
   source: EventSource;
 
   /**
-   * How bad it is.
+   * Its severity.
    *
    * @generated from field: mobula.v1.EventSeverity severity = 3;
    */
@@ -2138,14 +2139,14 @@ export const EventInfoSchema: GenMessage<EventInfo> = /*@__PURE__*/
  */
 export type ListEventsRequest = Message<"mobula.v1.ListEventsRequest"> & {
   /**
-   * The most rows to answer with; 0 is 1,000, the largest is 10,000.
+   * The maximum number of rows, up to 10,000; 0 means 1,000.
    *
    * @generated from field: uint32 limit = 1;
    */
   limit: number;
 
   /**
-   * Whose.
+   * Whose events.
    *
    * @generated from field: mobula.v1.Scope scope = 2;
    */
@@ -2195,7 +2196,7 @@ export type ListEventsResponse = Message<"mobula.v1.ListEventsResponse"> & {
   events: EventInfo[];
 
   /**
-   * How many there are; more than there are rows when the limit, or the length of an answer, cut the list.
+   * The number of matches. It exceeds the number of rows if the limit or the size of a response truncated the list.
    *
    * @generated from field: uint64 total = 2;
    */
@@ -2251,7 +2252,7 @@ export type LogFile = Message<"mobula.v1.LogFile"> & {
   live: boolean;
 
   /**
-   * What it is of: "worker_out", "worker_err", "runtime_env_setup" or "node".
+   * Its category: "worker_out", "worker_err", "runtime_env_setup" or "node".
    *
    * @generated from field: string kind = 5;
    */
@@ -2293,7 +2294,7 @@ export type ListLogsRequest = Message<"mobula.v1.ListLogsRequest"> & {
   scope: Scope;
 
   /**
-   * Only those of this node, 16 bytes; empty for what scope says.
+   * Only the logs of this node, 16 bytes. If it is empty, scope applies.
    *
    * @generated from field: bytes node_id = 3;
    */
@@ -2336,8 +2337,8 @@ export const ListLogsResponseSchema: GenMessage<ListLogsResponse> = /*@__PURE__*
   messageDesc(file_mobula_v1_state, 43);
 
 /**
- * ReadLogRequest asks for a part of a log. One of name, worker_id, actor_id, task_id and pid says which; a task_id beside a name leaves only
- * that task's lines. A pid beside a task_id finds the lines of a task that the node has forgotten, and all lines of a Go task's process.
+ * ReadLogRequest asks for a part of a log. One of name, worker_id, actor_id, task_id and pid selects the log. A task_id together with a name selects
+ * only that task's lines. A pid together with a task_id finds the lines of a task that the node has forgotten, and all lines of a Go task's process.
  *
  * @generated from message mobula.v1.ReadLogRequest
  */
@@ -2392,14 +2393,14 @@ export type ReadLogRequest = Message<"mobula.v1.ReadLogRequest"> & {
   tail?: number | undefined;
 
   /**
-   * Where to begin, 0 or next_offset of the answer before.
+   * Where to begin: 0, or next_offset from the previous response.
    *
    * @generated from field: int64 offset = 8;
    */
   offset: bigint;
 
   /**
-   * Likewise inside of the answer before.
+   * The value of `inside` from the previous response.
    *
    * @generated from field: bool inside = 9;
    */
@@ -2413,7 +2414,7 @@ export type ReadLogRequest = Message<"mobula.v1.ReadLogRequest"> & {
   scope: Scope;
 
   /**
-   * The node that has the log, 16 bytes; empty for what scope says. To go on, that of the answer before.
+   * The node that has the log, 16 bytes. If it is empty, scope applies. To continue reading, pass node_id from the previous response.
    *
    * @generated from field: bytes node_id = 11;
    */
@@ -2434,7 +2435,7 @@ export const ReadLogRequestSchema: GenMessage<ReadLogRequest> = /*@__PURE__*/
  */
 export type ReadLogResponse = Message<"mobula.v1.ReadLogResponse"> & {
   /**
-   * The log's name, to go on with.
+   * The log's name, for the next request.
    *
    * @generated from field: string name = 1;
    */
@@ -2455,14 +2456,14 @@ export type ReadLogResponse = Message<"mobula.v1.ReadLogResponse"> & {
   nextOffset: bigint;
 
   /**
-   * Whether that is inside the output of the task that is asked for.
+   * Whether next_offset is inside the output of the requested task.
    *
    * @generated from field: bool inside = 4;
    */
   inside: boolean;
 
   /**
-   * Bytes after the offset that are no longer there: newer ones took their place.
+   * Bytes after the offset that log rotation has dropped.
    *
    * @generated from field: int64 lost_bytes = 5;
    */
@@ -2511,7 +2512,7 @@ export type ExplainRequest = Message<"mobula.v1.ExplainRequest"> & {
   id: Uint8Array;
 
   /**
-   * SCOPE_CLUSTER goes on at the nodes to which the explanation leads.
+   * With SCOPE_CLUSTER, the explanation continues on the nodes to which it leads.
    *
    * @generated from field: mobula.v1.Scope scope = 2;
    */
@@ -2624,7 +2625,7 @@ export const ExplanationStepSchema: GenMessage<ExplanationStep> = /*@__PURE__*/
   messageDesc(file_mobula_v1_state, 48);
 
 /**
- * DrainRequest has a node leave.
+ * DrainRequest asks a node to drain.
  *
  * @generated from message mobula.v1.DrainRequest
  */
@@ -2637,14 +2638,14 @@ export type DrainRequest = Message<"mobula.v1.DrainRequest"> & {
   nodeId: Uint8Array;
 
   /**
-   * Why, for people; at most 256 bytes.
+   * The reason, as readable text; at most 256 bytes.
    *
    * @generated from field: string reason = 2;
    */
   reason: string;
 
   /**
-   * End the node now, whatever it still has.
+   * Stop the node now, even if it still has work.
    *
    * @generated from field: bool force = 3;
    */
@@ -2659,13 +2660,13 @@ export const DrainRequestSchema: GenMessage<DrainRequest> = /*@__PURE__*/
   messageDesc(file_mobula_v1_state, 49);
 
 /**
- * DrainResponse says what a node that is about to leave still has.
+ * DrainResponse describes the remaining work of a draining node.
  *
  * @generated from message mobula.v1.DrainResponse
  */
 export type DrainResponse = Message<"mobula.v1.DrainResponse"> & {
   /**
-   * What it waits for, in words, such as "2 tasks"; empty when it ends.
+   * What it waits for, in words, such as "2 tasks"; empty if the node is shutting down.
    *
    * @generated from field: repeated string held = 1;
    */
@@ -2680,7 +2681,7 @@ export const DrainResponseSchema: GenMessage<DrainResponse> = /*@__PURE__*/
   messageDesc(file_mobula_v1_state, 50);
 
 /**
- * ShutdownRequest ends a node.
+ * ShutdownRequest asks a node to shut down.
  *
  * @generated from message mobula.v1.ShutdownRequest
  */
@@ -2701,13 +2702,13 @@ export const ShutdownRequestSchema: GenMessage<ShutdownRequest> = /*@__PURE__*/
   messageDesc(file_mobula_v1_state, 51);
 
 /**
- * ShutdownResponse says that the node ends.
+ * ShutdownResponse confirms that the node is shutting down.
  *
  * @generated from message mobula.v1.ShutdownResponse
  */
 export type ShutdownResponse = Message<"mobula.v1.ShutdownResponse"> & {
   /**
-   * The process that ends.
+   * The process that will exit.
    *
    * @generated from field: int32 pid = 1;
    */
@@ -2722,27 +2723,27 @@ export const ShutdownResponseSchema: GenMessage<ShutdownResponse> = /*@__PURE__*
   messageDesc(file_mobula_v1_state, 52);
 
 /**
- * Scope is whose part of a cluster's state is asked for.
+ * Scope selects the nodes whose state is requested.
  *
  * @generated from enum mobula.v1.Scope
  */
 export enum Scope {
   /**
-   * Not set: what the node knows that is asked.
+   * Not set: the state of the node that is asked.
    *
    * @generated from enum value: SCOPE_UNSPECIFIED = 0;
    */
   UNSPECIFIED = 0,
 
   /**
-   * That of all nodes. The node that is asked asks the others, and waits three seconds for each.
+   * The state of all nodes. The node that is asked asks the others, and waits three seconds for each.
    *
    * @generated from enum value: SCOPE_CLUSTER = 1;
    */
   CLUSTER = 1,
 
   /**
-   * What a node adds to the answer of another one for SCOPE_CLUSTER: all that no other node tells of.
+   * This node's share of another node's answer for SCOPE_CLUSTER: the rows that no other node reports.
    *
    * @generated from enum value: SCOPE_SHARE = 2;
    */
@@ -2756,7 +2757,7 @@ export const ScopeSchema: GenEnum<Scope> = /*@__PURE__*/
   enumDesc(file_mobula_v1_state, 0);
 
 /**
- * TaskState is where a task stands: WAITING, QUEUED, RUNNING and BLOCKED as often as need be, then FINISHED or FAILED.
+ * TaskState is the state of a task. It moves through WAITING, QUEUED, RUNNING and BLOCKED, possibly repeatedly, and then becomes FINISHED or FAILED.
  *
  * @generated from enum mobula.v1.TaskState
  */
@@ -2776,7 +2777,7 @@ export enum TaskState {
   WAITING = 1,
 
   /**
-   * Its arguments are there; it waits for resources, a worker, its turn or its actor.
+   * Its arguments are ready; it waits for resources, a worker, its turn or its actor.
    *
    * @generated from enum value: TASK_STATE_QUEUED = 2;
    */
@@ -2797,14 +2798,14 @@ export enum TaskState {
   BLOCKED = 4,
 
   /**
-   * It returned, and its results are held.
+   * It succeeded.
    *
    * @generated from enum value: TASK_STATE_FINISHED = 5;
    */
   FINISHED = 5,
 
   /**
-   * It failed, and its error is held.
+   * It failed.
    *
    * @generated from enum value: TASK_STATE_FAILED = 6;
    */
@@ -2818,7 +2819,7 @@ export const TaskStateSchema: GenEnum<TaskState> = /*@__PURE__*/
   enumDesc(file_mobula_v1_state, 1);
 
 /**
- * ObjectState is where an object stands: PENDING, then READY or FAILED.
+ * ObjectState is the state of an object: PENDING, then READY or FAILED.
  *
  * @generated from enum mobula.v1.ObjectState
  */
@@ -2831,21 +2832,21 @@ export enum ObjectState {
   UNSPECIFIED = 0,
 
   /**
-   * Its value is not there.
+   * Its value is not ready.
    *
    * @generated from enum value: OBJECT_STATE_PENDING = 1;
    */
   PENDING = 1,
 
   /**
-   * Its value is there.
+   * Its value is ready.
    *
    * @generated from enum value: OBJECT_STATE_READY = 2;
    */
   READY = 2,
 
   /**
-   * An error stands for its value.
+   * It resolved to an error.
    *
    * @generated from enum value: OBJECT_STATE_FAILED = 3;
    */
@@ -2859,7 +2860,7 @@ export const ObjectStateSchema: GenEnum<ObjectState> = /*@__PURE__*/
   enumDesc(file_mobula_v1_state, 2);
 
 /**
- * WorkerState is where a worker process stands.
+ * WorkerState is the state of a worker process.
  *
  * @generated from enum mobula.v1.WorkerState
  */
@@ -2893,14 +2894,14 @@ export enum WorkerState {
   BUSY = 3,
 
   /**
-   * Takes nothing new and ends.
+   * Accepts no new work, and is about to exit.
    *
    * @generated from enum value: WORKER_STATE_ENDING = 4;
    */
   ENDING = 4,
 
   /**
-   * Has ended.
+   * Has exited.
    *
    * @generated from enum value: WORKER_STATE_ENDED = 5;
    */
@@ -2914,7 +2915,7 @@ export const WorkerStateSchema: GenEnum<WorkerState> = /*@__PURE__*/
   enumDesc(file_mobula_v1_state, 3);
 
 /**
- * ExitType is why a worker process has ended.
+ * ExitType is why a worker process has exited.
  *
  * @generated from enum mobula.v1.ExitType
  */
@@ -2927,21 +2928,21 @@ export enum ExitType {
   UNSPECIFIED = 0,
 
   /**
-   * The node ended it, because it was idle, for instance.
+   * The node stopped it, for example because it was idle.
    *
    * @generated from enum value: EXIT_TYPE_INTENDED_SYSTEM_EXIT = 1;
    */
   INTENDED_SYSTEM_EXIT = 1,
 
   /**
-   * It ended by itself, as it was asked to.
+   * It exited at the program's request.
    *
    * @generated from enum value: EXIT_TYPE_INTENDED_USER_EXIT = 2;
    */
   INTENDED_USER_EXIT = 2,
 
   /**
-   * User code ended it, with an exit code that says that something is wrong.
+   * User code exited it with a non-zero exit code.
    *
    * @generated from enum value: EXIT_TYPE_USER_ERROR = 3;
    */
@@ -2955,7 +2956,7 @@ export enum ExitType {
   SYSTEM_ERROR = 4,
 
   /**
-   * It was ended for lack of memory.
+   * It was killed for lack of memory.
    *
    * @generated from enum value: EXIT_TYPE_NODE_OUT_OF_MEMORY = 5;
    */
@@ -2969,7 +2970,7 @@ export const ExitTypeSchema: GenEnum<ExitType> = /*@__PURE__*/
   enumDesc(file_mobula_v1_state, 4);
 
 /**
- * RuntimeEnvState is where a runtime environment stands.
+ * RuntimeEnvState is the state of a runtime environment.
  *
  * @generated from enum mobula.v1.RuntimeEnvState
  */
@@ -2996,7 +2997,7 @@ export enum RuntimeEnvState {
   BUILDING = 2,
 
   /**
-   * Workers can have it.
+   * Workers can use it.
    *
    * @generated from enum value: RUNTIME_ENV_STATE_READY = 3;
    */
@@ -3065,7 +3066,7 @@ export const EventSourceSchema: GenEnum<EventSource> = /*@__PURE__*/
   enumDesc(file_mobula_v1_state, 6);
 
 /**
- * EventSeverity is how bad an event is.
+ * EventSeverity is the severity of an event.
  *
  * @generated from enum mobula.v1.EventSeverity
  */
@@ -3078,7 +3079,7 @@ export enum EventSeverity {
   UNSPECIFIED = 0,
 
   /**
-   * As it should be.
+   * A normal event.
    *
    * @generated from enum value: EVENT_SEVERITY_INFO = 1;
    */
@@ -3278,18 +3279,20 @@ export const WaitReasonSchema: GenEnum<WaitReason> = /*@__PURE__*/
   enumDesc(file_mobula_v1_state, 10);
 
 /**
- * NodeService tells what a node does, and ends it. A list is a copy that is taken in pieces while the node works on: each row was
- * true at a moment of the call, all rows together need not have been. An answer has at most some 512 KiB of rows: when that cuts a
- * list, next_page_token is set, and the same request with it as page_token goes on after the last row, as long as limit is counted down. A
- * request with SCOPE_CLUSTER is answered for all nodes, and goes on in the same way. Every call may fail with UNAUTHENTICATED (no token),
- * PERMISSION_DENIED (a token of another role), INVALID_ARGUMENT (a filter that cannot be, a limit above 10,000) or UNAVAILABLE
- * (the node is closing, or its control plane does not answer).
+ * NodeService reports a node's state, and shuts the node down.
+ *
+ * A list is copied in pieces while the node keeps working. Each row was true at some moment of the call, but the rows are not a consistent snapshot.
+ * A response has at most about 512 KiB of rows. If that truncates a list, next_page_token is set. To get the next rows, repeat the request with that
+ * page_token, and subtract the received rows from limit. A request with SCOPE_CLUSTER covers all nodes, and is paged in the same way.
+ *
+ * Every call may fail with UNAUTHENTICATED (no token), PERMISSION_DENIED (a token of another role), INVALID_ARGUMENT (an invalid filter, or a limit
+ * above 10,000) or UNAVAILABLE (the node is closing, or its control plane does not answer).
  *
  * @generated from service mobula.v1.NodeService
  */
 export const NodeService: GenService<{
   /**
-   * GetStatus sums up what the node has and does.
+   * GetStatus summarizes the node's resources and work.
    *
    * @generated from rpc mobula.v1.NodeService.GetStatus
    */
@@ -3299,7 +3302,7 @@ export const NodeService: GenService<{
     output: typeof GetStatusResponseSchema;
   },
   /**
-   * GetClock tells the time at the node, by which others know how far the two clocks are apart.
+   * GetClock returns the node's time, from which other nodes compute the offset between their clocks.
    *
    * @generated from rpc mobula.v1.NodeService.GetClock
    */
@@ -3309,7 +3312,7 @@ export const NodeService: GenService<{
     output: typeof GetClockResponseSchema;
   },
   /**
-   * ListTasks lists tasks that have not ended, and those that have ended and whose results are still held, oldest first.
+   * ListTasks lists unfinished tasks, the last 10,000 finished tasks, and finished tasks whose results are still held, oldest first.
    *
    * @generated from rpc mobula.v1.NodeService.ListTasks
    */
@@ -3319,7 +3322,7 @@ export const NodeService: GenService<{
     output: typeof ListTasksResponseSchema;
   },
   /**
-   * SummarizeTasks counts the tasks that ListTasks would list, however many.
+   * SummarizeTasks counts the tasks that ListTasks would list, without a limit.
    *
    * @generated from rpc mobula.v1.NodeService.SummarizeTasks
    */
@@ -3359,7 +3362,7 @@ export const NodeService: GenService<{
     output: typeof ListNodesResponseSchema;
   },
   /**
-   * ListJobs lists jobs, those that have ended too, newest first.
+   * ListJobs lists jobs, including finished ones, newest first.
    *
    * @generated from rpc mobula.v1.NodeService.ListJobs
    */
@@ -3369,7 +3372,7 @@ export const NodeService: GenService<{
     output: typeof ListJobsResponseSchema;
   },
   /**
-   * ListWorkers lists worker processes, those that ended lately too, oldest first.
+   * ListWorkers lists worker processes, including recently exited ones, oldest first.
    *
    * @generated from rpc mobula.v1.NodeService.ListWorkers
    */
@@ -3379,7 +3382,7 @@ export const NodeService: GenService<{
     output: typeof ListWorkersResponseSchema;
   },
   /**
-   * ListPlacementGroups lists placement groups, removed ones too while their jobs have not ended, by their ids.
+   * ListPlacementGroups lists placement groups by id. A removed group is listed until its job finishes.
    *
    * @generated from rpc mobula.v1.NodeService.ListPlacementGroups
    */
@@ -3389,7 +3392,7 @@ export const NodeService: GenService<{
     output: typeof ListPlacementGroupsResponseSchema;
   },
   /**
-   * ListRuntimeEnvs lists the runtime environments of jobs that have not ended, newest job first.
+   * ListRuntimeEnvs lists the runtime environments of running jobs, newest job first.
    *
    * @generated from rpc mobula.v1.NodeService.ListRuntimeEnvs
    */
@@ -3399,7 +3402,7 @@ export const NodeService: GenService<{
     output: typeof ListRuntimeEnvsResponseSchema;
   },
   /**
-   * ListEvents lists what has happened lately to nodes, jobs, workers and actors, newest first.
+   * ListEvents lists the recent events of nodes, jobs, workers and actors, newest first.
    *
    * @generated from rpc mobula.v1.NodeService.ListEvents
    */
@@ -3419,8 +3422,8 @@ export const NodeService: GenService<{
     output: typeof ListLogsResponseSchema;
   },
   /**
-   * ReadLog reads a part of a log. It is NOT_FOUND when there is none of that name, or the node does not know what is asked about, and
-   * FAILED_PRECONDITION when a task has not begun, or its lines cannot be told from those of others.
+   * ReadLog reads a part of a log. It fails with NOT_FOUND if there is no such log, worker, actor or task. It fails with FAILED_PRECONDITION
+   * if a task has not begun, or if its lines cannot be separated from those of other tasks.
    *
    * @generated from rpc mobula.v1.NodeService.ReadLog
    */
@@ -3440,8 +3443,9 @@ export const NodeService: GenService<{
     output: typeof ExplainResponseSchema;
   },
   /**
-   * Drain has a node leave its cluster: it takes no new work, and ends when it has nothing any more that somebody needs. It answers at once with what the
-   * node still has, and may be repeated. It is FAILED_PRECONDITION for a node that cannot leave, such as a head, and NOT_FOUND when the node does not live.
+   * Drain makes a node leave its cluster. The node accepts no new work, and shuts down when nothing on it is needed any more. The call returns
+   * immediately with the node's remaining work, and may be repeated. It fails with FAILED_PRECONDITION if the node cannot leave, such as the
+   * only server, and with NOT_FOUND if the node is not alive.
    *
    * @generated from rpc mobula.v1.NodeService.Drain
    */
@@ -3451,8 +3455,8 @@ export const NodeService: GenService<{
     output: typeof DrainResponseSchema;
   },
   /**
-   * Shutdown ends the node in order; it answers before the node has ended. It may be repeated. A node that belongs to a driver
-   * refuses with FAILED_PRECONDITION: it ends with its driver.
+   * Shutdown shuts the node down gracefully. It returns before the node has exited, and may be repeated. A driver's embedded node refuses with
+   * FAILED_PRECONDITION, because it stops with its driver.
    *
    * @generated from rpc mobula.v1.NodeService.Shutdown
    */

@@ -2,7 +2,7 @@
 // @generated from file mobula/v1/task.proto (package mobula.v1, syntax proto3)
 /* eslint-disable */
 
-// Templates and options: what of a task or an actor is the same for many calls, and so is sent once.
+// Templates and options: the parts of a task or an actor that many calls share, and that are therefore sent once.
 
 import type { GenEnum, GenFile, GenMessage } from "@bufbuild/protobuf/codegenv2";
 import { enumDesc, fileDesc, messageDesc } from "@bufbuild/protobuf/codegenv2";
@@ -81,7 +81,7 @@ export type SchedulingStrategy_NodeAffinity = Message<"mobula.v1.SchedulingStrat
   nodeId: Uint8Array;
 
   /**
-   * Whether another node will do when this one cannot.
+   * Whether another node may be used if this node cannot run the work.
    *
    * @generated from field: bool soft = 2;
    */
@@ -243,7 +243,7 @@ export type Options = Message<"mobula.v1.Options"> & {
   generatorBackpressure: number;
 
   /**
-   * Retries after system failures; default 3; -1 without limit.
+   * Retries after system failures; default 3; -1 means no limit.
    *
    * @generated from field: optional int32 max_retries = 12;
    */
@@ -271,21 +271,21 @@ export type Options = Message<"mobula.v1.Options"> & {
   maxCalls: number;
 
   /**
-   * Restarts of an actor; default 0; -1 without limit.
+   * Restarts of an actor; default 0; -1 means no limit.
    *
    * @generated from field: optional int32 max_restarts = 16;
    */
   maxRestarts?: number | undefined;
 
   /**
-   * Retries of an actor's method; default 0, at most once; -1 without limit.
+   * Retries of an actor's method; default 0, at most once; -1 means no limit.
    *
    * @generated from field: optional int32 max_task_retries = 17;
    */
   maxTaskRetries?: number | undefined;
 
   /**
-   * Calls that may be pending at an actor; default -1: no limit but that on the bytes of the job.
+   * Calls that may be pending at an actor; default -1: limited only by the job's budget.
    *
    * @generated from field: optional int32 max_pending_calls = 18;
    */
@@ -362,7 +362,7 @@ export type Options = Message<"mobula.v1.Options"> & {
   runtimeEnv: string;
 
   /**
-   * With whom the process is shared.
+   * Whether the process is shared.
    *
    * @generated from field: mobula.v1.Isolation isolation = 29;
    */
@@ -390,7 +390,7 @@ export type Options = Message<"mobula.v1.Options"> & {
   tensorTransport: boolean;
 
   /**
-   * Object store memory; deprecated elsewhere, refused here.
+   * Object store memory; deprecated in Ray, and refused by the node.
    *
    * @generated from field: int64 object_store_memory = 33;
    */
@@ -418,7 +418,7 @@ export type Template = Message<"mobula.v1.Template"> & {
   id: number;
 
   /**
-   * What it makes.
+   * Its kind.
    *
    * @generated from field: mobula.v1.TemplateKind kind = 2;
    */
@@ -460,7 +460,7 @@ export type Template = Message<"mobula.v1.Template"> & {
   options?: Options | undefined;
 
   /**
-   * Class of the actor that is made or called, "import/path.Type"; empty for a function.
+   * Class of the actor that is created or called, "import/path.Type"; empty for a function.
    *
    * @generated from field: string class = 8;
    */
@@ -475,7 +475,7 @@ export type Template = Message<"mobula.v1.Template"> & {
   definition: Uint8Array;
 
   /**
-   * Whether results must be readable in every language: what only the function's own language could read is an error then.
+   * Whether results must be readable in every language. A result that only the function's own language can read is then an error.
    *
    * @generated from field: bool portable = 10;
    */
@@ -496,8 +496,8 @@ export type Template = Message<"mobula.v1.Template"> & {
   executable: string;
 
   /**
-   * What the caller believes of the function, as internal/contract writes it: the function's line and those of the types that it mentions. The worker
-   * refuses calls that cannot work. Empty is unchecked. The function "<connect>" has the lines of its whole module.
+   * The signature that the caller expects, in the format of internal/contract: the function's line and those of the types that it mentions.
+   * The worker refuses calls that cannot work. Empty is unchecked. The function "<connect>" has the lines of its whole module.
    *
    * @generated from field: string contract = 13;
    */
@@ -532,7 +532,7 @@ export type RefArg = Message<"mobula.v1.RefArg"> & {
   objectId: Uint8Array;
 
   /**
-   * Whether it is no argument but the state that an actor saved last: a node adds it to the creation that makes the actor again.
+   * Whether it is the actor's latest checkpoint instead of an argument. A node adds it to the constructor of a restart.
    *
    * @generated from field: bool checkpoint = 3;
    */
@@ -567,7 +567,7 @@ export type ResolvedArg = Message<"mobula.v1.ResolvedArg"> & {
   value: Uint8Array;
 
   /**
-   * The object, 20 bytes: a worker that keeps what lies in shared memory beyond the task holds it before it sends Done.
+   * The object, 20 bytes. A worker that keeps the value's shared memory beyond the task must hold the object before it sends Done.
    *
    * @generated from field: bytes object_id = 3;
    */
@@ -623,7 +623,7 @@ export const LanguageSchema: GenEnum<Language> = /*@__PURE__*/
   enumDesc(file_mobula_v1_task, 0);
 
 /**
- * Isolation says with whom a task or an actor shares its process.
+ * Isolation says whether a task or an actor shares its process.
  *
  * @generated from enum mobula.v1.Isolation
  */
@@ -663,7 +663,7 @@ export const IsolationSchema: GenEnum<Isolation> = /*@__PURE__*/
  */
 export enum Lifetime {
   /**
-   * The default: the actor ends when no handle remains or its job ends.
+   * The default: the actor stops when no handle remains or its job finishes.
    *
    * @generated from enum value: LIFETIME_UNSPECIFIED = 0;
    */
@@ -691,7 +691,7 @@ export const LifetimeSchema: GenEnum<Lifetime> = /*@__PURE__*/
   enumDesc(file_mobula_v1_task, 2);
 
 /**
- * TemplateKind says what a template makes.
+ * TemplateKind says what kind of task a template describes.
  *
  * @generated from enum mobula.v1.TemplateKind
  */

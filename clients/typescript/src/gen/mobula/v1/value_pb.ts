@@ -2,7 +2,7 @@
 // @generated from file mobula/v1/value.proto (package mobula.v1, syntax proto3)
 /* eslint-disable */
 
-// Values, where they lie, and errors as values. docs/values.md fixes the bytes inside a value.
+// Values, their locations, and errors as values. docs/values.md specifies the bytes inside a value.
 
 import type { GenEnum, GenFile, GenMessage } from "@bufbuild/protobuf/codegenv2";
 import { enumDesc, fileDesc, messageDesc } from "@bufbuild/protobuf/codegenv2";
@@ -84,7 +84,7 @@ export type Value = Message<"mobula.v1.Value"> & {
   refs: Uint8Array;
 
   /**
-   * Where the value lies when it is not inline: the stored layout of docs/values.md.
+   * The value's location if it is not inline: the stored layout of docs/values.md.
    *
    * @generated from field: mobula.v1.Block block = 5;
    */
@@ -155,7 +155,7 @@ export type ErrorLink = Message<"mobula.v1.ErrorLink"> & {
   payload?: Value | undefined;
 
   /**
-   * How many direct causes it has: they are the next links, each followed by its own causes. A chain that says 0 throughout is a mere list.
+   * How many direct causes it has: they are the next links, each followed by its own causes. A chain that says 0 throughout is a linear list.
    *
    * @generated from field: uint32 causes = 5;
    */
@@ -169,7 +169,7 @@ export type ErrorLink = Message<"mobula.v1.ErrorLink"> & {
   typePath: string;
 
   /**
-   * Where a package-level error lies in the data of its program, counted from a fixed place, by which processes of one program know it; 0 for others.
+   * The offset of a package-level error in its program's data, by which processes of the same program identify it; 0 for other errors.
    *
    * @generated from field: sint64 place = 7;
    */
@@ -392,14 +392,14 @@ export enum ErrorKind {
   TASK_FAILED = 1,
 
   /**
-   * The process that ran the task ended before the task did.
+   * The process that ran the task exited before the task finished.
    *
    * @generated from enum value: ERROR_KIND_WORKER_CRASHED = 2;
    */
   WORKER_CRASHED = 2,
 
   /**
-   * The actor is dead for good.
+   * The actor is permanently dead.
    *
    * @generated from enum value: ERROR_KIND_ACTOR_DIED = 3;
    */
@@ -434,7 +434,7 @@ export enum ErrorKind {
   UNSCHEDULABLE = 7,
 
   /**
-   * A bound on queued work was reached.
+   * A limit on queued work was reached.
    *
    * @generated from enum value: ERROR_KIND_QUEUE_FULL = 8;
    */
@@ -504,7 +504,7 @@ export enum ErrorKind {
   OUT_OF_DISK = 17,
 
   /**
-   * A broken promise of the runtime itself: please report it.
+   * A bug in the runtime itself: please report it.
    *
    * @generated from enum value: ERROR_KIND_INTERNAL = 18;
    */
@@ -525,7 +525,7 @@ export enum ErrorKind {
   PENDING_CALLS_LIMIT = 20,
 
   /**
-   * The peer may not do this.
+   * The caller is not authorized for this operation.
    *
    * @generated from enum value: ERROR_KIND_PERMISSION_DENIED = 21;
    */
@@ -546,14 +546,14 @@ export enum ErrorKind {
   SESSION_CLOSED = 23,
 
   /**
-   * The process was ended because the machine, or its share of it, ran out of memory.
+   * The process was killed because its machine or container ran out of memory.
    *
    * @generated from enum value: ERROR_KIND_OUT_OF_MEMORY = 24;
    */
   OUT_OF_MEMORY = 24,
 
   /**
-   * The runtime environment of the task or actor could not be made.
+   * The runtime environment of the task or actor could not be set up.
    *
    * @generated from enum value: ERROR_KIND_RUNTIME_ENV = 25;
    */

@@ -304,7 +304,7 @@ export declare type JobProgressJson = {
 export declare const JobProgressSchema: GenMessage<JobProgress, {jsonType: JobProgressJson}>;
 
 /**
- * FunctionProgress counts the tasks of one function. A task counts once, however often it is forwarded or retried. The counts are exact, and
+ * FunctionProgress counts the tasks of one function. A task counts once, no matter how often it is forwarded or retried. The counts are exact, and
  * submitted = waiting + queued + running + finished + failed.
  *
  * @generated from message mobula.v1.FunctionProgress
@@ -438,7 +438,7 @@ export declare type FunctionProgress = Message<"mobula.v1.FunctionProgress"> & {
 };
 
 /**
- * FunctionProgress counts the tasks of one function. A task counts once, however often it is forwarded or retried. The counts are exact, and
+ * FunctionProgress counts the tasks of one function. A task counts once, no matter how often it is forwarded or retried. The counts are exact, and
  * submitted = waiting + queued + running + finished + failed.
  *
  * @generated from message mobula.v1.FunctionProgress

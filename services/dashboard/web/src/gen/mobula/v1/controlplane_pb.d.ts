@@ -3,7 +3,7 @@
 /* eslint-disable */
 
 // The control plane: commands that a shard's state machine applies, the records that it keeps, and the service by which node
-// managers reach it. Commands and records are also what lies in the Raft log and in snapshots: fields are never reused, and nothing
+// managers reach it. Commands and records are also stored in the Raft log and in snapshots. So fields are never reused, and nothing
 // here is a map, so that equal states have equal bytes.
 
 import type { GenEnum, GenFile, GenMessage } from "@bufbuild/protobuf/codegenv2";
@@ -235,7 +235,7 @@ export declare type NodeRecord = Message<"mobula.v1.NodeRecord"> & {
   ref?: NodeRef | undefined;
 
   /**
-   * Where it stands.
+   * Its state.
    *
    * @generated from field: mobula.v1.NodeStatus status = 2;
    */
@@ -333,7 +333,7 @@ export declare type NodeRecordJson = {
   ref?: NodeRefJson;
 
   /**
-   * Where it stands.
+   * Its state.
    *
    * @generated from field: mobula.v1.NodeStatus status = 2;
    */
@@ -437,7 +437,7 @@ export declare type JobRecord = Message<"mobula.v1.JobRecord"> & {
   jobId: Uint8Array;
 
   /**
-   * Where it stands.
+   * Its state.
    *
    * @generated from field: mobula.v1.JobStatus status = 2;
    */
@@ -472,7 +472,7 @@ export declare type JobRecord = Message<"mobula.v1.JobRecord"> & {
   pid: number;
 
   /**
-   * The node at which the driver's session is.
+   * The driver's node.
    *
    * @generated from field: mobula.v1.NodeRef node = 7;
    */
@@ -521,7 +521,7 @@ export declare type JobRecordJson = {
   jobId?: string;
 
   /**
-   * Where it stands.
+   * Its state.
    *
    * @generated from field: mobula.v1.JobStatus status = 2;
    */
@@ -556,7 +556,7 @@ export declare type JobRecordJson = {
   pid?: number;
 
   /**
-   * The node at which the driver's session is.
+   * The driver's node.
    *
    * @generated from field: mobula.v1.NodeRef node = 7;
    */
@@ -618,7 +618,7 @@ export declare type ActorRecord = Message<"mobula.v1.ActorRecord"> & {
   jobId: Uint8Array;
 
   /**
-   * Where it stands.
+   * Its state.
    *
    * @generated from field: mobula.v1.ActorStatus status = 3;
    */
@@ -653,28 +653,28 @@ export declare type ActorRecord = Message<"mobula.v1.ActorRecord"> & {
   detached: boolean;
 
   /**
-   * Restarts that it may have; -1 is without limit.
+   * The maximum number of restarts; -1 means no limit.
    *
    * @generated from field: int32 max_restarts = 8;
    */
   maxRestarts: number;
 
   /**
-   * Restarts that it had.
+   * The number of restarts so far.
    *
    * @generated from field: uint32 restarts = 9;
    */
   restarts: number;
 
   /**
-   * The incarnation that lives or is coming, from 1. Whatever carries an older one is refused.
+   * The current or starting incarnation, from 1. A command with an older incarnation is refused.
    *
    * @generated from field: uint32 incarnation = 10;
    */
   incarnation: number;
 
   /**
-   * The node that hosts it, or while it is RESTARTING the one that sees to that.
+   * The node that hosts it or, while it is RESTARTING, the node that is restarting it.
    *
    * @generated from field: mobula.v1.NodeRef node = 11;
    */
@@ -695,7 +695,7 @@ export declare type ActorRecord = Message<"mobula.v1.ActorRecord"> & {
   pid: number;
 
   /**
-   * How it is created again; opaque here; at most 64 KiB.
+   * The spec from which it is restarted; opaque here; at most 64 KiB.
    *
    * @generated from field: bytes spec = 14;
    */
@@ -766,7 +766,7 @@ export declare type ActorRecordJson = {
   jobId?: string;
 
   /**
-   * Where it stands.
+   * Its state.
    *
    * @generated from field: mobula.v1.ActorStatus status = 3;
    */
@@ -801,28 +801,28 @@ export declare type ActorRecordJson = {
   detached?: boolean;
 
   /**
-   * Restarts that it may have; -1 is without limit.
+   * The maximum number of restarts; -1 means no limit.
    *
    * @generated from field: int32 max_restarts = 8;
    */
   maxRestarts?: number;
 
   /**
-   * Restarts that it had.
+   * The number of restarts so far.
    *
    * @generated from field: uint32 restarts = 9;
    */
   restarts?: number;
 
   /**
-   * The incarnation that lives or is coming, from 1. Whatever carries an older one is refused.
+   * The current or starting incarnation, from 1. A command with an older incarnation is refused.
    *
    * @generated from field: uint32 incarnation = 10;
    */
   incarnation?: number;
 
   /**
-   * The node that hosts it, or while it is RESTARTING the one that sees to that.
+   * The node that hosts it or, while it is RESTARTING, the node that is restarting it.
    *
    * @generated from field: mobula.v1.NodeRef node = 11;
    */
@@ -843,7 +843,7 @@ export declare type ActorRecordJson = {
   pid?: number;
 
   /**
-   * How it is created again; opaque here; at most 64 KiB.
+   * The spec from which it is restarted; opaque here; at most 64 KiB.
    *
    * @generated from field: bytes spec = 14;
    */
@@ -906,14 +906,14 @@ export declare const ActorRecordSchema: GenMessage<ActorRecord, {jsonType: Actor
  */
 export declare type ServerRecord = Message<"mobula.v1.ServerRecord"> & {
   /**
-   * Its id, which is made with its directory: a server that has lost its disk is another one.
+   * Its id, which is created with its directory. A server that has lost its disk gets a new id.
    *
    * @generated from field: string id = 1;
    */
   id: string;
 
   /**
-   * What whoever runs it calls it; at most 256 bytes.
+   * The name that its operator has given it; at most 256 bytes.
    *
    * @generated from field: string name = 2;
    */
@@ -927,7 +927,7 @@ export declare type ServerRecord = Message<"mobula.v1.ServerRecord"> & {
   address: string;
 
   /**
-   * Where it stands.
+   * Its state.
    *
    * @generated from field: mobula.v1.ServerStatus status = 4;
    */
@@ -941,14 +941,14 @@ export declare type ServerRecord = Message<"mobula.v1.ServerRecord"> & {
  */
 export declare type ServerRecordJson = {
   /**
-   * Its id, which is made with its directory: a server that has lost its disk is another one.
+   * Its id, which is created with its directory. A server that has lost its disk gets a new id.
    *
    * @generated from field: string id = 1;
    */
   id?: string;
 
   /**
-   * What whoever runs it calls it; at most 256 bytes.
+   * The name that its operator has given it; at most 256 bytes.
    *
    * @generated from field: string name = 2;
    */
@@ -962,7 +962,7 @@ export declare type ServerRecordJson = {
   address?: string;
 
   /**
-   * Where it stands.
+   * Its state.
    *
    * @generated from field: mobula.v1.ServerStatus status = 4;
    */
@@ -989,7 +989,7 @@ export enum CauseKind {
   UNSPECIFIED = 0,
 
   /**
-   * It ended by itself, in order.
+   * It exited normally.
    *
    * @generated from enum value: CAUSE_KIND_EXITED = 1;
    */
@@ -1003,21 +1003,21 @@ export enum CauseKind {
   FAILED = 2,
 
   /**
-   * Somebody stopped or killed it.
+   * It was stopped or killed.
    *
    * @generated from enum value: CAUSE_KIND_KILLED = 3;
    */
   KILLED = 3,
 
   /**
-   * Its process ended without a word.
+   * Its process exited unexpectedly.
    *
    * @generated from enum value: CAUSE_KIND_CRASHED = 4;
    */
   CRASHED = 4,
 
   /**
-   * Its node ended; `node` says which.
+   * Its node was lost; `node` says which.
    *
    * @generated from enum value: CAUSE_KIND_NODE_LOST = 5;
    */
@@ -1031,7 +1031,7 @@ export enum CauseKind {
   JOB_ENDED = 6,
 
   /**
-   * Nobody had a handle any more.
+   * Its last handle was released.
    *
    * @generated from enum value: CAUSE_KIND_OUT_OF_SCOPE = 7;
    */
@@ -1052,7 +1052,7 @@ export enum CauseKind {
   SUPERSEDED = 9,
 
   /**
-   * Its node was drained, and has ended.
+   * Its node was drained, and has shut down.
    *
    * @generated from enum value: CAUSE_KIND_DRAINED = 10;
    */
@@ -1072,7 +1072,7 @@ export declare type CauseKindJson = "CAUSE_KIND_UNSPECIFIED" | "CAUSE_KIND_EXITE
 export declare const CauseKindSchema: GenEnum<CauseKind, CauseKindJson>;
 
 /**
- * NodeStatus is where a node stands: ALIVE, then maybe DRAINING, then DEAD; a newer epoch begins at ALIVE again.
+ * NodeStatus is the status of a node: ALIVE, then possibly DRAINING, then DEAD. A newer epoch begins at ALIVE again.
  *
  * @generated from enum mobula.v1.NodeStatus
  */
@@ -1099,7 +1099,7 @@ export enum NodeStatus {
   DRAINING = 2,
 
   /**
-   * It is gone for good.
+   * It is permanently gone.
    *
    * @generated from enum value: NODE_STATUS_DEAD = 3;
    */
@@ -1107,7 +1107,7 @@ export enum NodeStatus {
 }
 
 /**
- * NodeStatus is where a node stands: ALIVE, then maybe DRAINING, then DEAD; a newer epoch begins at ALIVE again.
+ * NodeStatus is the status of a node: ALIVE, then possibly DRAINING, then DEAD. A newer epoch begins at ALIVE again.
  *
  * @generated from enum mobula.v1.NodeStatus
  */
@@ -1119,7 +1119,7 @@ export declare type NodeStatusJson = "NODE_STATUS_UNSPECIFIED" | "NODE_STATUS_AL
 export declare const NodeStatusSchema: GenEnum<NodeStatus, NodeStatusJson>;
 
 /**
- * JobStatus is where a job stands: RUNNING, then one of the others for good.
+ * JobStatus is the status of a job. It changes from RUNNING to one of the other values, which are final.
  *
  * @generated from enum mobula.v1.JobStatus
  */
@@ -1139,7 +1139,7 @@ export enum JobStatus {
   RUNNING = 1,
 
   /**
-   * It ended in order.
+   * It finished normally.
    *
    * @generated from enum value: JOB_STATUS_SUCCEEDED = 2;
    */
@@ -1153,7 +1153,7 @@ export enum JobStatus {
   FAILED = 3,
 
   /**
-   * Somebody stopped it.
+   * An operator stopped it.
    *
    * @generated from enum value: JOB_STATUS_STOPPED = 4;
    */
@@ -1161,7 +1161,7 @@ export enum JobStatus {
 }
 
 /**
- * JobStatus is where a job stands: RUNNING, then one of the others for good.
+ * JobStatus is the status of a job. It changes from RUNNING to one of the other values, which are final.
  *
  * @generated from enum mobula.v1.JobStatus
  */
@@ -1173,7 +1173,7 @@ export declare type JobStatusJson = "JOB_STATUS_UNSPECIFIED" | "JOB_STATUS_RUNNI
 export declare const JobStatusSchema: GenEnum<JobStatus, JobStatusJson>;
 
 /**
- * ActorStatus is where an actor stands: PENDING, ALIVE, then RESTARTING and ALIVE again as often as it has restarts, then DEAD.
+ * ActorStatus is the status of an actor: PENDING, then ALIVE, then RESTARTING and ALIVE again for each restart, and finally DEAD.
  *
  * @generated from enum mobula.v1.ActorStatus
  */
@@ -1207,7 +1207,7 @@ export enum ActorStatus {
   RESTARTING = 3,
 
   /**
-   * It is dead for good.
+   * It is permanently dead.
    *
    * @generated from enum value: ACTOR_STATUS_DEAD = 4;
    */
@@ -1215,7 +1215,7 @@ export enum ActorStatus {
 }
 
 /**
- * ActorStatus is where an actor stands: PENDING, ALIVE, then RESTARTING and ALIVE again as often as it has restarts, then DEAD.
+ * ActorStatus is the status of an actor: PENDING, then ALIVE, then RESTARTING and ALIVE again for each restart, and finally DEAD.
  *
  * @generated from enum mobula.v1.ActorStatus
  */
@@ -1227,7 +1227,7 @@ export declare type ActorStatusJson = "ACTOR_STATUS_UNSPECIFIED" | "ACTOR_STATUS
 export declare const ActorStatusSchema: GenEnum<ActorStatus, ActorStatusJson>;
 
 /**
- * ServerStatus is where a server of the control plane stands: JOINING, VOTING, then maybe LEAVING.
+ * ServerStatus is the status of a server of the control plane: JOINING, VOTING, then maybe LEAVING.
  *
  * @generated from enum mobula.v1.ServerStatus
  */
@@ -1262,7 +1262,7 @@ export enum ServerStatus {
 }
 
 /**
- * ServerStatus is where a server of the control plane stands: JOINING, VOTING, then maybe LEAVING.
+ * ServerStatus is the status of a server of the control plane: JOINING, VOTING, then maybe LEAVING.
  *
  * @generated from enum mobula.v1.ServerStatus
  */

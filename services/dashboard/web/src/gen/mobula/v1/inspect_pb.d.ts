@@ -707,7 +707,7 @@ export declare type SummarizeMemoryResponse = Message<"mobula.v1.SummarizeMemory
   holders: MemoryGroup[];
 
   /**
-   * Whether a list was cut. The total is exact all the same.
+   * Whether a list was truncated. The total is still exact.
    *
    * @generated from field: bool truncated = 4;
    */
@@ -749,7 +749,7 @@ export declare type SummarizeMemoryResponseJson = {
   holders?: MemoryGroupJson[];
 
   /**
-   * Whether a list was cut. The total is exact all the same.
+   * Whether a list was truncated. The total is still exact.
    *
    * @generated from field: bool truncated = 4;
    */
@@ -1415,7 +1415,7 @@ export declare type StopRequest = Message<"mobula.v1.StopRequest"> & {
   allowRestart: boolean;
 
   /**
-   * Who asks, such as "alice from the dashboard"; required, and at most 256 bytes. The program's error says "was cancelled by" and this.
+   * Who asks, such as "alice from the dashboard"; required, and at most 256 bytes. The program's error includes it, after "was cancelled by".
    *
    * @generated from field: string requester = 6;
    */
@@ -1471,7 +1471,7 @@ export declare type StopRequestJson = {
   allowRestart?: boolean;
 
   /**
-   * Who asks, such as "alice from the dashboard"; required, and at most 256 bytes. The program's error says "was cancelled by" and this.
+   * Who asks, such as "alice from the dashboard"; required, and at most 256 bytes. The program's error includes it, after "was cancelled by".
    *
    * @generated from field: string requester = 6;
    */

@@ -214,7 +214,7 @@ export declare type PlacementGroupInfo_StateJson = "STATE_UNSPECIFIED" | "STATE_
 export declare const PlacementGroupInfo_StateSchema: GenEnum<PlacementGroupInfo_State, PlacementGroupInfo_StateJson>;
 
 /**
- * PlacementGroupStrategy says how the bundles of a group lie on nodes.
+ * PlacementGroupStrategy says how the bundles of a group are placed on nodes.
  *
  * @generated from enum mobula.v1.PlacementGroupStrategy
  */
@@ -256,7 +256,7 @@ export enum PlacementGroupStrategy {
 }
 
 /**
- * PlacementGroupStrategy says how the bundles of a group lie on nodes.
+ * PlacementGroupStrategy says how the bundles of a group are placed on nodes.
  *
  * @generated from enum mobula.v1.PlacementGroupStrategy
  */

@@ -2,7 +2,7 @@
 // @generated from file mobula/v1/state.proto (package mobula.v1, syntax proto3)
 /* eslint-disable */
 
-// The state of a node, for people and their tools: the command line, the dashboard, tests. Nothing here is on the way of a task.
+// The state of a node, for people and their tools: the command line, the dashboard, tests. Nothing here is on the path of a task.
 
 import type { GenEnum, GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import type { Message } from "@bufbuild/protobuf";
@@ -17,20 +17,20 @@ import type { PlacementGroupInfo, PlacementGroupInfo_State, PlacementGroupInfo_S
 export declare const file_mobula_v1_state: GenFile;
 
 /**
- * Coverage says of which nodes an answer for SCOPE_CLUSTER tells.
+ * Coverage says which nodes an answer for SCOPE_CLUSTER covers.
  *
  * @generated from message mobula.v1.Coverage
  */
 export declare type Coverage = Message<"mobula.v1.Coverage"> & {
   /**
-   * How many nodes live, the one that answers included.
+   * The number of live nodes, including the one that answers.
    *
    * @generated from field: uint32 nodes = 1;
    */
   nodes: number;
 
   /**
-   * Those that did not answer in time. What they have is missing, and not counted.
+   * The nodes that did not answer in time. Their rows are neither listed nor counted.
    *
    * @generated from field: repeated mobula.v1.MissingNode missing = 2;
    */
@@ -38,20 +38,20 @@ export declare type Coverage = Message<"mobula.v1.Coverage"> & {
 };
 
 /**
- * Coverage says of which nodes an answer for SCOPE_CLUSTER tells.
+ * Coverage says which nodes an answer for SCOPE_CLUSTER covers.
  *
  * @generated from message mobula.v1.Coverage
  */
 export declare type CoverageJson = {
   /**
-   * How many nodes live, the one that answers included.
+   * The number of live nodes, including the one that answers.
    *
    * @generated from field: uint32 nodes = 1;
    */
   nodes?: number;
 
   /**
-   * Those that did not answer in time. What they have is missing, and not counted.
+   * The nodes that did not answer in time. Their rows are neither listed nor counted.
    *
    * @generated from field: repeated mobula.v1.MissingNode missing = 2;
    */
@@ -133,7 +133,7 @@ export declare type ResourceUse = Message<"mobula.v1.ResourceUse"> & {
   total: bigint;
 
   /**
-   * What nobody has taken; below zero for a while when blocked tasks resume and take their CPUs back.
+   * The free amount. It is negative for a while if blocked tasks resume and take their CPUs back.
    *
    * @generated from field: int64 free = 3;
    */
@@ -161,7 +161,7 @@ export declare type ResourceUseJson = {
   total?: string;
 
   /**
-   * What nobody has taken; below zero for a while when blocked tasks resume and take their CPUs back.
+   * The free amount. It is negative for a while if blocked tasks resume and take their CPUs back.
    *
    * @generated from field: int64 free = 3;
    */
@@ -181,7 +181,7 @@ export declare const ResourceUseSchema: GenMessage<ResourceUse, {jsonType: Resou
  */
 export declare type StoreUse = Message<"mobula.v1.StoreUse"> & {
   /**
-   * The most that all segments together may be.
+   * The limit on the total length of all segments.
    *
    * @generated from field: uint64 capacity_bytes = 1;
    */
@@ -195,14 +195,14 @@ export declare type StoreUse = Message<"mobula.v1.StoreUse"> & {
   usedBytes: bigint;
 
   /**
-   * What of that objects occupy.
+   * The part of used_bytes that objects occupy.
    *
    * @generated from field: uint64 object_bytes = 3;
    */
   objectBytes: bigint;
 
   /**
-   * What of that is mapped by readers, and so cannot be given back.
+   * The part of object_bytes that readers have mapped, and that therefore cannot be freed.
    *
    * @generated from field: uint64 pinned_bytes = 4;
    */
@@ -230,21 +230,21 @@ export declare type StoreUse = Message<"mobula.v1.StoreUse"> & {
   waiting: number;
 
   /**
-   * Bytes of values that lie on disk for lack of room; they are not among object_bytes.
+   * Bytes of values that are spilled to disk now; they are not part of object_bytes.
    *
    * @generated from field: uint64 disk_bytes = 8;
    */
   diskBytes: bigint;
 
   /**
-   * Bytes that were ever moved to disk.
+   * The total bytes that have been spilled to disk.
    *
    * @generated from field: uint64 spilled_bytes = 9;
    */
   spilledBytes: bigint;
 
   /**
-   * The directory to which they go; empty when all stays in memory.
+   * The spill directory; empty if spilling is off.
    *
    * @generated from field: string spill_dir = 10;
    */
@@ -272,7 +272,7 @@ export declare type StoreUse = Message<"mobula.v1.StoreUse"> & {
  */
 export declare type StoreUseJson = {
   /**
-   * The most that all segments together may be.
+   * The limit on the total length of all segments.
    *
    * @generated from field: uint64 capacity_bytes = 1;
    */
@@ -286,14 +286,14 @@ export declare type StoreUseJson = {
   usedBytes?: string;
 
   /**
-   * What of that objects occupy.
+   * The part of used_bytes that objects occupy.
    *
    * @generated from field: uint64 object_bytes = 3;
    */
   objectBytes?: string;
 
   /**
-   * What of that is mapped by readers, and so cannot be given back.
+   * The part of object_bytes that readers have mapped, and that therefore cannot be freed.
    *
    * @generated from field: uint64 pinned_bytes = 4;
    */
@@ -321,21 +321,21 @@ export declare type StoreUseJson = {
   waiting?: number;
 
   /**
-   * Bytes of values that lie on disk for lack of room; they are not among object_bytes.
+   * Bytes of values that are spilled to disk now; they are not part of object_bytes.
    *
    * @generated from field: uint64 disk_bytes = 8;
    */
   diskBytes?: string;
 
   /**
-   * Bytes that were ever moved to disk.
+   * The total bytes that have been spilled to disk.
    *
    * @generated from field: uint64 spilled_bytes = 9;
    */
   spilledBytes?: string;
 
   /**
-   * The directory to which they go; empty when all stays in memory.
+   * The spill directory; empty if spilling is off.
    *
    * @generated from field: string spill_dir = 10;
    */
@@ -397,7 +397,7 @@ export declare type NodeInfo = Message<"mobula.v1.NodeInfo"> & {
   queued: number;
 
   /**
-   * How long ago the node was last heard, in nanoseconds; 0 for the node that answers, and where nodes send no heartbeats.
+   * The age of the node's last heartbeat, in nanoseconds; 0 for the node that answers, and if nodes send no heartbeats.
    *
    * @generated from field: int64 heard_ns = 5;
    */
@@ -446,7 +446,7 @@ export declare type NodeInfoJson = {
   queued?: number;
 
   /**
-   * How long ago the node was last heard, in nanoseconds; 0 for the node that answers, and where nodes send no heartbeats.
+   * The age of the node's last heartbeat, in nanoseconds; 0 for the node that answers, and if nodes send no heartbeats.
    *
    * @generated from field: int64 heard_ns = 5;
    */
@@ -467,27 +467,27 @@ export declare type NodeInfoJson = {
 export declare const NodeInfoSchema: GenMessage<NodeInfo, {jsonType: NodeInfoJson}>;
 
 /**
- * TaskCounts counts the tasks of a node that have not ended.
+ * TaskCounts counts the unfinished tasks of a node.
  *
  * @generated from message mobula.v1.TaskCounts
  */
 export declare type TaskCounts = Message<"mobula.v1.TaskCounts"> & {
   /**
-   * Wait for arguments, or are calls that wait for their actor.
+   * Tasks that wait for arguments, and calls that wait for their actor.
    *
    * @generated from field: uint64 waiting = 1;
    */
   waiting: bigint;
 
   /**
-   * Wait for resources or a worker.
+   * Tasks that wait for resources or a worker.
    *
    * @generated from field: uint64 queued = 2;
    */
   queued: bigint;
 
   /**
-   * Are with a worker.
+   * Tasks that have been sent to a worker.
    *
    * @generated from field: uint64 running = 3;
    */
@@ -495,27 +495,27 @@ export declare type TaskCounts = Message<"mobula.v1.TaskCounts"> & {
 };
 
 /**
- * TaskCounts counts the tasks of a node that have not ended.
+ * TaskCounts counts the unfinished tasks of a node.
  *
  * @generated from message mobula.v1.TaskCounts
  */
 export declare type TaskCountsJson = {
   /**
-   * Wait for arguments, or are calls that wait for their actor.
+   * Tasks that wait for arguments, and calls that wait for their actor.
    *
    * @generated from field: uint64 waiting = 1;
    */
   waiting?: string;
 
   /**
-   * Wait for resources or a worker.
+   * Tasks that wait for resources or a worker.
    *
    * @generated from field: uint64 queued = 2;
    */
   queued?: string;
 
   /**
-   * Are with a worker.
+   * Tasks that have been sent to a worker.
    *
    * @generated from field: uint64 running = 3;
    */
@@ -535,21 +535,21 @@ export declare const TaskCountsSchema: GenMessage<TaskCounts, {jsonType: TaskCou
  */
 export declare type WorkerCounts = Message<"mobula.v1.WorkerCounts"> & {
   /**
-   * Are being started.
+   * Workers that are starting.
    *
    * @generated from field: uint32 starting = 1;
    */
   starting: number;
 
   /**
-   * Have nothing to do.
+   * Workers without work.
    *
    * @generated from field: uint32 idle = 2;
    */
   idle: number;
 
   /**
-   * Run tasks or hold actors.
+   * Workers that run tasks or host actors.
    *
    * @generated from field: uint32 busy = 3;
    */
@@ -563,21 +563,21 @@ export declare type WorkerCounts = Message<"mobula.v1.WorkerCounts"> & {
  */
 export declare type WorkerCountsJson = {
   /**
-   * Are being started.
+   * Workers that are starting.
    *
    * @generated from field: uint32 starting = 1;
    */
   starting?: number;
 
   /**
-   * Have nothing to do.
+   * Workers without work.
    *
    * @generated from field: uint32 idle = 2;
    */
   idle?: number;
 
   /**
-   * Run tasks or hold actors.
+   * Workers that run tasks or host actors.
    *
    * @generated from field: uint32 busy = 3;
    */
@@ -661,7 +661,7 @@ export declare type GetStatusResponse = Message<"mobula.v1.GetStatusResponse"> &
   actors: number;
 
   /**
-   * Objects that somebody holds.
+   * Objects that are still referenced.
    *
    * @generated from field: uint64 objects = 7;
    */
@@ -682,7 +682,7 @@ export declare type GetStatusResponse = Message<"mobula.v1.GetStatusResponse"> &
   controlDir: string;
 
   /**
-   * Id of the cluster, 16 bytes, the same on all its nodes; empty for a node that is alone.
+   * Id of the cluster, 16 bytes, the same on all its nodes; empty for a standalone node.
    *
    * @generated from field: bytes cluster_id = 10;
    */
@@ -738,7 +738,7 @@ export declare type GetStatusResponseJson = {
   actors?: number;
 
   /**
-   * Objects that somebody holds.
+   * Objects that are still referenced.
    *
    * @generated from field: uint64 objects = 7;
    */
@@ -759,7 +759,7 @@ export declare type GetStatusResponseJson = {
   controlDir?: string;
 
   /**
-   * Id of the cluster, 16 bytes, the same on all its nodes; empty for a node that is alone.
+   * Id of the cluster, 16 bytes, the same on all its nodes; empty for a standalone node.
    *
    * @generated from field: bytes cluster_id = 10;
    */
@@ -856,28 +856,28 @@ export declare type TaskInfo = Message<"mobula.v1.TaskInfo"> & {
   function: string;
 
   /**
-   * Whether it calls a function, makes an actor or calls one.
+   * Whether it calls a function, creates an actor or calls a method.
    *
    * @generated from field: mobula.v1.TemplateKind kind = 4;
    */
   kind: TemplateKind;
 
   /**
-   * Where it stands.
+   * Its state.
    *
    * @generated from field: mobula.v1.TaskState state = 5;
    */
   state: TaskState;
 
   /**
-   * The present attempt, from 1.
+   * The current attempt, from 1.
    *
    * @generated from field: uint32 attempt = 6;
    */
   attempt: number;
 
   /**
-   * The actor that it makes or calls, 16 bytes; empty for others.
+   * The actor that it creates or calls, 16 bytes; empty for others.
    *
    * @generated from field: bytes actor_id = 7;
    */
@@ -905,7 +905,7 @@ export declare type TaskInfo = Message<"mobula.v1.TaskInfo"> & {
   submittedUnixNs: bigint;
 
   /**
-   * Arguments that are not there, for WAITING.
+   * The number of arguments that are not ready, for WAITING.
    *
    * @generated from field: uint32 missing_args = 11;
    */
@@ -954,7 +954,8 @@ export declare type TaskInfo = Message<"mobula.v1.TaskInfo"> & {
   endedUnixNs: bigint;
 
   /**
-   * The task that submitted it, 16 bytes, while that has not ended or had not when this one did; empty for a driver's.
+   * The task that submitted it, 16 bytes. It is set while the parent is unfinished, or if the parent was unfinished when this task finished.
+   * It is empty for a driver's task.
    *
    * @generated from field: bytes parent_task_id = 18;
    */
@@ -996,7 +997,7 @@ export declare type TaskInfo = Message<"mobula.v1.TaskInfo"> & {
   runtimeEnv: string;
 
   /**
-   * When its arguments were there, in nanoseconds since 1970; 0 when that is not known.
+   * When its arguments were ready, in nanoseconds since 1970; 0 when that is not known.
    *
    * @generated from field: int64 args_ready_unix_ns = 24;
    */
@@ -1038,28 +1039,28 @@ export declare type TaskInfoJson = {
   function?: string;
 
   /**
-   * Whether it calls a function, makes an actor or calls one.
+   * Whether it calls a function, creates an actor or calls a method.
    *
    * @generated from field: mobula.v1.TemplateKind kind = 4;
    */
   kind?: TemplateKindJson;
 
   /**
-   * Where it stands.
+   * Its state.
    *
    * @generated from field: mobula.v1.TaskState state = 5;
    */
   state?: TaskStateJson;
 
   /**
-   * The present attempt, from 1.
+   * The current attempt, from 1.
    *
    * @generated from field: uint32 attempt = 6;
    */
   attempt?: number;
 
   /**
-   * The actor that it makes or calls, 16 bytes; empty for others.
+   * The actor that it creates or calls, 16 bytes; empty for others.
    *
    * @generated from field: bytes actor_id = 7;
    */
@@ -1087,7 +1088,7 @@ export declare type TaskInfoJson = {
   submittedUnixNs?: string;
 
   /**
-   * Arguments that are not there, for WAITING.
+   * The number of arguments that are not ready, for WAITING.
    *
    * @generated from field: uint32 missing_args = 11;
    */
@@ -1136,7 +1137,8 @@ export declare type TaskInfoJson = {
   endedUnixNs?: string;
 
   /**
-   * The task that submitted it, 16 bytes, while that has not ended or had not when this one did; empty for a driver's.
+   * The task that submitted it, 16 bytes. It is set while the parent is unfinished, or if the parent was unfinished when this task finished.
+   * It is empty for a driver's task.
    *
    * @generated from field: bytes parent_task_id = 18;
    */
@@ -1178,7 +1180,7 @@ export declare type TaskInfoJson = {
   runtimeEnv?: string;
 
   /**
-   * When its arguments were there, in nanoseconds since 1970; 0 when that is not known.
+   * When its arguments were ready, in nanoseconds since 1970; 0 when that is not known.
    *
    * @generated from field: int64 args_ready_unix_ns = 24;
    */
@@ -1205,7 +1207,7 @@ export declare const TaskInfoSchema: GenMessage<TaskInfo, {jsonType: TaskInfoJso
  */
 export declare type ListTasksRequest = Message<"mobula.v1.ListTasksRequest"> & {
   /**
-   * The most rows to answer with; 0 is 1,000, the largest is 10,000.
+   * The maximum number of rows, up to 10,000; 0 means 1,000.
    *
    * @generated from field: uint32 limit = 1;
    */
@@ -1240,7 +1242,7 @@ export declare type ListTasksRequest = Message<"mobula.v1.ListTasksRequest"> & {
   taskId: Uint8Array;
 
   /**
-   * Where to go on, of the answer before; empty is the beginning.
+   * The next_page_token of the previous response; empty for the first page.
    *
    * @generated from field: bytes page_token = 6;
    */
@@ -1310,7 +1312,7 @@ export declare type ListTasksRequest = Message<"mobula.v1.ListTasksRequest"> & {
  */
 export declare type ListTasksRequestJson = {
   /**
-   * The most rows to answer with; 0 is 1,000, the largest is 10,000.
+   * The maximum number of rows, up to 10,000; 0 means 1,000.
    *
    * @generated from field: uint32 limit = 1;
    */
@@ -1345,7 +1347,7 @@ export declare type ListTasksRequestJson = {
   taskId?: string;
 
   /**
-   * Where to go on, of the answer before; empty is the beginning.
+   * The next_page_token of the previous response; empty for the first page.
    *
    * @generated from field: bytes page_token = 6;
    */
@@ -1428,14 +1430,14 @@ export declare type ListTasksResponse = Message<"mobula.v1.ListTasksResponse"> &
   tasks: TaskInfo[];
 
   /**
-   * How many match; more than there are rows when the limit cut the list.
+   * The number of matches. It exceeds the number of rows if the limit truncated the list.
    *
    * @generated from field: uint64 total = 2;
    */
   total: bigint;
 
   /**
-   * Set when there are more rows within the limit than one answer has.
+   * Set if more rows within the limit remain for another page.
    *
    * @generated from field: bytes next_page_token = 3;
    */
@@ -1470,14 +1472,14 @@ export declare type ListTasksResponseJson = {
   tasks?: TaskInfoJson[];
 
   /**
-   * How many match; more than there are rows when the limit cut the list.
+   * The number of matches. It exceeds the number of rows if the limit truncated the list.
    *
    * @generated from field: uint64 total = 2;
    */
   total?: string;
 
   /**
-   * Set when there are more rows within the limit than one answer has.
+   * Set if more rows within the limit remain for another page.
    *
    * @generated from field: bytes next_page_token = 3;
    */
@@ -1683,7 +1685,7 @@ export declare const SummarizeTasksResponseSchema: GenMessage<SummarizeTasksResp
  */
 export declare type ActorInfo = Message<"mobula.v1.ActorInfo"> & {
   /**
-   * What is known of it; `spec` is not set.
+   * Its record; `spec` is not set.
    *
    * @generated from field: mobula.v1.ActorRecord record = 1;
    */
@@ -1746,7 +1748,7 @@ export declare type ActorInfo = Message<"mobula.v1.ActorInfo"> & {
  */
 export declare type ActorInfoJson = {
   /**
-   * What is known of it; `spec` is not set.
+   * Its record; `spec` is not set.
    *
    * @generated from field: mobula.v1.ActorRecord record = 1;
    */
@@ -1815,7 +1817,7 @@ export declare const ActorInfoSchema: GenMessage<ActorInfo, {jsonType: ActorInfo
  */
 export declare type ListActorsRequest = Message<"mobula.v1.ListActorsRequest"> & {
   /**
-   * The most rows to answer with; 0 is 1,000, the largest is 10,000.
+   * The maximum number of rows, up to 10,000; 0 means 1,000.
    *
    * @generated from field: uint32 limit = 1;
    */
@@ -1850,7 +1852,7 @@ export declare type ListActorsRequest = Message<"mobula.v1.ListActorsRequest"> &
   actorId: Uint8Array;
 
   /**
-   * Where to go on, of the answer before; empty is the beginning.
+   * The next_page_token of the previous response; empty for the first page.
    *
    * @generated from field: bytes page_token = 6;
    */
@@ -1885,7 +1887,7 @@ export declare type ListActorsRequest = Message<"mobula.v1.ListActorsRequest"> &
  */
 export declare type ListActorsRequestJson = {
   /**
-   * The most rows to answer with; 0 is 1,000, the largest is 10,000.
+   * The maximum number of rows, up to 10,000; 0 means 1,000.
    *
    * @generated from field: uint32 limit = 1;
    */
@@ -1920,7 +1922,7 @@ export declare type ListActorsRequestJson = {
   actorId?: string;
 
   /**
-   * Where to go on, of the answer before; empty is the beginning.
+   * The next_page_token of the previous response; empty for the first page.
    *
    * @generated from field: bytes page_token = 6;
    */
@@ -1968,14 +1970,14 @@ export declare type ListActorsResponse = Message<"mobula.v1.ListActorsResponse">
   actors: ActorInfo[];
 
   /**
-   * How many match; more than there are rows when the limit cut the list.
+   * The number of matches. It exceeds the number of rows if the limit truncated the list.
    *
    * @generated from field: uint64 total = 2;
    */
   total: bigint;
 
   /**
-   * Set when there are more rows within the limit than one answer has.
+   * Set if more rows within the limit remain for another page.
    *
    * @generated from field: bytes next_page_token = 3;
    */
@@ -2003,14 +2005,14 @@ export declare type ListActorsResponseJson = {
   actors?: ActorInfoJson[];
 
   /**
-   * How many match; more than there are rows when the limit cut the list.
+   * The number of matches. It exceeds the number of rows if the limit truncated the list.
    *
    * @generated from field: uint64 total = 2;
    */
   total?: string;
 
   /**
-   * Set when there are more rows within the limit than one answer has.
+   * Set if more rows within the limit remain for another page.
    *
    * @generated from field: bytes next_page_token = 3;
    */
@@ -2113,7 +2115,7 @@ export declare const ObjectHolderSchema: GenMessage<ObjectHolder, {jsonType: Obj
  */
 export declare type ObjectInfo = Message<"mobula.v1.ObjectInfo"> & {
   /**
-   * The object, 20 bytes; the first 16 are the task that makes it.
+   * The object, 20 bytes; the first 16 are the task that produces it.
    *
    * @generated from field: bytes object_id = 1;
    */
@@ -2127,7 +2129,7 @@ export declare type ObjectInfo = Message<"mobula.v1.ObjectInfo"> & {
   jobId: Uint8Array;
 
   /**
-   * Where it stands.
+   * Its state.
    *
    * @generated from field: mobula.v1.ObjectState state = 3;
    */
@@ -2141,7 +2143,7 @@ export declare type ObjectInfo = Message<"mobula.v1.ObjectInfo"> & {
   sizeBytes: bigint;
 
   /**
-   * Whether the value lies in the object store; else it is inline, in the node's memory.
+   * Whether the value is in the object store. Otherwise it is inline, in the node's memory.
    *
    * @generated from field: bool stored = 5;
    */
@@ -2162,7 +2164,7 @@ export declare type ObjectInfo = Message<"mobula.v1.ObjectInfo"> & {
   holders: ObjectHolder[];
 
   /**
-   * Holds of the node itself: tasks that need or make it, values that contain it.
+   * Holds of the node itself: for tasks that need or produce the object, and for values that contain it.
    *
    * @generated from field: uint32 internal_holds = 8;
    */
@@ -2176,21 +2178,21 @@ export declare type ObjectInfo = Message<"mobula.v1.ObjectInfo"> & {
   callSite: string;
 
   /**
-   * The function that makes it; empty for a value that was put.
+   * The function that produces it; empty for a value that was put.
    *
    * @generated from field: string function = 10;
    */
   function: string;
 
   /**
-   * Whether the value lies on disk, because the object store had no room for it.
+   * Whether the value is spilled to disk.
    *
    * @generated from field: bool on_disk = 11;
    */
   onDisk: boolean;
 
   /**
-   * The node where its value lies, 16 bytes; empty while it is pending.
+   * The node that stores its value, 16 bytes; empty while it is pending.
    *
    * @generated from field: bytes node_id = 12;
    */
@@ -2211,7 +2213,7 @@ export declare type ObjectInfo = Message<"mobula.v1.ObjectInfo"> & {
  */
 export declare type ObjectInfoJson = {
   /**
-   * The object, 20 bytes; the first 16 are the task that makes it.
+   * The object, 20 bytes; the first 16 are the task that produces it.
    *
    * @generated from field: bytes object_id = 1;
    */
@@ -2225,7 +2227,7 @@ export declare type ObjectInfoJson = {
   jobId?: string;
 
   /**
-   * Where it stands.
+   * Its state.
    *
    * @generated from field: mobula.v1.ObjectState state = 3;
    */
@@ -2239,7 +2241,7 @@ export declare type ObjectInfoJson = {
   sizeBytes?: string;
 
   /**
-   * Whether the value lies in the object store; else it is inline, in the node's memory.
+   * Whether the value is in the object store. Otherwise it is inline, in the node's memory.
    *
    * @generated from field: bool stored = 5;
    */
@@ -2260,7 +2262,7 @@ export declare type ObjectInfoJson = {
   holders?: ObjectHolderJson[];
 
   /**
-   * Holds of the node itself: tasks that need or make it, values that contain it.
+   * Holds of the node itself: for tasks that need or produce the object, and for values that contain it.
    *
    * @generated from field: uint32 internal_holds = 8;
    */
@@ -2274,21 +2276,21 @@ export declare type ObjectInfoJson = {
   callSite?: string;
 
   /**
-   * The function that makes it; empty for a value that was put.
+   * The function that produces it; empty for a value that was put.
    *
    * @generated from field: string function = 10;
    */
   function?: string;
 
   /**
-   * Whether the value lies on disk, because the object store had no room for it.
+   * Whether the value is spilled to disk.
    *
    * @generated from field: bool on_disk = 11;
    */
   onDisk?: boolean;
 
   /**
-   * The node where its value lies, 16 bytes; empty while it is pending.
+   * The node that stores its value, 16 bytes; empty while it is pending.
    *
    * @generated from field: bytes node_id = 12;
    */
@@ -2315,7 +2317,7 @@ export declare const ObjectInfoSchema: GenMessage<ObjectInfo, {jsonType: ObjectI
  */
 export declare type ListObjectsRequest = Message<"mobula.v1.ListObjectsRequest"> & {
   /**
-   * The most rows to answer with; 0 is 1,000, the largest is 10,000.
+   * The maximum number of rows, up to 10,000; 0 means 1,000.
    *
    * @generated from field: uint32 limit = 1;
    */
@@ -2350,7 +2352,7 @@ export declare type ListObjectsRequest = Message<"mobula.v1.ListObjectsRequest">
   objectId: Uint8Array;
 
   /**
-   * Where to go on, of the answer before; empty is the beginning.
+   * The next_page_token of the previous response; empty for the first page.
    *
    * @generated from field: bytes page_token = 6;
    */
@@ -2378,7 +2380,7 @@ export declare type ListObjectsRequest = Message<"mobula.v1.ListObjectsRequest">
  */
 export declare type ListObjectsRequestJson = {
   /**
-   * The most rows to answer with; 0 is 1,000, the largest is 10,000.
+   * The maximum number of rows, up to 10,000; 0 means 1,000.
    *
    * @generated from field: uint32 limit = 1;
    */
@@ -2413,7 +2415,7 @@ export declare type ListObjectsRequestJson = {
   objectId?: string;
 
   /**
-   * Where to go on, of the answer before; empty is the beginning.
+   * The next_page_token of the previous response; empty for the first page.
    *
    * @generated from field: bytes page_token = 6;
    */
@@ -2454,14 +2456,14 @@ export declare type ListObjectsResponse = Message<"mobula.v1.ListObjectsResponse
   objects: ObjectInfo[];
 
   /**
-   * How many match; more than there are rows when the limit cut the list.
+   * The number of matches. It exceeds the number of rows if the limit truncated the list.
    *
    * @generated from field: uint64 total = 2;
    */
   total: bigint;
 
   /**
-   * Set when there are more rows within the limit than one answer has.
+   * Set if more rows within the limit remain for another page.
    *
    * @generated from field: bytes next_page_token = 3;
    */
@@ -2489,14 +2491,14 @@ export declare type ListObjectsResponseJson = {
   objects?: ObjectInfoJson[];
 
   /**
-   * How many match; more than there are rows when the limit cut the list.
+   * The number of matches. It exceeds the number of rows if the limit truncated the list.
    *
    * @generated from field: uint64 total = 2;
    */
   total?: string;
 
   /**
-   * Set when there are more rows within the limit than one answer has.
+   * Set if more rows within the limit remain for another page.
    *
    * @generated from field: bytes next_page_token = 3;
    */
@@ -2523,14 +2525,14 @@ export declare const ListObjectsResponseSchema: GenMessage<ListObjectsResponse, 
  */
 export declare type ListNodesRequest = Message<"mobula.v1.ListNodesRequest"> & {
   /**
-   * The most rows to answer with; 0 is 1,000, the largest is 10,000.
+   * The maximum number of rows, up to 10,000; 0 means 1,000.
    *
    * @generated from field: uint32 limit = 1;
    */
   limit: number;
 
   /**
-   * Where to go on, of the answer before; empty is the beginning.
+   * The next_page_token of the previous response; empty for the first page.
    *
    * @generated from field: bytes page_token = 2;
    */
@@ -2558,14 +2560,14 @@ export declare type ListNodesRequest = Message<"mobula.v1.ListNodesRequest"> & {
  */
 export declare type ListNodesRequestJson = {
   /**
-   * The most rows to answer with; 0 is 1,000, the largest is 10,000.
+   * The maximum number of rows, up to 10,000; 0 means 1,000.
    *
    * @generated from field: uint32 limit = 1;
    */
   limit?: number;
 
   /**
-   * Where to go on, of the answer before; empty is the beginning.
+   * The next_page_token of the previous response; empty for the first page.
    *
    * @generated from field: bytes page_token = 2;
    */
@@ -2606,14 +2608,14 @@ export declare type ListNodesResponse = Message<"mobula.v1.ListNodesResponse"> &
   nodes: NodeInfo[];
 
   /**
-   * How many match; more than there are rows when the limit cut the list.
+   * The number of matches. It exceeds the number of rows if the limit truncated the list.
    *
    * @generated from field: uint64 total = 2;
    */
   total: bigint;
 
   /**
-   * Set when there are more rows within the limit than one answer has.
+   * Set if more rows within the limit remain for another page.
    *
    * @generated from field: bytes next_page_token = 3;
    */
@@ -2641,14 +2643,14 @@ export declare type ListNodesResponseJson = {
   nodes?: NodeInfoJson[];
 
   /**
-   * How many match; more than there are rows when the limit cut the list.
+   * The number of matches. It exceeds the number of rows if the limit truncated the list.
    *
    * @generated from field: uint64 total = 2;
    */
   total?: string;
 
   /**
-   * Set when there are more rows within the limit than one answer has.
+   * Set if more rows within the limit remain for another page.
    *
    * @generated from field: bytes next_page_token = 3;
    */
@@ -2675,14 +2677,14 @@ export declare const ListNodesResponseSchema: GenMessage<ListNodesResponse, {jso
  */
 export declare type JobInfo = Message<"mobula.v1.JobInfo"> & {
   /**
-   * What is known of it.
+   * Its record.
    *
    * @generated from field: mobula.v1.JobRecord record = 1;
    */
   record?: JobRecord | undefined;
 
   /**
-   * Its tasks that have not ended.
+   * Its unfinished tasks.
    *
    * @generated from field: uint64 tasks = 2;
    */
@@ -2710,14 +2712,14 @@ export declare type JobInfo = Message<"mobula.v1.JobInfo"> & {
  */
 export declare type JobInfoJson = {
   /**
-   * What is known of it.
+   * Its record.
    *
    * @generated from field: mobula.v1.JobRecord record = 1;
    */
   record?: JobRecordJson;
 
   /**
-   * Its tasks that have not ended.
+   * Its unfinished tasks.
    *
    * @generated from field: uint64 tasks = 2;
    */
@@ -2751,7 +2753,7 @@ export declare const JobInfoSchema: GenMessage<JobInfo, {jsonType: JobInfoJson}>
  */
 export declare type ListJobsRequest = Message<"mobula.v1.ListJobsRequest"> & {
   /**
-   * The most rows to answer with; 0 is 1,000, the largest is 10,000.
+   * The maximum number of rows, up to 10,000; 0 means 1,000.
    *
    * @generated from field: uint32 limit = 1;
    */
@@ -2765,14 +2767,14 @@ export declare type ListJobsRequest = Message<"mobula.v1.ListJobsRequest"> & {
   status: JobStatus;
 
   /**
-   * Where to go on, of the answer before; empty is the beginning.
+   * The next_page_token of the previous response; empty for the first page.
    *
    * @generated from field: bytes page_token = 3;
    */
   pageToken: Uint8Array;
 
   /**
-   * Whose part of the jobs: for SCOPE_CLUSTER what all nodes have of them is summed up.
+   * The nodes whose work is counted. With SCOPE_CLUSTER, each job's counts are summed over all nodes.
    *
    * @generated from field: mobula.v1.Scope scope = 4;
    */
@@ -2793,7 +2795,7 @@ export declare type ListJobsRequest = Message<"mobula.v1.ListJobsRequest"> & {
  */
 export declare type ListJobsRequestJson = {
   /**
-   * The most rows to answer with; 0 is 1,000, the largest is 10,000.
+   * The maximum number of rows, up to 10,000; 0 means 1,000.
    *
    * @generated from field: uint32 limit = 1;
    */
@@ -2807,14 +2809,14 @@ export declare type ListJobsRequestJson = {
   status?: JobStatusJson;
 
   /**
-   * Where to go on, of the answer before; empty is the beginning.
+   * The next_page_token of the previous response; empty for the first page.
    *
    * @generated from field: bytes page_token = 3;
    */
   pageToken?: string;
 
   /**
-   * Whose part of the jobs: for SCOPE_CLUSTER what all nodes have of them is summed up.
+   * The nodes whose work is counted. With SCOPE_CLUSTER, each job's counts are summed over all nodes.
    *
    * @generated from field: mobula.v1.Scope scope = 4;
    */
@@ -2848,14 +2850,14 @@ export declare type ListJobsResponse = Message<"mobula.v1.ListJobsResponse"> & {
   jobs: JobInfo[];
 
   /**
-   * How many match; more than there are rows when the limit cut the list.
+   * The number of matches. It exceeds the number of rows if the limit truncated the list.
    *
    * @generated from field: uint64 total = 2;
    */
   total: bigint;
 
   /**
-   * Set when there are more rows within the limit than one answer has.
+   * Set if more rows within the limit remain for another page.
    *
    * @generated from field: bytes next_page_token = 3;
    */
@@ -2883,14 +2885,14 @@ export declare type ListJobsResponseJson = {
   jobs?: JobInfoJson[];
 
   /**
-   * How many match; more than there are rows when the limit cut the list.
+   * The number of matches. It exceeds the number of rows if the limit truncated the list.
    *
    * @generated from field: uint64 total = 2;
    */
   total?: string;
 
   /**
-   * Set when there are more rows within the limit than one answer has.
+   * Set if more rows within the limit remain for another page.
    *
    * @generated from field: bytes next_page_token = 3;
    */
@@ -2938,7 +2940,7 @@ export declare type WorkerInfo = Message<"mobula.v1.WorkerInfo"> & {
   pid: number;
 
   /**
-   * Where it stands.
+   * Its state.
    *
    * @generated from field: mobula.v1.WorkerState state = 4;
    */
@@ -2952,7 +2954,7 @@ export declare type WorkerInfo = Message<"mobula.v1.WorkerInfo"> & {
   language: Language;
 
   /**
-   * With whom its tasks share it.
+   * Whether its tasks share the process.
    *
    * @generated from field: mobula.v1.Isolation isolation = 6;
    */
@@ -2987,14 +2989,14 @@ export declare type WorkerInfo = Message<"mobula.v1.WorkerInfo"> & {
   endedUnixNs: bigint;
 
   /**
-   * How it ended, in words; at most 1,000 characters.
+   * Why it exited, in words; at most 1,000 characters.
    *
    * @generated from field: string exit = 11;
    */
   exit: string;
 
   /**
-   * What kind of end it was.
+   * The kind of exit.
    *
    * @generated from field: mobula.v1.ExitType exit_type = 12;
    */
@@ -3036,7 +3038,7 @@ export declare type WorkerInfoJson = {
   pid?: number;
 
   /**
-   * Where it stands.
+   * Its state.
    *
    * @generated from field: mobula.v1.WorkerState state = 4;
    */
@@ -3050,7 +3052,7 @@ export declare type WorkerInfoJson = {
   language?: LanguageJson;
 
   /**
-   * With whom its tasks share it.
+   * Whether its tasks share the process.
    *
    * @generated from field: mobula.v1.Isolation isolation = 6;
    */
@@ -3085,14 +3087,14 @@ export declare type WorkerInfoJson = {
   endedUnixNs?: string;
 
   /**
-   * How it ended, in words; at most 1,000 characters.
+   * Why it exited, in words; at most 1,000 characters.
    *
    * @generated from field: string exit = 11;
    */
   exit?: string;
 
   /**
-   * What kind of end it was.
+   * The kind of exit.
    *
    * @generated from field: mobula.v1.ExitType exit_type = 12;
    */
@@ -3119,7 +3121,7 @@ export declare const WorkerInfoSchema: GenMessage<WorkerInfo, {jsonType: WorkerI
  */
 export declare type ListWorkersRequest = Message<"mobula.v1.ListWorkersRequest"> & {
   /**
-   * The most rows to answer with; 0 is 1,000, the largest is 10,000.
+   * The maximum number of rows, up to 10,000; 0 means 1,000.
    *
    * @generated from field: uint32 limit = 1;
    */
@@ -3147,7 +3149,7 @@ export declare type ListWorkersRequest = Message<"mobula.v1.ListWorkersRequest">
   workerId: Uint8Array;
 
   /**
-   * Where to go on, of the answer before; empty is the beginning.
+   * The next_page_token of the previous response; empty for the first page.
    *
    * @generated from field: bytes page_token = 5;
    */
@@ -3168,7 +3170,7 @@ export declare type ListWorkersRequest = Message<"mobula.v1.ListWorkersRequest">
  */
 export declare type ListWorkersRequestJson = {
   /**
-   * The most rows to answer with; 0 is 1,000, the largest is 10,000.
+   * The maximum number of rows, up to 10,000; 0 means 1,000.
    *
    * @generated from field: uint32 limit = 1;
    */
@@ -3196,7 +3198,7 @@ export declare type ListWorkersRequestJson = {
   workerId?: string;
 
   /**
-   * Where to go on, of the answer before; empty is the beginning.
+   * The next_page_token of the previous response; empty for the first page.
    *
    * @generated from field: bytes page_token = 5;
    */
@@ -3230,14 +3232,14 @@ export declare type ListWorkersResponse = Message<"mobula.v1.ListWorkersResponse
   workers: WorkerInfo[];
 
   /**
-   * How many match; more than there are rows when the limit cut the list.
+   * The number of matches. It exceeds the number of rows if the limit truncated the list.
    *
    * @generated from field: uint64 total = 2;
    */
   total: bigint;
 
   /**
-   * Set when there are more rows within the limit than one answer has.
+   * Set if more rows within the limit remain for another page.
    *
    * @generated from field: bytes next_page_token = 3;
    */
@@ -3265,14 +3267,14 @@ export declare type ListWorkersResponseJson = {
   workers?: WorkerInfoJson[];
 
   /**
-   * How many match; more than there are rows when the limit cut the list.
+   * The number of matches. It exceeds the number of rows if the limit truncated the list.
    *
    * @generated from field: uint64 total = 2;
    */
   total?: string;
 
   /**
-   * Set when there are more rows within the limit than one answer has.
+   * Set if more rows within the limit remain for another page.
    *
    * @generated from field: bytes next_page_token = 3;
    */
@@ -3299,7 +3301,7 @@ export declare const ListWorkersResponseSchema: GenMessage<ListWorkersResponse, 
  */
 export declare type PlacementGroupRow = Message<"mobula.v1.PlacementGroupRow"> & {
   /**
-   * What is known of it.
+   * Its record.
    *
    * @generated from field: mobula.v1.PlacementGroupInfo info = 1;
    */
@@ -3334,7 +3336,7 @@ export declare type PlacementGroupRow = Message<"mobula.v1.PlacementGroupRow"> &
  */
 export declare type PlacementGroupRowJson = {
   /**
-   * What is known of it.
+   * Its record.
    *
    * @generated from field: mobula.v1.PlacementGroupInfo info = 1;
    */
@@ -3375,7 +3377,7 @@ export declare const PlacementGroupRowSchema: GenMessage<PlacementGroupRow, {jso
  */
 export declare type ListPlacementGroupsRequest = Message<"mobula.v1.ListPlacementGroupsRequest"> & {
   /**
-   * The most rows to answer with; 0 is 1,000, the largest is 10,000.
+   * The maximum number of rows, up to 10,000; 0 means 1,000.
    *
    * @generated from field: uint32 limit = 1;
    */
@@ -3396,7 +3398,7 @@ export declare type ListPlacementGroupsRequest = Message<"mobula.v1.ListPlacemen
   jobId: Uint8Array;
 
   /**
-   * Where to go on, of the answer before; empty is the beginning.
+   * The next_page_token of the previous response; empty for the first page.
    *
    * @generated from field: bytes page_token = 4;
    */
@@ -3424,7 +3426,7 @@ export declare type ListPlacementGroupsRequest = Message<"mobula.v1.ListPlacemen
  */
 export declare type ListPlacementGroupsRequestJson = {
   /**
-   * The most rows to answer with; 0 is 1,000, the largest is 10,000.
+   * The maximum number of rows, up to 10,000; 0 means 1,000.
    *
    * @generated from field: uint32 limit = 1;
    */
@@ -3445,7 +3447,7 @@ export declare type ListPlacementGroupsRequestJson = {
   jobId?: string;
 
   /**
-   * Where to go on, of the answer before; empty is the beginning.
+   * The next_page_token of the previous response; empty for the first page.
    *
    * @generated from field: bytes page_token = 4;
    */
@@ -3486,14 +3488,14 @@ export declare type ListPlacementGroupsResponse = Message<"mobula.v1.ListPlaceme
   groups: PlacementGroupRow[];
 
   /**
-   * How many match; more than there are rows when the limit cut the list.
+   * The number of matches. It exceeds the number of rows if the limit truncated the list.
    *
    * @generated from field: uint64 total = 2;
    */
   total: bigint;
 
   /**
-   * Set when there are more rows within the limit than one answer has.
+   * Set if more rows within the limit remain for another page.
    *
    * @generated from field: bytes next_page_token = 3;
    */
@@ -3521,14 +3523,14 @@ export declare type ListPlacementGroupsResponseJson = {
   groups?: PlacementGroupRowJson[];
 
   /**
-   * How many match; more than there are rows when the limit cut the list.
+   * The number of matches. It exceeds the number of rows if the limit truncated the list.
    *
    * @generated from field: uint64 total = 2;
    */
   total?: string;
 
   /**
-   * Set when there are more rows within the limit than one answer has.
+   * Set if more rows within the limit remain for another page.
    *
    * @generated from field: bytes next_page_token = 3;
    */
@@ -3569,7 +3571,7 @@ export declare type RuntimeEnvInfo = Message<"mobula.v1.RuntimeEnvInfo"> & {
   runtimeEnv: string;
 
   /**
-   * Where it stands.
+   * Its state.
    *
    * @generated from field: mobula.v1.RuntimeEnvState state = 3;
    */
@@ -3597,7 +3599,7 @@ export declare type RuntimeEnvInfo = Message<"mobula.v1.RuntimeEnvInfo"> & {
   error: string;
 
   /**
-   * The node for whose workers it is, 16 bytes.
+   * The node on which it is set up, 16 bytes.
    *
    * @generated from field: bytes node_id = 7;
    */
@@ -3625,7 +3627,7 @@ export declare type RuntimeEnvInfoJson = {
   runtimeEnv?: string;
 
   /**
-   * Where it stands.
+   * Its state.
    *
    * @generated from field: mobula.v1.RuntimeEnvState state = 3;
    */
@@ -3653,7 +3655,7 @@ export declare type RuntimeEnvInfoJson = {
   error?: string;
 
   /**
-   * The node for whose workers it is, 16 bytes.
+   * The node on which it is set up, 16 bytes.
    *
    * @generated from field: bytes node_id = 7;
    */
@@ -3673,14 +3675,14 @@ export declare const RuntimeEnvInfoSchema: GenMessage<RuntimeEnvInfo, {jsonType:
  */
 export declare type ListRuntimeEnvsRequest = Message<"mobula.v1.ListRuntimeEnvsRequest"> & {
   /**
-   * The most rows to answer with; 0 is 1,000, the largest is 10,000.
+   * The maximum number of rows, up to 10,000; 0 means 1,000.
    *
    * @generated from field: uint32 limit = 1;
    */
   limit: number;
 
   /**
-   * Whose.
+   * Whose runtime environments.
    *
    * @generated from field: mobula.v1.Scope scope = 2;
    */
@@ -3694,14 +3696,14 @@ export declare type ListRuntimeEnvsRequest = Message<"mobula.v1.ListRuntimeEnvsR
  */
 export declare type ListRuntimeEnvsRequestJson = {
   /**
-   * The most rows to answer with; 0 is 1,000, the largest is 10,000.
+   * The maximum number of rows, up to 10,000; 0 means 1,000.
    *
    * @generated from field: uint32 limit = 1;
    */
   limit?: number;
 
   /**
-   * Whose.
+   * Whose runtime environments.
    *
    * @generated from field: mobula.v1.Scope scope = 2;
    */
@@ -3728,7 +3730,7 @@ export declare type ListRuntimeEnvsResponse = Message<"mobula.v1.ListRuntimeEnvs
   runtimeEnvs: RuntimeEnvInfo[];
 
   /**
-   * How many there are; more than there are rows when the limit, or the length of an answer, cut the list.
+   * The number of matches. It exceeds the number of rows if the limit or the size of a response truncated the list.
    *
    * @generated from field: uint64 total = 2;
    */
@@ -3756,7 +3758,7 @@ export declare type ListRuntimeEnvsResponseJson = {
   runtimeEnvs?: RuntimeEnvInfoJson[];
 
   /**
-   * How many there are; more than there are rows when the limit, or the length of an answer, cut the list.
+   * The number of matches. It exceeds the number of rows if the limit or the size of a response truncated the list.
    *
    * @generated from field: uint64 total = 2;
    */
@@ -3797,7 +3799,7 @@ export declare type EventInfo = Message<"mobula.v1.EventInfo"> & {
   source: EventSource;
 
   /**
-   * How bad it is.
+   * Its severity.
    *
    * @generated from field: mobula.v1.EventSeverity severity = 3;
    */
@@ -3867,7 +3869,7 @@ export declare type EventInfoJson = {
   source?: EventSourceJson;
 
   /**
-   * How bad it is.
+   * Its severity.
    *
    * @generated from field: mobula.v1.EventSeverity severity = 3;
    */
@@ -3929,14 +3931,14 @@ export declare const EventInfoSchema: GenMessage<EventInfo, {jsonType: EventInfo
  */
 export declare type ListEventsRequest = Message<"mobula.v1.ListEventsRequest"> & {
   /**
-   * The most rows to answer with; 0 is 1,000, the largest is 10,000.
+   * The maximum number of rows, up to 10,000; 0 means 1,000.
    *
    * @generated from field: uint32 limit = 1;
    */
   limit: number;
 
   /**
-   * Whose.
+   * Whose events.
    *
    * @generated from field: mobula.v1.Scope scope = 2;
    */
@@ -3972,14 +3974,14 @@ export declare type ListEventsRequest = Message<"mobula.v1.ListEventsRequest"> &
  */
 export declare type ListEventsRequestJson = {
   /**
-   * The most rows to answer with; 0 is 1,000, the largest is 10,000.
+   * The maximum number of rows, up to 10,000; 0 means 1,000.
    *
    * @generated from field: uint32 limit = 1;
    */
   limit?: number;
 
   /**
-   * Whose.
+   * Whose events.
    *
    * @generated from field: mobula.v1.Scope scope = 2;
    */
@@ -4028,7 +4030,7 @@ export declare type ListEventsResponse = Message<"mobula.v1.ListEventsResponse">
   events: EventInfo[];
 
   /**
-   * How many there are; more than there are rows when the limit, or the length of an answer, cut the list.
+   * The number of matches. It exceeds the number of rows if the limit or the size of a response truncated the list.
    *
    * @generated from field: uint64 total = 2;
    */
@@ -4056,7 +4058,7 @@ export declare type ListEventsResponseJson = {
   events?: EventInfoJson[];
 
   /**
-   * How many there are; more than there are rows when the limit, or the length of an answer, cut the list.
+   * The number of matches. It exceeds the number of rows if the limit or the size of a response truncated the list.
    *
    * @generated from field: uint64 total = 2;
    */
@@ -4111,7 +4113,7 @@ export declare type LogFile = Message<"mobula.v1.LogFile"> & {
   live: boolean;
 
   /**
-   * What it is of: "worker_out", "worker_err", "runtime_env_setup" or "node".
+   * Its category: "worker_out", "worker_err", "runtime_env_setup" or "node".
    *
    * @generated from field: string kind = 5;
    */
@@ -4160,7 +4162,7 @@ export declare type LogFileJson = {
   live?: boolean;
 
   /**
-   * What it is of: "worker_out", "worker_err", "runtime_env_setup" or "node".
+   * Its category: "worker_out", "worker_err", "runtime_env_setup" or "node".
    *
    * @generated from field: string kind = 5;
    */
@@ -4201,7 +4203,7 @@ export declare type ListLogsRequest = Message<"mobula.v1.ListLogsRequest"> & {
   scope: Scope;
 
   /**
-   * Only those of this node, 16 bytes; empty for what scope says.
+   * Only the logs of this node, 16 bytes. If it is empty, scope applies.
    *
    * @generated from field: bytes node_id = 3;
    */
@@ -4229,7 +4231,7 @@ export declare type ListLogsRequestJson = {
   scope?: ScopeJson;
 
   /**
-   * Only those of this node, 16 bytes; empty for what scope says.
+   * Only the logs of this node, 16 bytes. If it is empty, scope applies.
    *
    * @generated from field: bytes node_id = 3;
    */
@@ -4291,8 +4293,8 @@ export declare type ListLogsResponseJson = {
 export declare const ListLogsResponseSchema: GenMessage<ListLogsResponse, {jsonType: ListLogsResponseJson}>;
 
 /**
- * ReadLogRequest asks for a part of a log. One of name, worker_id, actor_id, task_id and pid says which; a task_id beside a name leaves only
- * that task's lines. A pid beside a task_id finds the lines of a task that the node has forgotten, and all lines of a Go task's process.
+ * ReadLogRequest asks for a part of a log. One of name, worker_id, actor_id, task_id and pid selects the log. A task_id together with a name selects
+ * only that task's lines. A pid together with a task_id finds the lines of a task that the node has forgotten, and all lines of a Go task's process.
  *
  * @generated from message mobula.v1.ReadLogRequest
  */
@@ -4347,14 +4349,14 @@ export declare type ReadLogRequest = Message<"mobula.v1.ReadLogRequest"> & {
   tail?: number | undefined;
 
   /**
-   * Where to begin, 0 or next_offset of the answer before.
+   * Where to begin: 0, or next_offset from the previous response.
    *
    * @generated from field: int64 offset = 8;
    */
   offset: bigint;
 
   /**
-   * Likewise inside of the answer before.
+   * The value of `inside` from the previous response.
    *
    * @generated from field: bool inside = 9;
    */
@@ -4368,7 +4370,7 @@ export declare type ReadLogRequest = Message<"mobula.v1.ReadLogRequest"> & {
   scope: Scope;
 
   /**
-   * The node that has the log, 16 bytes; empty for what scope says. To go on, that of the answer before.
+   * The node that has the log, 16 bytes. If it is empty, scope applies. To continue reading, pass node_id from the previous response.
    *
    * @generated from field: bytes node_id = 11;
    */
@@ -4376,8 +4378,8 @@ export declare type ReadLogRequest = Message<"mobula.v1.ReadLogRequest"> & {
 };
 
 /**
- * ReadLogRequest asks for a part of a log. One of name, worker_id, actor_id, task_id and pid says which; a task_id beside a name leaves only
- * that task's lines. A pid beside a task_id finds the lines of a task that the node has forgotten, and all lines of a Go task's process.
+ * ReadLogRequest asks for a part of a log. One of name, worker_id, actor_id, task_id and pid selects the log. A task_id together with a name selects
+ * only that task's lines. A pid together with a task_id finds the lines of a task that the node has forgotten, and all lines of a Go task's process.
  *
  * @generated from message mobula.v1.ReadLogRequest
  */
@@ -4432,14 +4434,14 @@ export declare type ReadLogRequestJson = {
   tail?: number;
 
   /**
-   * Where to begin, 0 or next_offset of the answer before.
+   * Where to begin: 0, or next_offset from the previous response.
    *
    * @generated from field: int64 offset = 8;
    */
   offset?: string;
 
   /**
-   * Likewise inside of the answer before.
+   * The value of `inside` from the previous response.
    *
    * @generated from field: bool inside = 9;
    */
@@ -4453,7 +4455,7 @@ export declare type ReadLogRequestJson = {
   scope?: ScopeJson;
 
   /**
-   * The node that has the log, 16 bytes; empty for what scope says. To go on, that of the answer before.
+   * The node that has the log, 16 bytes. If it is empty, scope applies. To continue reading, pass node_id from the previous response.
    *
    * @generated from field: bytes node_id = 11;
    */
@@ -4473,7 +4475,7 @@ export declare const ReadLogRequestSchema: GenMessage<ReadLogRequest, {jsonType:
  */
 export declare type ReadLogResponse = Message<"mobula.v1.ReadLogResponse"> & {
   /**
-   * The log's name, to go on with.
+   * The log's name, for the next request.
    *
    * @generated from field: string name = 1;
    */
@@ -4494,14 +4496,14 @@ export declare type ReadLogResponse = Message<"mobula.v1.ReadLogResponse"> & {
   nextOffset: bigint;
 
   /**
-   * Whether that is inside the output of the task that is asked for.
+   * Whether next_offset is inside the output of the requested task.
    *
    * @generated from field: bool inside = 4;
    */
   inside: boolean;
 
   /**
-   * Bytes after the offset that are no longer there: newer ones took their place.
+   * Bytes after the offset that log rotation has dropped.
    *
    * @generated from field: int64 lost_bytes = 5;
    */
@@ -4536,7 +4538,7 @@ export declare type ReadLogResponse = Message<"mobula.v1.ReadLogResponse"> & {
  */
 export declare type ReadLogResponseJson = {
   /**
-   * The log's name, to go on with.
+   * The log's name, for the next request.
    *
    * @generated from field: string name = 1;
    */
@@ -4557,14 +4559,14 @@ export declare type ReadLogResponseJson = {
   nextOffset?: string;
 
   /**
-   * Whether that is inside the output of the task that is asked for.
+   * Whether next_offset is inside the output of the requested task.
    *
    * @generated from field: bool inside = 4;
    */
   inside?: boolean;
 
   /**
-   * Bytes after the offset that are no longer there: newer ones took their place.
+   * Bytes after the offset that log rotation has dropped.
    *
    * @generated from field: int64 lost_bytes = 5;
    */
@@ -4612,7 +4614,7 @@ export declare type ExplainRequest = Message<"mobula.v1.ExplainRequest"> & {
   id: Uint8Array;
 
   /**
-   * SCOPE_CLUSTER goes on at the nodes to which the explanation leads.
+   * With SCOPE_CLUSTER, the explanation continues on the nodes to which it leads.
    *
    * @generated from field: mobula.v1.Scope scope = 2;
    */
@@ -4640,7 +4642,7 @@ export declare type ExplainRequestJson = {
   id?: string;
 
   /**
-   * SCOPE_CLUSTER goes on at the nodes to which the explanation leads.
+   * With SCOPE_CLUSTER, the explanation continues on the nodes to which it leads.
    *
    * @generated from field: mobula.v1.Scope scope = 2;
    */
@@ -4827,7 +4829,7 @@ export declare type ExplanationStepJson = {
 export declare const ExplanationStepSchema: GenMessage<ExplanationStep, {jsonType: ExplanationStepJson}>;
 
 /**
- * DrainRequest has a node leave.
+ * DrainRequest asks a node to drain.
  *
  * @generated from message mobula.v1.DrainRequest
  */
@@ -4840,14 +4842,14 @@ export declare type DrainRequest = Message<"mobula.v1.DrainRequest"> & {
   nodeId: Uint8Array;
 
   /**
-   * Why, for people; at most 256 bytes.
+   * The reason, as readable text; at most 256 bytes.
    *
    * @generated from field: string reason = 2;
    */
   reason: string;
 
   /**
-   * End the node now, whatever it still has.
+   * Stop the node now, even if it still has work.
    *
    * @generated from field: bool force = 3;
    */
@@ -4855,7 +4857,7 @@ export declare type DrainRequest = Message<"mobula.v1.DrainRequest"> & {
 };
 
 /**
- * DrainRequest has a node leave.
+ * DrainRequest asks a node to drain.
  *
  * @generated from message mobula.v1.DrainRequest
  */
@@ -4868,14 +4870,14 @@ export declare type DrainRequestJson = {
   nodeId?: string;
 
   /**
-   * Why, for people; at most 256 bytes.
+   * The reason, as readable text; at most 256 bytes.
    *
    * @generated from field: string reason = 2;
    */
   reason?: string;
 
   /**
-   * End the node now, whatever it still has.
+   * Stop the node now, even if it still has work.
    *
    * @generated from field: bool force = 3;
    */
@@ -4889,13 +4891,13 @@ export declare type DrainRequestJson = {
 export declare const DrainRequestSchema: GenMessage<DrainRequest, {jsonType: DrainRequestJson}>;
 
 /**
- * DrainResponse says what a node that is about to leave still has.
+ * DrainResponse describes the remaining work of a draining node.
  *
  * @generated from message mobula.v1.DrainResponse
  */
 export declare type DrainResponse = Message<"mobula.v1.DrainResponse"> & {
   /**
-   * What it waits for, in words, such as "2 tasks"; empty when it ends.
+   * What it waits for, in words, such as "2 tasks"; empty if the node is shutting down.
    *
    * @generated from field: repeated string held = 1;
    */
@@ -4903,13 +4905,13 @@ export declare type DrainResponse = Message<"mobula.v1.DrainResponse"> & {
 };
 
 /**
- * DrainResponse says what a node that is about to leave still has.
+ * DrainResponse describes the remaining work of a draining node.
  *
  * @generated from message mobula.v1.DrainResponse
  */
 export declare type DrainResponseJson = {
   /**
-   * What it waits for, in words, such as "2 tasks"; empty when it ends.
+   * What it waits for, in words, such as "2 tasks"; empty if the node is shutting down.
    *
    * @generated from field: repeated string held = 1;
    */
@@ -4923,7 +4925,7 @@ export declare type DrainResponseJson = {
 export declare const DrainResponseSchema: GenMessage<DrainResponse, {jsonType: DrainResponseJson}>;
 
 /**
- * ShutdownRequest ends a node.
+ * ShutdownRequest asks a node to shut down.
  *
  * @generated from message mobula.v1.ShutdownRequest
  */
@@ -4937,7 +4939,7 @@ export declare type ShutdownRequest = Message<"mobula.v1.ShutdownRequest"> & {
 };
 
 /**
- * ShutdownRequest ends a node.
+ * ShutdownRequest asks a node to shut down.
  *
  * @generated from message mobula.v1.ShutdownRequest
  */
@@ -4957,13 +4959,13 @@ export declare type ShutdownRequestJson = {
 export declare const ShutdownRequestSchema: GenMessage<ShutdownRequest, {jsonType: ShutdownRequestJson}>;
 
 /**
- * ShutdownResponse says that the node ends.
+ * ShutdownResponse confirms that the node is shutting down.
  *
  * @generated from message mobula.v1.ShutdownResponse
  */
 export declare type ShutdownResponse = Message<"mobula.v1.ShutdownResponse"> & {
   /**
-   * The process that ends.
+   * The process that will exit.
    *
    * @generated from field: int32 pid = 1;
    */
@@ -4971,13 +4973,13 @@ export declare type ShutdownResponse = Message<"mobula.v1.ShutdownResponse"> & {
 };
 
 /**
- * ShutdownResponse says that the node ends.
+ * ShutdownResponse confirms that the node is shutting down.
  *
  * @generated from message mobula.v1.ShutdownResponse
  */
 export declare type ShutdownResponseJson = {
   /**
-   * The process that ends.
+   * The process that will exit.
    *
    * @generated from field: int32 pid = 1;
    */
@@ -4991,27 +4993,27 @@ export declare type ShutdownResponseJson = {
 export declare const ShutdownResponseSchema: GenMessage<ShutdownResponse, {jsonType: ShutdownResponseJson}>;
 
 /**
- * Scope is whose part of a cluster's state is asked for.
+ * Scope selects the nodes whose state is requested.
  *
  * @generated from enum mobula.v1.Scope
  */
 export enum Scope {
   /**
-   * Not set: what the node knows that is asked.
+   * Not set: the state of the node that is asked.
    *
    * @generated from enum value: SCOPE_UNSPECIFIED = 0;
    */
   UNSPECIFIED = 0,
 
   /**
-   * That of all nodes. The node that is asked asks the others, and waits three seconds for each.
+   * The state of all nodes. The node that is asked asks the others, and waits three seconds for each.
    *
    * @generated from enum value: SCOPE_CLUSTER = 1;
    */
   CLUSTER = 1,
 
   /**
-   * What a node adds to the answer of another one for SCOPE_CLUSTER: all that no other node tells of.
+   * This node's share of another node's answer for SCOPE_CLUSTER: the rows that no other node reports.
    *
    * @generated from enum value: SCOPE_SHARE = 2;
    */
@@ -5019,7 +5021,7 @@ export enum Scope {
 }
 
 /**
- * Scope is whose part of a cluster's state is asked for.
+ * Scope selects the nodes whose state is requested.
  *
  * @generated from enum mobula.v1.Scope
  */
@@ -5031,7 +5033,7 @@ export declare type ScopeJson = "SCOPE_UNSPECIFIED" | "SCOPE_CLUSTER" | "SCOPE_S
 export declare const ScopeSchema: GenEnum<Scope, ScopeJson>;
 
 /**
- * TaskState is where a task stands: WAITING, QUEUED, RUNNING and BLOCKED as often as need be, then FINISHED or FAILED.
+ * TaskState is the state of a task. It moves through WAITING, QUEUED, RUNNING and BLOCKED, possibly repeatedly, and then becomes FINISHED or FAILED.
  *
  * @generated from enum mobula.v1.TaskState
  */
@@ -5051,7 +5053,7 @@ export enum TaskState {
   WAITING = 1,
 
   /**
-   * Its arguments are there; it waits for resources, a worker, its turn or its actor.
+   * Its arguments are ready; it waits for resources, a worker, its turn or its actor.
    *
    * @generated from enum value: TASK_STATE_QUEUED = 2;
    */
@@ -5072,14 +5074,14 @@ export enum TaskState {
   BLOCKED = 4,
 
   /**
-   * It returned, and its results are held.
+   * It succeeded.
    *
    * @generated from enum value: TASK_STATE_FINISHED = 5;
    */
   FINISHED = 5,
 
   /**
-   * It failed, and its error is held.
+   * It failed.
    *
    * @generated from enum value: TASK_STATE_FAILED = 6;
    */
@@ -5087,7 +5089,7 @@ export enum TaskState {
 }
 
 /**
- * TaskState is where a task stands: WAITING, QUEUED, RUNNING and BLOCKED as often as need be, then FINISHED or FAILED.
+ * TaskState is the state of a task. It moves through WAITING, QUEUED, RUNNING and BLOCKED, possibly repeatedly, and then becomes FINISHED or FAILED.
  *
  * @generated from enum mobula.v1.TaskState
  */
@@ -5099,7 +5101,7 @@ export declare type TaskStateJson = "TASK_STATE_UNSPECIFIED" | "TASK_STATE_WAITI
 export declare const TaskStateSchema: GenEnum<TaskState, TaskStateJson>;
 
 /**
- * ObjectState is where an object stands: PENDING, then READY or FAILED.
+ * ObjectState is the state of an object: PENDING, then READY or FAILED.
  *
  * @generated from enum mobula.v1.ObjectState
  */
@@ -5112,21 +5114,21 @@ export enum ObjectState {
   UNSPECIFIED = 0,
 
   /**
-   * Its value is not there.
+   * Its value is not ready.
    *
    * @generated from enum value: OBJECT_STATE_PENDING = 1;
    */
   PENDING = 1,
 
   /**
-   * Its value is there.
+   * Its value is ready.
    *
    * @generated from enum value: OBJECT_STATE_READY = 2;
    */
   READY = 2,
 
   /**
-   * An error stands for its value.
+   * It resolved to an error.
    *
    * @generated from enum value: OBJECT_STATE_FAILED = 3;
    */
@@ -5134,7 +5136,7 @@ export enum ObjectState {
 }
 
 /**
- * ObjectState is where an object stands: PENDING, then READY or FAILED.
+ * ObjectState is the state of an object: PENDING, then READY or FAILED.
  *
  * @generated from enum mobula.v1.ObjectState
  */
@@ -5146,7 +5148,7 @@ export declare type ObjectStateJson = "OBJECT_STATE_UNSPECIFIED" | "OBJECT_STATE
 export declare const ObjectStateSchema: GenEnum<ObjectState, ObjectStateJson>;
 
 /**
- * WorkerState is where a worker process stands.
+ * WorkerState is the state of a worker process.
  *
  * @generated from enum mobula.v1.WorkerState
  */
@@ -5180,14 +5182,14 @@ export enum WorkerState {
   BUSY = 3,
 
   /**
-   * Takes nothing new and ends.
+   * Accepts no new work, and is about to exit.
    *
    * @generated from enum value: WORKER_STATE_ENDING = 4;
    */
   ENDING = 4,
 
   /**
-   * Has ended.
+   * Has exited.
    *
    * @generated from enum value: WORKER_STATE_ENDED = 5;
    */
@@ -5195,7 +5197,7 @@ export enum WorkerState {
 }
 
 /**
- * WorkerState is where a worker process stands.
+ * WorkerState is the state of a worker process.
  *
  * @generated from enum mobula.v1.WorkerState
  */
@@ -5207,7 +5209,7 @@ export declare type WorkerStateJson = "WORKER_STATE_UNSPECIFIED" | "WORKER_STATE
 export declare const WorkerStateSchema: GenEnum<WorkerState, WorkerStateJson>;
 
 /**
- * ExitType is why a worker process has ended.
+ * ExitType is why a worker process has exited.
  *
  * @generated from enum mobula.v1.ExitType
  */
@@ -5220,21 +5222,21 @@ export enum ExitType {
   UNSPECIFIED = 0,
 
   /**
-   * The node ended it, because it was idle, for instance.
+   * The node stopped it, for example because it was idle.
    *
    * @generated from enum value: EXIT_TYPE_INTENDED_SYSTEM_EXIT = 1;
    */
   INTENDED_SYSTEM_EXIT = 1,
 
   /**
-   * It ended by itself, as it was asked to.
+   * It exited at the program's request.
    *
    * @generated from enum value: EXIT_TYPE_INTENDED_USER_EXIT = 2;
    */
   INTENDED_USER_EXIT = 2,
 
   /**
-   * User code ended it, with an exit code that says that something is wrong.
+   * User code exited it with a non-zero exit code.
    *
    * @generated from enum value: EXIT_TYPE_USER_ERROR = 3;
    */
@@ -5248,7 +5250,7 @@ export enum ExitType {
   SYSTEM_ERROR = 4,
 
   /**
-   * It was ended for lack of memory.
+   * It was killed for lack of memory.
    *
    * @generated from enum value: EXIT_TYPE_NODE_OUT_OF_MEMORY = 5;
    */
@@ -5256,7 +5258,7 @@ export enum ExitType {
 }
 
 /**
- * ExitType is why a worker process has ended.
+ * ExitType is why a worker process has exited.
  *
  * @generated from enum mobula.v1.ExitType
  */
@@ -5268,7 +5270,7 @@ export declare type ExitTypeJson = "EXIT_TYPE_UNSPECIFIED" | "EXIT_TYPE_INTENDED
 export declare const ExitTypeSchema: GenEnum<ExitType, ExitTypeJson>;
 
 /**
- * RuntimeEnvState is where a runtime environment stands.
+ * RuntimeEnvState is the state of a runtime environment.
  *
  * @generated from enum mobula.v1.RuntimeEnvState
  */
@@ -5295,7 +5297,7 @@ export enum RuntimeEnvState {
   BUILDING = 2,
 
   /**
-   * Workers can have it.
+   * Workers can use it.
    *
    * @generated from enum value: RUNTIME_ENV_STATE_READY = 3;
    */
@@ -5310,7 +5312,7 @@ export enum RuntimeEnvState {
 }
 
 /**
- * RuntimeEnvState is where a runtime environment stands.
+ * RuntimeEnvState is the state of a runtime environment.
  *
  * @generated from enum mobula.v1.RuntimeEnvState
  */
@@ -5376,7 +5378,7 @@ export declare type EventSourceJson = "EVENT_SOURCE_UNSPECIFIED" | "EVENT_SOURCE
 export declare const EventSourceSchema: GenEnum<EventSource, EventSourceJson>;
 
 /**
- * EventSeverity is how bad an event is.
+ * EventSeverity is the severity of an event.
  *
  * @generated from enum mobula.v1.EventSeverity
  */
@@ -5389,7 +5391,7 @@ export enum EventSeverity {
   UNSPECIFIED = 0,
 
   /**
-   * As it should be.
+   * A normal event.
    *
    * @generated from enum value: EVENT_SEVERITY_INFO = 1;
    */
@@ -5411,7 +5413,7 @@ export enum EventSeverity {
 }
 
 /**
- * EventSeverity is how bad an event is.
+ * EventSeverity is the severity of an event.
  *
  * @generated from enum mobula.v1.EventSeverity
  */
@@ -5613,18 +5615,20 @@ export declare type WaitReasonJson = "WAIT_REASON_UNSPECIFIED" | "WAIT_REASON_AR
 export declare const WaitReasonSchema: GenEnum<WaitReason, WaitReasonJson>;
 
 /**
- * NodeService tells what a node does, and ends it. A list is a copy that is taken in pieces while the node works on: each row was
- * true at a moment of the call, all rows together need not have been. An answer has at most some 512 KiB of rows: when that cuts a
- * list, next_page_token is set, and the same request with it as page_token goes on after the last row, as long as limit is counted down. A
- * request with SCOPE_CLUSTER is answered for all nodes, and goes on in the same way. Every call may fail with UNAUTHENTICATED (no token),
- * PERMISSION_DENIED (a token of another role), INVALID_ARGUMENT (a filter that cannot be, a limit above 10,000) or UNAVAILABLE
- * (the node is closing, or its control plane does not answer).
+ * NodeService reports a node's state, and shuts the node down.
+ *
+ * A list is copied in pieces while the node keeps working. Each row was true at some moment of the call, but the rows are not a consistent snapshot.
+ * A response has at most about 512 KiB of rows. If that truncates a list, next_page_token is set. To get the next rows, repeat the request with that
+ * page_token, and subtract the received rows from limit. A request with SCOPE_CLUSTER covers all nodes, and is paged in the same way.
+ *
+ * Every call may fail with UNAUTHENTICATED (no token), PERMISSION_DENIED (a token of another role), INVALID_ARGUMENT (an invalid filter, or a limit
+ * above 10,000) or UNAVAILABLE (the node is closing, or its control plane does not answer).
  *
  * @generated from service mobula.v1.NodeService
  */
 export declare const NodeService: GenService<{
   /**
-   * GetStatus sums up what the node has and does.
+   * GetStatus summarizes the node's resources and work.
    *
    * @generated from rpc mobula.v1.NodeService.GetStatus
    */
@@ -5634,7 +5638,7 @@ export declare const NodeService: GenService<{
     output: typeof GetStatusResponseSchema;
   },
   /**
-   * GetClock tells the time at the node, by which others know how far the two clocks are apart.
+   * GetClock returns the node's time, from which other nodes compute the offset between their clocks.
    *
    * @generated from rpc mobula.v1.NodeService.GetClock
    */
@@ -5644,7 +5648,7 @@ export declare const NodeService: GenService<{
     output: typeof GetClockResponseSchema;
   },
   /**
-   * ListTasks lists tasks that have not ended, and those that have ended and whose results are still held, oldest first.
+   * ListTasks lists unfinished tasks, the last 10,000 finished tasks, and finished tasks whose results are still held, oldest first.
    *
    * @generated from rpc mobula.v1.NodeService.ListTasks
    */
@@ -5654,7 +5658,7 @@ export declare const NodeService: GenService<{
     output: typeof ListTasksResponseSchema;
   },
   /**
-   * SummarizeTasks counts the tasks that ListTasks would list, however many.
+   * SummarizeTasks counts the tasks that ListTasks would list, without a limit.
    *
    * @generated from rpc mobula.v1.NodeService.SummarizeTasks
    */
@@ -5694,7 +5698,7 @@ export declare const NodeService: GenService<{
     output: typeof ListNodesResponseSchema;
   },
   /**
-   * ListJobs lists jobs, those that have ended too, newest first.
+   * ListJobs lists jobs, including finished ones, newest first.
    *
    * @generated from rpc mobula.v1.NodeService.ListJobs
    */
@@ -5704,7 +5708,7 @@ export declare const NodeService: GenService<{
     output: typeof ListJobsResponseSchema;
   },
   /**
-   * ListWorkers lists worker processes, those that ended lately too, oldest first.
+   * ListWorkers lists worker processes, including recently exited ones, oldest first.
    *
    * @generated from rpc mobula.v1.NodeService.ListWorkers
    */
@@ -5714,7 +5718,7 @@ export declare const NodeService: GenService<{
     output: typeof ListWorkersResponseSchema;
   },
   /**
-   * ListPlacementGroups lists placement groups, removed ones too while their jobs have not ended, by their ids.
+   * ListPlacementGroups lists placement groups by id. A removed group is listed until its job finishes.
    *
    * @generated from rpc mobula.v1.NodeService.ListPlacementGroups
    */
@@ -5724,7 +5728,7 @@ export declare const NodeService: GenService<{
     output: typeof ListPlacementGroupsResponseSchema;
   },
   /**
-   * ListRuntimeEnvs lists the runtime environments of jobs that have not ended, newest job first.
+   * ListRuntimeEnvs lists the runtime environments of running jobs, newest job first.
    *
    * @generated from rpc mobula.v1.NodeService.ListRuntimeEnvs
    */
@@ -5734,7 +5738,7 @@ export declare const NodeService: GenService<{
     output: typeof ListRuntimeEnvsResponseSchema;
   },
   /**
-   * ListEvents lists what has happened lately to nodes, jobs, workers and actors, newest first.
+   * ListEvents lists the recent events of nodes, jobs, workers and actors, newest first.
    *
    * @generated from rpc mobula.v1.NodeService.ListEvents
    */
@@ -5754,8 +5758,8 @@ export declare const NodeService: GenService<{
     output: typeof ListLogsResponseSchema;
   },
   /**
-   * ReadLog reads a part of a log. It is NOT_FOUND when there is none of that name, or the node does not know what is asked about, and
-   * FAILED_PRECONDITION when a task has not begun, or its lines cannot be told from those of others.
+   * ReadLog reads a part of a log. It fails with NOT_FOUND if there is no such log, worker, actor or task. It fails with FAILED_PRECONDITION
+   * if a task has not begun, or if its lines cannot be separated from those of other tasks.
    *
    * @generated from rpc mobula.v1.NodeService.ReadLog
    */
@@ -5775,8 +5779,9 @@ export declare const NodeService: GenService<{
     output: typeof ExplainResponseSchema;
   },
   /**
-   * Drain has a node leave its cluster: it takes no new work, and ends when it has nothing any more that somebody needs. It answers at once with what the
-   * node still has, and may be repeated. It is FAILED_PRECONDITION for a node that cannot leave, such as a head, and NOT_FOUND when the node does not live.
+   * Drain makes a node leave its cluster. The node accepts no new work, and shuts down when nothing on it is needed any more. The call returns
+   * immediately with the node's remaining work, and may be repeated. It fails with FAILED_PRECONDITION if the node cannot leave, such as the
+   * only server, and with NOT_FOUND if the node is not alive.
    *
    * @generated from rpc mobula.v1.NodeService.Drain
    */
@@ -5786,8 +5791,8 @@ export declare const NodeService: GenService<{
     output: typeof DrainResponseSchema;
   },
   /**
-   * Shutdown ends the node in order; it answers before the node has ended. It may be repeated. A node that belongs to a driver
-   * refuses with FAILED_PRECONDITION: it ends with its driver.
+   * Shutdown shuts the node down gracefully. It returns before the node has exited, and may be repeated. A driver's embedded node refuses with
+   * FAILED_PRECONDITION, because it stops with its driver.
    *
    * @generated from rpc mobula.v1.NodeService.Shutdown
    */

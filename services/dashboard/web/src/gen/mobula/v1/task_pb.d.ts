@@ -2,7 +2,7 @@
 // @generated from file mobula/v1/task.proto (package mobula.v1, syntax proto3)
 /* eslint-disable */
 
-// Templates and options: what of a task or an actor is the same for many calls, and so is sent once.
+// Templates and options: the parts of a task or an actor that many calls share, and that are therefore sent once.
 
 import type { GenEnum, GenFile } from "@bufbuild/protobuf/codegenv2";
 
@@ -59,7 +59,7 @@ export declare type LanguageJson = "LANGUAGE_UNSPECIFIED" | "LANGUAGE_GO" | "LAN
 export declare const LanguageSchema: GenEnum<Language, LanguageJson>;
 
 /**
- * Isolation says with whom a task or an actor shares its process.
+ * Isolation says whether a task or an actor shares its process.
  *
  * @generated from enum mobula.v1.Isolation
  */
@@ -87,7 +87,7 @@ export enum Isolation {
 }
 
 /**
- * Isolation says with whom a task or an actor shares its process.
+ * Isolation says whether a task or an actor shares its process.
  *
  * @generated from enum mobula.v1.Isolation
  */
@@ -99,7 +99,7 @@ export declare type IsolationJson = "ISOLATION_UNSPECIFIED" | "ISOLATION_SHARED"
 export declare const IsolationSchema: GenEnum<Isolation, IsolationJson>;
 
 /**
- * TemplateKind says what a template makes.
+ * TemplateKind says what kind of task a template describes.
  *
  * @generated from enum mobula.v1.TemplateKind
  */
@@ -134,7 +134,7 @@ export enum TemplateKind {
 }
 
 /**
- * TemplateKind says what a template makes.
+ * TemplateKind says what kind of task a template describes.
  *
  * @generated from enum mobula.v1.TemplateKind
  */

@@ -2,7 +2,7 @@
 // @generated from file mobula/servers/v1/servers.proto (package mobula.servers.v1, syntax proto3)
 /* eslint-disable */
 
-// How the servers of the control plane are looked after. It is a package of its own so that programs which embed a node do not
+// The administration of the control plane's servers. It is a separate package, so that programs which embed a node do not
 // link it.
 
 import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
@@ -37,7 +37,7 @@ export declare type ListServersRequestJson = {
 export declare const ListServersRequestSchema: GenMessage<ListServersRequest, {jsonType: ListServersRequestJson}>;
 
 /**
- * ListServersResponse is how they look from the one that answers.
+ * ListServersResponse has the servers, as the answering server sees them.
  *
  * @generated from message mobula.servers.v1.ListServersResponse
  */
@@ -65,7 +65,7 @@ export declare type ListServersResponse = Message<"mobula.servers.v1.ListServers
 };
 
 /**
- * ListServersResponse is how they look from the one that answers.
+ * ListServersResponse has the servers, as the answering server sees them.
  *
  * @generated from message mobula.servers.v1.ListServersResponse
  */
@@ -99,7 +99,7 @@ export declare type ListServersResponseJson = {
 export declare const ListServersResponseSchema: GenMessage<ListServersResponse, {jsonType: ListServersResponseJson}>;
 
 /**
- * ServerHealth is how one server looks.
+ * ServerHealth is the health of one server.
  *
  * @generated from message mobula.servers.v1.ServerHealth
  */
@@ -133,7 +133,7 @@ export declare type ServerHealth = Message<"mobula.servers.v1.ServerHealth"> & {
   leads: number[];
 
   /**
-   * How many entries of the logs it lacked when it was heard last.
+   * How many log entries it lacked when it last answered.
    *
    * @generated from field: uint64 behind = 5;
    */
@@ -148,7 +148,7 @@ export declare type ServerHealth = Message<"mobula.servers.v1.ServerHealth"> & {
 };
 
 /**
- * ServerHealth is how one server looks.
+ * ServerHealth is the health of one server.
  *
  * @generated from message mobula.servers.v1.ServerHealth
  */
@@ -182,7 +182,7 @@ export declare type ServerHealthJson = {
   leads?: number[];
 
   /**
-   * How many entries of the logs it lacked when it was heard last.
+   * How many log entries it lacked when it last answered.
    *
    * @generated from field: uint64 behind = 5;
    */
@@ -209,7 +209,7 @@ export declare const ServerHealthSchema: GenMessage<ServerHealth, {jsonType: Ser
  */
 export declare const ServersService: GenService<{
   /**
-   * ListServers tells how the servers look from this one. It works without a majority.
+   * ListServers lists the servers as this server sees them. It works without a majority.
    *
    * @generated from rpc mobula.servers.v1.ServersService.ListServers
    */
