@@ -13,6 +13,7 @@ import (
 
 	"github.com/mobula-dev/mobula/agent"
 	"github.com/mobula-dev/mobula/agent/cluster"
+	"github.com/mobula-dev/mobula/cmd/mobula/raycmd"
 	"github.com/mobula-dev/mobula/internal/takeover"
 	"github.com/mobula-dev/mobula/services/dashboard"
 	"github.com/mobula-dev/mobula/services/metrics"
@@ -53,6 +54,9 @@ func run() int {
 	err := newRoot().ExecuteContext(context.Background())
 	if err == nil {
 		return 0
+	}
+	if exit, silent := errors.AsType[*raycmd.ExitError](err); silent {
+		return exit.Status
 	}
 	fmt.Fprintln(os.Stderr, "mobula:", err)
 	if _, usage := errors.AsType[*usageError](err); usage {
@@ -121,7 +125,7 @@ func newRoot() *cobra.Command {
 	add("call", newDescribe(), newCall(), newServe())
 	add("stop", newStop(), newCancel(), newKill())
 	add("care", newControlPlane(), newToken(), newBackup(), newRestore())
-	root.AddCommand(newTune(), newVersion())
+	root.AddCommand(raycmd.New(buildVersion()), newTune(), newVersion())
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return &usageError{err: err, command: cmd.CommandPath()} })
 	markUsage(root)
 	return root

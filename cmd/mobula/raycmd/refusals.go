@@ -1,0 +1,38 @@
+package raycmd
+
+import (
+	"fmt"
+
+	"github.com/spf13/cobra"
+)
+
+// refusals returns the commands of Ray that Mobula does not have. Each fails with a sentence that says what to do instead.
+func refusals() []*cobra.Command {
+	const launcher = `Mobula has no cluster launcher. Create the machines with your own tools, and run "ray start" on each`
+	var commands []*cobra.Command
+	for _, r := range []struct {
+		names  []string
+		advice string
+	}{
+		{[]string{"up", "down", "attach", "exec", "submit", "rsync-up", "rsync-down", "get-head-ip", "get-worker-ips", "monitor", "dashboard"}, launcher},
+		{[]string{"debug"}, `Mobula has no remote debugger. "mobula stack" shows what workers are doing`},
+		{[]string{"kuberay-autoscaler"}, "Mobula has no autoscaler. Set enableInTreeAutoscaling to false"},
+		{[]string{"drain-node"}, `Use "mobula drain"`},
+		{[]string{"get"}, `Use "ray list" with --filter, or "mobula explain"`},
+		{[]string{"logs"}, `Use "mobula logs"`},
+		{[]string{"memory"}, `Use "mobula memory"`},
+		{[]string{"stack"}, `Use "mobula stack"`},
+		{[]string{"summary"}, `Use "mobula summary"`},
+		{[]string{"timeline"}, `Use "mobula timeline"`},
+	} {
+		for _, name := range r.names {
+			commands = append(commands, &cobra.Command{
+				Use: name, Hidden: true, DisableFlagParsing: true,
+				RunE: func(*cobra.Command, []string) error {
+					return fmt.Errorf("%q is not supported. %s", "ray "+name, r.advice)
+				},
+			})
+		}
+	}
+	return commands
+}
