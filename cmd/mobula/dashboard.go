@@ -15,8 +15,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mobula-dev/mobula/agent"
+	"github.com/mobula-dev/mobula/cmd/mobula/httpport"
 	"github.com/mobula-dev/mobula/internal/dashboardconfig"
 	"github.com/mobula-dev/mobula/services/dashboard"
+	"github.com/mobula-dev/mobula/services/httpapi"
 )
 
 const dashboardHelp = `Open the dashboard of a running node in a browser. The command prints a link with a login code that
@@ -34,6 +36,7 @@ Ctrl-C. "mobula up --history-dir" writes such records.
 type dashboardOptions struct {
 	dashboardconfig.Settings
 	off bool // --no-dashboard
+	api httpapi.Config
 }
 
 // listenFlags are the flags that addressFlags adds.
@@ -49,6 +52,7 @@ func (o *dashboardOptions) addressFlags(cmd *cobra.Command) {
 // nodeFlags adds the flags of up and join.
 func (o *dashboardOptions) nodeFlags(cmd *cobra.Command) {
 	o.addressFlags(cmd)
+	httpport.TLSFlags(cmd, &o.api)
 	cmd.Flags().StringVar(&o.HistoryDir, "history-dir", "", "`directory` in which each job of the cluster leaves a record, for the dashboard and for reports (default: no records)")
 }
 
@@ -69,9 +73,9 @@ func (o *dashboardOptions) apply(cmd *cobra.Command, cfg *agent.Config) error {
 	if o.off && given(cmd, listenFlags...) {
 		return errors.New("--no-dashboard cannot be combined with the other --dashboard flags")
 	}
-	cfg.Dashboard, cfg.OpenDashboard = o.Settings, dashboard.Open
+	cfg.Dashboard, cfg.OpenDashboard = o.Settings, httpport.Opener(&o.api)
 	cfg.Dashboard.Serve = !o.off && (cfg.Join == nil || given(cmd, listenFlags...))
-	if err := o.check(); err != nil || o.HistoryDir == "" {
+	if err := errors.Join(o.check(), httpport.CheckTLS(&o.api, cfg.Dashboard.Serve)); err != nil || o.HistoryDir == "" {
 		return err
 	}
 	var err error

@@ -25,10 +25,12 @@ type Settings struct {
 	AllowedHosts []string
 	// HistoryDir is the directory in which each job leaves a record. If it is empty, no job is recorded.
 	HistoryDir string
+	// HealthAddress is the host:port of the node's health port, which only the mobula program serves. If it is empty, there is none.
+	HealthAddress string `json:"-"`
 }
 
 // Wanted reports whether the settings ask for anything.
-func (s Settings) Wanted() bool { return s.Serve || s.HistoryDir != "" }
+func (s Settings) Wanted() bool { return s.Serve || s.HistoryDir != "" || s.HealthAddress != "" }
 
 // Node is the node that a dashboard shows.
 type Node struct {

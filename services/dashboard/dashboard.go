@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 
 	"github.com/mobula-dev/mobula/internal/dashboardconfig"
+	"github.com/mobula-dev/mobula/internal/httproute"
 	"github.com/mobula-dev/mobula/services/dashboard/internal/record"
 )
 
@@ -25,20 +26,24 @@ type nodeDashboard struct {
 }
 
 // Open starts the dashboard of a node, as the settings ask for it. It implements dashboardconfig.Open.
-func Open(settings dashboardconfig.Settings, node dashboardconfig.Node) (_ io.Closer, err error) {
+func Open(settings dashboardconfig.Settings, node dashboardconfig.Node) (io.Closer, error) {
+	return openNode(httproute.Front{}, settings, node)
+}
+
+func openNode(front httproute.Front, settings dashboardconfig.Settings, node dashboardconfig.Node) (_ io.Closer, err error) {
 	if settings.HistoryDir != "" {
 		if settings.HistoryDir, err = filepath.Abs(settings.HistoryDir); err != nil {
 			return nil, fmt.Errorf("find the history directory: %w", err)
 		}
 	}
 	d := &nodeDashboard{accessPath: filepath.Join(node.Dir, dashboardconfig.AccessFile)}
-	if err := d.open(settings, node); err != nil {
+	if err := d.open(front, settings, node); err != nil {
 		return nil, errors.Join(err, d.Close())
 	}
 	return d, nil
 }
 
-func (d *nodeDashboard) open(settings dashboardconfig.Settings, node dashboardconfig.Node) (err error) {
+func (d *nodeDashboard) open(front httproute.Front, settings dashboardconfig.Settings, node dashboardconfig.Node) (err error) {
 	jobs := NodeJobs(node.Conn, settings.HistoryDir, node.Version)
 	if settings.HistoryDir != "" {
 		if d.recorder, err = record.Start(*jobs.live, jobs.history, node.Logger); err != nil {
@@ -48,8 +53,8 @@ func (d *nodeDashboard) open(settings dashboardconfig.Settings, node dashboardco
 	if !settings.Serve {
 		return nil
 	}
-	d.server, err = serve(settings, jobs, node.Version, node.Logger)
-	if _, unusable := errors.AsType[*listenError](err); unusable && settings.Host == "" && settings.Port == dashboardconfig.DefaultPort {
+	d.server, err = serve(front, settings, jobs, node.Version, node.Logger)
+	if _, unusable := errors.AsType[*listenError](err); unusable && !front.FixedPort && settings.Host == "" && settings.Port == dashboardconfig.DefaultPort {
 		// Nobody asked for this address. A sandbox without a network can still run a node.
 		node.Logger.Warn("the dashboard is off", "error", err)
 		return nil
@@ -81,5 +86,5 @@ func ServeHistory(settings dashboardconfig.Settings, version string, log *slog.L
 	if _, err := jobs.history.List(); err != nil {
 		return nil, fmt.Errorf("read the history directory: %w", err)
 	}
-	return serve(settings, jobs, version, log)
+	return serve(httproute.Front{}, settings, jobs, version, log)
 }

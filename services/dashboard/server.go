@@ -13,9 +13,8 @@ import (
 	"syscall"
 	"time"
 
-	"golang.org/x/net/netutil"
-
 	"github.com/mobula-dev/mobula/internal/dashboardconfig"
+	"github.com/mobula-dev/mobula/internal/httproute"
 	"github.com/mobula-dev/mobula/services/dashboard/internal/login"
 )
 
@@ -42,22 +41,27 @@ type Server struct {
 }
 
 // serve listens as the settings say, and serves until Close.
-func serve(settings dashboardconfig.Settings, jobs Jobs, version string, log *slog.Logger) (*Server, error) {
+func serve(front httproute.Front, settings dashboardconfig.Settings, jobs Jobs, version string, log *slog.Logger) (*Server, error) {
 	host := cmp.Or(strings.Trim(settings.Host, "[]"), "127.0.0.1")
-	listener, err := listen(host, settings.Port)
+	listener, err := listen(host, settings.Port, front.FixedPort)
 	if err != nil {
 		return nil, &listenError{err}
 	}
 	at, _ := listener.Addr().(*net.TCPAddr)
-	s := &Server{access: newAccess(host, settings.Port, at)}
+	s := &Server{access: newAccess(host, settings.Port, at, front.TLS != nil)}
 	s.api = newAPI(login.New(s.access.Token, s.access.ReadToken), jobs, version)
+	guard := newGuard(host, settings.AllowedHosts, route(s.api))
 	s.http = http.Server{
-		Handler:           newGuard(host, settings.AllowedHosts, route(s.api)),
+		Handler:           guard,
 		ReadHeaderTimeout: requestTimeout, ReadTimeout: requestTimeout, WriteTimeout: responseTimeout, IdleTimeout: idleTimeout,
 		MaxHeaderBytes: headerBytesMax, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelWarn), ConnState: s.count,
 	}
+	if listener, err = s.attach(front, guard, listener); err != nil {
+		s.api.close()
+		return nil, errors.Join(err, listener.Close())
+	}
 	s.serving.Go(func() {
-		if err := s.http.Serve(netutil.LimitListener(listener, connectionsMax)); !errors.Is(err, http.ErrServerClosed) {
+		if err := s.http.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
 			log.Error("the dashboard is no longer served", "error", err)
 		}
 	})
@@ -95,14 +99,14 @@ func (e *listenError) Error() string { return "serve the dashboard: " + e.err.Er
 // Unwrap returns the cause.
 func (e *listenError) Unwrap() error { return e.err }
 
-// listen listens on a port or, if that is taken, on another. It prefers the following ports, so that the address stays the same across
-// restarts.
-func listen(host string, port int) (net.Listener, error) {
+// listen listens on a port or, if that is taken and not fixed, on another. It prefers the following ports, so that the address stays
+// the same across restarts.
+func listen(host string, port int, fixed bool) (net.Listener, error) {
 	if port < 0 || port > portMax {
 		return nil, fmt.Errorf("the port is %d, but must be from 0 to %d", port, portMax)
 	}
 	for p := port; p <= min(port+followingPorts, portMax); p++ {
-		if l, err := net.Listen("tcp", net.JoinHostPort(host, strconv.Itoa(p))); !errors.Is(err, syscall.EADDRINUSE) {
+		if l, err := net.Listen("tcp", net.JoinHostPort(host, strconv.Itoa(p))); fixed || !errors.Is(err, syscall.EADDRINUSE) {
 			return l, err
 		}
 	}
@@ -110,15 +114,19 @@ func listen(host string, port int) (net.Listener, error) {
 }
 
 // newAccess creates the tokens of a dashboard that was asked to listen on host and port, and listens at an address.
-func newAccess(host string, port int, at *net.TCPAddr) Access {
+func newAccess(host string, port int, at *net.TCPAddr, encrypted bool) Access {
 	if at.IP.IsUnspecified() {
 		host = "127.0.0.1"
 	}
-	a := Access{URL: "http://" + net.JoinHostPort(host, strconv.Itoa(at.Port)), Token: login.NewToken(), ReadToken: login.NewToken()}
+	scheme := "http://"
+	if encrypted {
+		scheme = "https://"
+	}
+	a := Access{URL: scheme + net.JoinHostPort(host, strconv.Itoa(at.Port)), Token: login.NewToken(), ReadToken: login.NewToken()}
 	if port != 0 && port != at.Port {
 		a.Notes = append(a.Notes, fmt.Sprintf("Port %d is taken, so the dashboard uses port %d.", port, at.Port))
 	}
-	if !at.IP.IsLoopback() {
+	if !at.IP.IsLoopback() && !encrypted {
 		a.Notes = append(a.Notes, "Other machines can reach the dashboard. It requires a login, but its traffic is not encrypted.")
 	}
 	return a
