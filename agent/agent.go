@@ -102,12 +102,16 @@ type Config struct {
 	// Listen is the address on which the node listens for other nodes: "HOST", "HOST:PORT" or "HOST:FIRST-LAST". If it is empty, a head
 	// runs standalone, and a member listens on the local address from which it reached its server.
 	Listen string
+	// AnyPort makes the system pick the port if Listen names none. Otherwise the node prefers port 6380.
+	AnyPort bool `json:",omitzero"`
 	// Advertise is the address that other nodes should dial, "HOST" or "HOST:PORT", if it differs from the listening address.
 	Advertise string
 	// Distant makes the node treat nodes on the same machine as remote, so that objects are transferred over the network too.
 	Distant bool
 	// Join makes the node join an existing cluster.
 	Join *Join
+	// SharedSecret makes a head also admit members that have this secret, and makes a member without a join token use it. It may be nil.
+	SharedSecret *SharedSecret `json:"-"`
 	// CertificateLifetime is how long the certificates that a server issues are valid. They are renewed before they expire. 0 means one
 	// day.
 	CertificateLifetime time.Duration

@@ -25,6 +25,14 @@ type Join struct {
 	Control bool
 }
 
+// SharedSecret is a secret that a head and its members have before any of them starts. It admits members, but no servers.
+type SharedSecret struct {
+	// Value is the secret. It must have at least 22 characters.
+	Value string
+	// Disabled turns authentication off, in place of a Value: the head admits every machine, and the member trusts any such head.
+	Disabled bool
+}
+
 // Cluster is a node's membership in a cluster. Package cluster has the only implementation; the interface keeps it out of programs that
 // only embed a node. The agent calls the methods in this order, from one goroutine. After a failure it continues with StopHeartbeats.
 type Cluster interface {

@@ -23,6 +23,8 @@ const (
 	User
 	// Anonymous is anyone who reaches the cluster port without a certificate from the cluster.
 	Anonymous
+	// SecretHolder is a machine without a certificate that has proved the cluster's shared secret.
+	SecretHolder
 )
 
 // declared lists the allowed roles by service and method. The names are written out so that a program links only the services that it
@@ -30,12 +32,12 @@ const (
 var declared = map[string]map[string]Role{
 	"/mobula.v1.NodeService/": {
 		"Shutdown": User, "Drain": Node | User, "Explain": Node | User, "GetStatus": Node | User, "GetClock": Node | User,
-		"ListTasks": Node | User, "SummarizeTasks": Node | User, "ListActors": Node | User, "ListObjects": Node | User, "ListNodes": Node | User,
+		"ListTasks": Node | User, "SummarizeTasks": Node | User, "ListActors": Node | User, "ListObjects": Node | User, "ListNodes": Node | User | SecretHolder,
 		"ListJobs": Node | User, "ListWorkers": Node | User, "ListRuntimeEnvs": Node | User, "ListPlacementGroups": Node | User,
 		"ListEvents": Node | User, "ListLogs": Node | User, "ReadLog": Node | User,
 	},
 	"/mobula.v1.ActivityService/": {
-		"GetProgress": Node | User, "GetWaiting": Node | User, "GetTaskStream": Node | User, "GetTask": Node | User, "GetUsage": Node | User,
+		"GetProgress": Node | User, "GetWaiting": Node | User | SecretHolder, "GetTaskStream": Node | User, "GetTask": Node | User, "GetUsage": Node | User,
 		"GetWaitGraph": Node | User,
 	},
 	"/mobula.v1.InspectService/": {
@@ -46,7 +48,7 @@ var declared = map[string]map[string]Role{
 		"GetRecords": Node | User, "ListRecords": Node | User, "WatchRecords": Node | User, "GetShard": Node | User, "GetLoads": Node | User,
 		"ApplyCommands": Node, "WatchEffects": Node, "Beat": Node, "FindRoom": Node, "PlaceBundles": Node,
 	},
-	"/mobula.v1.ClusterService/":         {"Join": Anonymous, "Renew": Node},
+	"/mobula.v1.ClusterService/":         {"Join": Anonymous | SecretHolder, "Renew": Node},
 	"/mobula.servers.v1.ServersService/": {"ListServers": Node | User, "RemoveServer": User, "SetShards": User, "Backup": User},
 	"/mobula.cluster.v1.AccessService/": {
 		"Probe": Node, "Enlist": Node, "CreateToken": User, "ListTokens": User, "RevokeToken": User,

@@ -54,3 +54,13 @@ func TestAnonymousCallersMayOnlyCallJoin(t *testing.T) {
 		}
 	}
 }
+
+func TestSecretHoldersMayOnlyJoinAndReadTheStatus(t *testing.T) {
+	t.Parallel()
+	allowed := map[string]bool{"/mobula.v1.ClusterService/Join": true, "/mobula.v1.NodeService/ListNodes": true, "/mobula.v1.ActivityService/GetWaiting": true}
+	for _, method := range methodsOfSchemas(t) {
+		if (Of(method)&SecretHolder != 0) != allowed[method] {
+			t.Errorf("%s may be called by %b", method, Of(method))
+		}
+	}
+}

@@ -23,8 +23,10 @@ func (s *server) Join(ctx context.Context, r *mobulav1.JoinRequest) (*mobulav1.J
 	if err := c.awaitServed(ctx); err != nil {
 		return nil, err
 	}
-	if _, err := s.checkToken(ctx, r.GetSecret()); err != nil {
-		return nil, err
+	if !transport.HasSecret(ctx) {
+		if _, err := s.checkToken(ctx, r.GetSecret()); err != nil {
+			return nil, err
+		}
 	}
 	node, err := id.FromBytes[id.Node](r.GetRef().GetNodeId())
 	if err != nil || node == (id.Node{}) {

@@ -30,7 +30,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/mobula-dev/mobula/agent"
-	"github.com/mobula-dev/mobula/agent/authority"
 	"github.com/mobula-dev/mobula/agent/failover"
 	"github.com/mobula-dev/mobula/agent/transport"
 	"github.com/mobula-dev/mobula/controlplane/replica"
@@ -69,9 +68,10 @@ type cluster struct {
 
 	registration *registry.Registration // may be nil
 
-	served  chan struct{} // closed when the two below are set
+	served  chan struct{} // closed when the three below are set
 	node    *service.Node
 	answers *rpcServer // serves this node's state to other nodes
+	holders *rpcServer // serves the machines that have the shared secret; nil unless acceptsSecret
 
 	lost    atomic.Bool     // the node has lost its cluster
 	ctx     context.Context // canceled by StopHeartbeats
@@ -81,6 +81,9 @@ type cluster struct {
 
 // Open creates a cluster or joins one. It is an agent.OpenCluster.
 func Open(ctx context.Context, host agent.Host) (agent.Cluster, error) {
+	if err := checkSecret(host.Config.SharedSecret); err != nil {
+		return nil, err
+	}
 	lease, err := parseLease(os.Getenv(leaseVariable))
 	if err != nil {
 		return nil, err
@@ -108,11 +111,11 @@ func (c *cluster) openMember(ctx context.Context, control string) error {
 	if len(replica.Peers(control)) > 0 {
 		return errors.New("the directory belongs to a server: join with --control, or use another directory")
 	}
-	token, err := authority.ParseToken(c.cfg.Join.Token)
+	with, err := memberCredential(&c.cfg)
 	if err != nil {
 		return err
 	}
-	if err := c.join(ctx, token); err != nil {
+	if err := c.join(ctx, with); err != nil {
 		return err
 	}
 	c.known = addresses{}
@@ -125,6 +128,7 @@ func (c *cluster) listen(ctx context.Context, where string) error {
 	if err != nil {
 		return fmt.Errorf("listen for other nodes: %w", err)
 	}
+	place.AnyPort = c.cfg.AnyPort
 	last, _ := transport.ParseListenAddress(c.known.Listen) // If this fails, no port is preferred.
 	if c.listener, err = place.Listen(ctx, last.First); err != nil {
 		return fmt.Errorf("listen for other nodes: %w", err)
@@ -190,6 +194,9 @@ func (c *cluster) accept() {
 		c.server.rpc = c.serveRPC(c.server.Register)
 		protocols = append(protocols, transport.ProtocolGRPC, transport.ProtocolServers)
 	}
+	if c.acceptsSecret() {
+		protocols = append(protocols, transport.ProtocolSecret)
+	}
 	c.port = transport.Serve(c.listener, c.identity, protocols, c.handle, c.log)
 	if c.cfg.Distant {
 		return
@@ -211,6 +218,8 @@ func (c *cluster) handle(nc *transport.Conn) {
 	case nc.Protocol == transport.ProtocolGRPC:
 		c.server.rpc.queue.Put(nc)
 	case c.awaitServed(c.ctx) != nil:
+	case nc.Protocol == transport.ProtocolSecret:
+		c.handleSecret(nc)
 	case nc.Protocol == service.ProtocolState:
 		c.answers.queue.Put(nc)
 	default:
@@ -255,6 +264,7 @@ func (c *cluster) Dial(ctx context.Context, node id.Node, address, protocol stri
 // Serve implements agent.Cluster.
 func (c *cluster) Serve(node *service.Node, state *stateapi.Server, hasLeader bool) {
 	c.node, c.answers = node, c.serveRPC(state.Register)
+	c.serveSecretHolders(state)
 	close(c.served)
 	c.register()
 	heard := make(chan struct{})
@@ -342,6 +352,7 @@ func (c *cluster) Close() (err error) {
 		c.server.rpc.close()
 	}
 	c.answers.close()
+	c.holders.close()
 	if c.control != nil {
 		err = errors.Join(err, c.control.Close())
 	}

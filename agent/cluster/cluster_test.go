@@ -195,7 +195,7 @@ func tryJoin(t *testing.T, to *agent.Join, version uint32) error {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	_, _, err = askToJoin(ctx, to.Address, token, &mobulav1.JoinRequest{Protocol: version, Secret: token.Secret[:], Build: "v2.0.0"})
+	_, _, err = askToJoin(ctx, to.Address, credential{token: token}, &mobulav1.JoinRequest{Protocol: version, Secret: token.Secret[:], Build: "v2.0.0"})
 	return err
 }
 

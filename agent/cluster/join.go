@@ -35,14 +35,14 @@ func (c *cluster) given() (all []string) {
 }
 
 // join obtains a certificate from the first reachable server. It tries the given addresses first, then those saved before the restart.
-func (c *cluster) join(ctx context.Context, token authority.Token) error {
+func (c *cluster) join(ctx context.Context, with credential) error {
 	var failures []error
 	all := append(c.given(), c.known.Servers...)
 	for i, address := range all {
 		if slices.Contains(all[:i], address) {
 			continue
 		}
-		err := c.joinAt(ctx, address, token)
+		err := c.joinAt(ctx, address, with)
 		if err == nil {
 			return nil
 		}
@@ -54,13 +54,13 @@ func (c *cluster) join(ctx context.Context, token authority.Token) error {
 	return errors.Join(failures...)
 }
 
-func (c *cluster) joinAt(ctx context.Context, address string, token authority.Token) error {
+func (c *cluster) joinAt(ctx context.Context, address string, with credential) error {
 	key, request, err := newRequest()
 	if err != nil {
 		return err
 	}
-	answer, via, err := askToJoin(ctx, address, token, &mobulav1.JoinRequest{
-		Protocol: protocolVersion, Secret: token.Secret[:], SigningRequest: request, Ref: c.ref, Build: c.cfg.Build,
+	answer, via, err := askToJoin(ctx, address, with, &mobulav1.JoinRequest{
+		Protocol: protocolVersion, Secret: with.token.Secret[:], SigningRequest: request, Ref: c.ref, Build: c.cfg.Build,
 	})
 	if err != nil {
 		return err
@@ -69,7 +69,7 @@ func (c *cluster) joinAt(ctx context.Context, address string, token authority.To
 	if err != nil {
 		return fmt.Errorf("read the authority of the cluster: %w", err)
 	}
-	if authority.FingerprintOf(root) != token.Authority {
+	if with.shared == nil && authority.FingerprintOf(root) != with.token.Authority {
 		return errors.New("the head's certificate authority does not match the token")
 	}
 	c.firstServer, c.via = address, via
@@ -117,11 +117,26 @@ func withPort(address string) string {
 }
 
 // askToJoin asks the head at an address for a certificate.
-func askToJoin(ctx context.Context, address string, token authority.Token, r *mobulav1.JoinRequest) (answer *mobulav1.JoinResponse, via net.Addr, err error) {
-	nc, err := transport.DialBootstrap(ctx, address, token.Authority) // Dialing outside gRPC gives a clearer error.
+func askToJoin(ctx context.Context, address string, with credential, r *mobulav1.JoinRequest) (answer *mobulav1.JoinResponse, via net.Addr, err error) {
+	nc, err := with.dial(ctx, address) // Dialing outside gRPC gives a clearer error.
 	if err != nil {
 		return nil, nil, err
 	}
+	client, err := clientOver(nc)
+	if err != nil {
+		return nil, nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
+	defer cancel()
+	answer, err = mobulav1.NewClusterServiceClient(client).Join(ctx, r)
+	if err != nil {
+		err = &agent.APIError{Code: status.Code(err), Message: status.Convert(err).Message()}
+	}
+	return answer, nc.LocalAddr(), errors.Join(err, client.Close())
+}
+
+// clientOver returns a gRPC client that owns one authenticated connection, and opens no other.
+func clientOver(nc net.Conn) (*grpc.ClientConn, error) {
 	ready := make(chan net.Conn, 1)
 	ready <- nc
 	client, err := grpc.NewClient("passthrough:///head",
@@ -136,13 +151,7 @@ func askToJoin(ctx context.Context, address string, token authority.Token, r *mo
 		grpc.WithTransportCredentials(transport.Credentials{}),
 	)
 	if err != nil {
-		return nil, nil, errors.Join(err, nc.Close())
+		return nil, errors.Join(err, nc.Close())
 	}
-	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
-	defer cancel()
-	answer, err = mobulav1.NewClusterServiceClient(client).Join(ctx, r)
-	if err != nil {
-		err = &agent.APIError{Code: status.Code(err), Message: status.Convert(err).Message()}
-	}
-	return answer, nc.LocalAddr(), errors.Join(err, client.Close())
+	return client, nil
 }

@@ -66,6 +66,9 @@ func caller(ctx context.Context) (authz.Role, error) {
 	if node, ok := transport.Caller(ctx); ok && node != (id.Node{}) {
 		return authz.Node, nil
 	}
+	if transport.HasSecret(ctx) {
+		return authz.SecretHolder, nil
+	}
 	return authz.Anonymous, nil
 }
 

@@ -95,7 +95,7 @@ func (c *cluster) prepareDirectory(ctx context.Context, control string) error {
 	if err != nil {
 		return err
 	}
-	if err := c.join(ctx, token); err != nil {
+	if err := c.join(ctx, credential{token: token}); err != nil {
 		return err
 	}
 	return c.enlist(ctx, token, control)

@@ -21,6 +21,8 @@ type ListenAddress struct {
 	Host string
 	// First and Last bound the port. If both are zero, the node uses DefaultPort if it is free, and any free port otherwise.
 	First, Last uint16
+	// AnyPort leaves DefaultPort alone: if First is zero, the system picks a free port.
+	AnyPort bool
 }
 
 // ParseListenAddress parses "HOST", "HOST:PORT" or "HOST:FIRST-LAST". An IPv6 address must be in brackets if a port follows.
@@ -74,6 +76,9 @@ func split(text string) (host, port string, err error) {
 // Listen opens the first free port in the range. It tries prefer first, if that is in the range and is not 0.
 func (p ListenAddress) Listen(ctx context.Context, prefer uint16) (net.Listener, error) {
 	ports := []int{DefaultPort, 0}
+	if p.AnyPort {
+		ports = ports[1:]
+	}
 	if p.First != 0 {
 		ports = ports[:0]
 		for port := int(p.First); port <= int(p.Last); port++ {
@@ -90,9 +95,22 @@ func (p ListenAddress) Listen(ctx context.Context, prefer uint16) (net.Listener,
 		}
 	}
 	if p.First == p.Last {
-		return nil, fmt.Errorf("port %d of %s is taken: name another one, or a range such as %d-%d", p.First, p.host(), p.First, min(int(p.First)+10, 65535))
+		return nil, &PortTakenError{Host: p.host(), Port: int(p.First)}
 	}
 	return nil, fmt.Errorf("all ports of %s from %d to %d are taken", p.host(), p.First, p.Last)
+}
+
+// PortTakenError says that another socket has the one port on which a node may listen.
+type PortTakenError struct {
+	// Host describes the address.
+	Host string
+	// Port is the port.
+	Port int
+}
+
+// Error suggests a range.
+func (e *PortTakenError) Error() string {
+	return fmt.Sprintf("port %d of %s is taken: name another one, or a range such as %d-%d", e.Port, e.Host, e.Port, min(e.Port+10, 65535))
 }
 
 func (p ListenAddress) host() string {

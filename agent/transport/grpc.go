@@ -73,7 +73,8 @@ type Credentials struct{}
 // info identifies the peer to gRPC and to handlers.
 type info struct {
 	credentials.CommonAuthInfo
-	node id.Node
+	node      id.Node
+	hasSecret bool
 }
 
 // AuthType implements credentials.AuthInfo.
@@ -97,7 +98,9 @@ func (Credentials) ServerHandshake(nc net.Conn) (net.Conn, credentials.AuthInfo,
 	if !ok {
 		return nil, nil, errForeignConn
 	}
-	return nc, infoOf(c.Node), nil
+	i := infoOf(c.Node)
+	i.hasSecret = c.hasSecret
+	return nc, i, nil
 }
 
 // Info implements credentials.TransportCredentials.
@@ -120,4 +123,14 @@ func Caller(ctx context.Context) (node id.Node, ok bool) {
 	}
 	i, ok := p.AuthInfo.(info)
 	return i.node, ok
+}
+
+// HasSecret reports whether the caller has proved that it has the cluster's shared secret.
+func HasSecret(ctx context.Context) bool {
+	p, _ := peer.FromContext(ctx)
+	if p == nil {
+		return false
+	}
+	i, ok := p.AuthInfo.(info)
+	return ok && i.hasSecret
 }

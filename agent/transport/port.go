@@ -49,9 +49,10 @@ type Conn struct {
 	// Protocol is the negotiated protocol.
 	Protocol string
 
-	beneath net.Conn // the connection below TLS
-	port    *Port
-	once    sync.Once
+	beneath   net.Conn // the connection below TLS
+	hasSecret bool     // set by AcceptSecret
+	port      *Port
+	once      sync.Once
 }
 
 // NetConn returns the connection below TLS, like tls.Conn.NetConn. For a same-host connection it is the connection itself.
@@ -207,7 +208,7 @@ func (p *Port) handshake(nc net.Conn) (*Conn, error) {
 			err = dropTLS(nc)
 		}
 		return c, err
-	case c.Protocol != ProtocolGRPC:
+	case c.Protocol != ProtocolGRPC && c.Protocol != ProtocolSecret:
 		return nil, errors.New("the peer has no certificate from the cluster")
 	}
 	return c, nil
