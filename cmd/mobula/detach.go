@@ -157,6 +157,18 @@ func takeReadyPipe() *os.File {
 	return os.NewFile(readyFD, "ready")
 }
 
+// takeReporter returns the function with which this node must report that it is ready, or nil if the node is not detached.
+func takeReporter() func(banner string) error {
+	ready := takeReadyPipe()
+	if ready == nil {
+		return nil
+	}
+	return func(banner string) error {
+		_, err := io.WriteString(ready, readyMark+banner)
+		return errors.Join(err, ready.Close())
+	}
+}
+
 // serveDetached runs a node and reports on the pipe when it is serving.
 func serveDetached(cmd *cobra.Command, cfg agent.Config, ready *os.File) error {
 	return serve(cmd.Context(), cfg, func(banner string) error {

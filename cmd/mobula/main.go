@@ -125,7 +125,7 @@ func newRoot() *cobra.Command {
 	add("call", newDescribe(), newCall(), newServe())
 	add("stop", newStop(), newCancel(), newKill())
 	add("care", newControlPlane(), newToken(), newBackup(), newRestore())
-	root.AddCommand(raycmd.New(buildVersion()), newTune(), newVersion())
+	root.AddCommand(raycmd.New(raycmd.Program{Version: buildVersion(), Detach: detach, Detached: takeReporter}), newTune(), newVersion())
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return &usageError{err: err, command: cmd.CommandPath()} })
 	markUsage(root)
 	return root

@@ -52,7 +52,7 @@ func Find(ctx context.Context, address string) (Node, error) {
 	}
 	slices.SortFunc(nodes, func(a, b *entry) int { return a.Started.Compare(b.Started) })
 	if address == Auto {
-		return only(nodes)
+		return only(withoutOtherJobs(nodes))
 	}
 	return match(ctx, nodes, address)
 }
@@ -89,7 +89,7 @@ func match(ctx context.Context, nodes []*entry, address string) (Node, error) {
 	}
 	// Scripts say localhost:6380, or the machine's name, whichever of the machine's addresses the node listens on.
 	hasPort := func(own string) bool { return strings.HasSuffix(own, ":"+port) }
-	if i := slices.IndexFunc(nodes, func(e *entry) bool { return slices.ContainsFunc(e.Own, hasPort) }); i >= 0 && isLocal(ips) {
+	if i := slices.IndexFunc(nodes, func(e *entry) bool { return slices.ContainsFunc(e.Own, hasPort) }); i >= 0 && IsLocal(ips) {
 		return Node{Dir: nodes[i].Dir, Indirect: !slices.ContainsFunc(nodes[i].Own, isWildcard)}, nil
 	}
 	return Node{}, fmt.Errorf("no Mobula node runs at %s: start one with `mobula up` and `--listen %[1]s`, or, if that cluster runs on other "+
@@ -133,8 +133,8 @@ func overlap(a, b []netip.Addr) bool {
 	return slices.ContainsFunc(a, func(ip netip.Addr) bool { return slices.Contains(b, ip) })
 }
 
-// isLocal reports whether one of the addresses is this machine's.
-func isLocal(ips []netip.Addr) bool {
+// IsLocal reports whether one of the addresses is this machine's.
+func IsLocal(ips []netip.Addr) bool {
 	var local []netip.Addr
 	addresses, _ := net.InterfaceAddrs() // Without them only loopback addresses count.
 	for _, a := range addresses {

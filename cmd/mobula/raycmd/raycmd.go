@@ -6,6 +6,7 @@ package raycmd
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -19,8 +20,29 @@ exit statuses. The Python package mobula-ray provides them under the names "ray"
   mobula ray status
   mobula ray stop`
 
-// New returns the command group. build is the version of Mobula.
-func New(build string) *cobra.Command {
+// callTimeout bounds a request to a node.
+const callTimeout = 30 * time.Second
+
+// addressDefault ends the help of a flag that names a cluster.
+const addressDefault = " (default: $MOBULA_ADDRESS, or else $RAY_ADDRESS, or else the cluster of this machine's node)"
+
+// addressLabel is the label that has a node's IP address.
+const addressLabel = "mobula.dev/address"
+
+// Program is what the commands need from the program that has them.
+type Program struct {
+	// Version is the version of Mobula.
+	Version string
+	// Detach runs the program again in the background, with the same arguments and with its log in dir. When that process has reported
+	// that it is ready, Detach prints its banner and returns.
+	Detach func(cmd *cobra.Command, dir string) error
+	// Detached returns the function with which a process that Detach has started reports that it is ready. In other processes it
+	// returns nil.
+	Detached func() (report func(banner string) error)
+}
+
+// New returns the command group.
+func New(program Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "ray", Short: "Run Ray's commands", Long: help, Args: cobra.NoArgs, Version: rayversion.Version,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
@@ -28,8 +50,7 @@ func New(build string) *cobra.Command {
 	// Scripts take the third word of the output, so Mobula's own version cannot be in it.
 	cmd.SetVersionTemplate("ray, version {{.Version}}\n")
 	cmd.Flags().Bool("version", false, "print the version of Ray whose commands these are")
-	_ = build
-	cmd.AddCommand(newGetAuthToken())
+	cmd.AddCommand(newStart(program), newStop(), newStatus(), newHealthCheck(), newSymmetricRun(program), newGetAuthToken())
 	cmd.AddCommand(refusals()...)
 	return cmd
 }

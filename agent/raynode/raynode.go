@@ -1,0 +1,180 @@
+// Package raynode runs a node in the way that Ray's start scripts expect. It implements "ray start", "ray stop" and "ray status".
+//
+// Such a node differs from one of "mobula up" in these ways:
+//
+//   - It keeps nothing across starts. Each start has a new directory, and a head creates a new cluster with a new certificate authority.
+//   - Members join with a shared secret, which is Ray's authentication token.
+//   - A member waits for a head that is not up yet. If it loses its head, it stops its work, waits again, and joins as a new node.
+package raynode
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"google.golang.org/grpc/codes"
+
+	"github.com/mobula-dev/mobula/agent"
+	"github.com/mobula-dev/mobula/agent/transport"
+	"github.com/mobula-dev/mobula/internal/backoff"
+)
+
+// The first and the longest delay between two attempts to reach a head.
+const retryFirst, retryLimit = 50 * time.Millisecond, time.Second
+
+// Config configures Run.
+type Config struct {
+	// Node configures the node, whose directory must come from NewDir. A head needs its SharedSecret. Run finds that of a member each time
+	// the member joins.
+	Node agent.Config
+	// Password is the secret of a member that finds no token. It may be empty.
+	Password string
+	// JoinTimeout is how long a member waits for its head at the start, and RejoinTimeout how long after it has lost its head. If
+	// RejoinTimeout is 0, the member does not join again.
+	JoinTimeout, RejoinTimeout time.Duration
+	// Ready is called once, when the node first serves. If it fails, the node stops.
+	Ready func(*agent.Agent) error
+}
+
+// LostError says that a node has stopped because it lost its cluster.
+type LostError struct {
+	// Err is the cause.
+	Err error
+}
+
+// Error includes the cause.
+func (e *LostError) Error() string { return "the node has stopped: " + e.Err.Error() }
+
+// Unwrap returns the cause.
+func (e *LostError) Unwrap() error { return e.Err }
+
+// Run runs a node in this process. It returns nil if the node was asked to stop: by a signal, by Stop, through its API, or by ctx. A process
+// may call it once.
+func Run(ctx context.Context, cfg Config) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	cfg.Node.Shutdown = func(string) { cancel() }
+	underNohup := signal.Ignored(syscall.SIGHUP)
+	defer agent.OnSignal(func(os.Signal) { cancel() })()
+	if underNohup {
+		signal.Ignore(syscall.SIGHUP)
+	}
+	if err := claim(cfg.Node.Dir); err != nil {
+		return err
+	}
+	err := runEpoch(ctx, cfg, cfg.JoinTimeout)
+	cfg.Ready = func(*agent.Agent) error { return nil }
+	for {
+		lost, isLost := errors.AsType[*LostError](err)
+		if !isLost || cfg.Node.Join == nil || cfg.RejoinTimeout == 0 {
+			return err
+		}
+		cfg.Node.Logger.Warn("the node has lost its head, and waits to join again", "reason", lost.Err, "timeout", cfg.RejoinTimeout)
+		err = runEpoch(ctx, cfg, cfg.RejoinTimeout)
+	}
+}
+
+// runEpoch runs the node until ctx is done or the node has lost its cluster. A member first waits for its head.
+func runEpoch(ctx context.Context, cfg Config, wait time.Duration) error {
+	lost := make(chan error, 1)
+	cfg.Node.Lost = func(err error) { lost <- err }
+	node, err := open(ctx, cfg, wait)
+	if err != nil && ctx.Err() != nil {
+		return nil //nolint:nilerr // The start failed because the node was asked to stop.
+	} else if err != nil {
+		return advise(err)
+	}
+	cfg.Node.Logger.Info("node is ready", "address", node.Address(), "pid", os.Getpid(), "version", cfg.Node.Build)
+	if err := cfg.Ready(node); err != nil {
+		return errors.Join(fmt.Errorf("report that the node is ready: %w", err), node.Close())
+	}
+	select {
+	case <-ctx.Done():
+		cfg.Node.Logger.Info("node is stopping")
+		return node.Close()
+	case why := <-lost:
+		return errors.Join(&LostError{Err: why}, node.Close())
+	}
+}
+
+func open(ctx context.Context, cfg Config, wait time.Duration) (node *agent.Agent, err error) {
+	if cfg.Node.Join == nil {
+		return agent.Open(ctx, cfg.Node)
+	}
+	address := cfg.Node.Join.Address
+	err = untilHeadAnswers(ctx, address, wait, func() error {
+		if err := transport.PingHead(ctx, address); err != nil {
+			return err
+		}
+		secret, err := FindSecret(cfg.Password) // A head that shares the home directory creates the token before it answers.
+		if err != nil {
+			return err
+		}
+		cfg.Node.SharedSecret = &secret.SharedSecret
+		node, err = agent.Open(ctx, cfg.Node)
+		return err
+	})
+	return node, err
+}
+
+// AwaitHead waits until a head answers at an address. With a timeout of 0 it asks once. It needs no secret.
+func AwaitHead(ctx context.Context, address string, timeout time.Duration) error {
+	return advise(untilHeadAnswers(ctx, address, timeout, func() error { return transport.PingHead(ctx, address) }))
+}
+
+// untilHeadAnswers repeats an attempt while it fails for lack of a head, until the timeout has passed.
+func untilHeadAnswers(ctx context.Context, address string, timeout time.Duration, attempt func() error) error {
+	deadline, retry := time.Now().Add(timeout), backoff.New(retryFirst, retryLimit)
+	for {
+		err := attempt()
+		if !headIsAbsent(err) {
+			return err
+		}
+		if time.Now().Before(deadline) && retry.Wait(ctx) {
+			continue
+		}
+		if errors.Is(err, syscall.ECONNREFUSED) { // The usual advice names a flag of "mobula up".
+			err = errors.New(`nothing is listening there: start the head with "ray start --head"`)
+		}
+		if timeout == 0 {
+			return fmt.Errorf("no head answers at %s: %w", address, err)
+		}
+		return fmt.Errorf("no head has answered at %s for %v: %w", address, timeout, err)
+	}
+}
+
+// headIsAbsent reports whether an error may mean that the head has yet to start, or has just stopped.
+func headIsAbsent(err error) bool {
+	if answer, ok := errors.AsType[*agent.APIError](err); ok {
+		return answer.Code == codes.Unavailable || answer.Code == codes.DeadlineExceeded
+	}
+	_, unreachable := errors.AsType[*transport.DialError](err)
+	_, otherProgram := errors.AsType[tls.RecordHeaderError](err)
+	return unreachable && !otherProgram
+}
+
+// advise adds what a user of Ray's commands can do about an error.
+func advise(err error) error {
+	if taken, ok := errors.AsType[*transport.PortTakenError](err); ok {
+		return fmt.Errorf(`port %d is taken: stop the node that has it with "ray stop", or choose another port`, taken.Port)
+	}
+	for _, known := range []struct {
+		err    error
+		advice string
+	}{
+		{transport.ErrWrongSecret, tokenAdvice},
+		{transport.ErrSecretRequired, "Unset RAY_AUTH_MODE. " + tokenAdvice},
+		{transport.ErrHeadIsOpen, "Start the head with the token, or set RAY_AUTH_MODE=disabled here too"},
+		{transport.ErrTokensOnly, `Name the head of "ray start --head". A cluster of "mobula up" is joined with "mobula join"`},
+	} {
+		if errors.Is(err, known.err) {
+			return fmt.Errorf("%w. %s", err, known.advice)
+		}
+	}
+	return err
+}

@@ -1,0 +1,76 @@
+package registry
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+)
+
+// rayStartsName is the directory, in each place, with one symbolic link for each run of "ray start". The link leads to the node's directory,
+// and is named TIME-SLURM_JOB_ID, or TIME- outside Slurm. The Python client reads these links too.
+const rayStartsName = "ray"
+
+// RayStart is one run of "ray start" on this machine. Its node may be running, waiting for its head, or gone.
+type RayStart struct {
+	// Dir is the node's directory.
+	Dir string
+	// OtherJob says that the caller is in a Slurm job, and that the node was started outside that job.
+	OtherJob bool
+
+	link string
+}
+
+// RecordRayStart records a run of "ray start".
+func RecordRayStart(dir string) error {
+	name := fmt.Sprintf("%020d-%s", time.Now().UnixNano(), slurmJob())
+	var errs []error
+	for _, place := range places() {
+		links := filepath.Join(place, rayStartsName)
+		err := errors.Join(os.MkdirAll(links, 0o700), checkOwner(place))
+		if err == nil {
+			err = os.Symlink(dir, filepath.Join(links, name))
+		}
+		if err == nil {
+			return nil
+		}
+		errs = append(errs, err)
+	}
+	return errors.Join(errs...)
+}
+
+// RayStarts returns the recorded runs, the newest first.
+func RayStarts() []RayStart {
+	var starts []RayStart
+	for _, place := range places() {
+		if checkOwner(place) != nil {
+			continue
+		}
+		files, _ := os.ReadDir(filepath.Join(place, rayStartsName)) // What could be read is used.
+		for _, f := range files {
+			link := filepath.Join(place, rayStartsName, f.Name())
+			if dir, err := os.Readlink(link); err == nil {
+				_, job, _ := strings.Cut(f.Name(), "-")
+				starts = append(starts, RayStart{Dir: dir, OtherJob: slurmJob() != "" && job != slurmJob(), link: link})
+			}
+		}
+	}
+	slices.SortFunc(starts, func(a, b RayStart) int { return strings.Compare(filepath.Base(b.link), filepath.Base(a.link)) })
+	return starts
+}
+
+// Forget removes the record.
+func (s RayStart) Forget() { _ = os.Remove(s.link) } // Another process may have removed it.
+
+func slurmJob() string { return strings.ReplaceAll(os.Getenv("SLURM_JOB_ID"), "/", "_") }
+
+// withoutOtherJobs removes the nodes that "ray start" runs outside the caller's Slurm job. Jobs of one user may share a machine.
+func withoutOtherJobs(nodes []*entry) []*entry {
+	starts := RayStarts()
+	return slices.DeleteFunc(nodes, func(e *entry) bool {
+		return slices.ContainsFunc(starts, func(s RayStart) bool { return s.OtherJob && s.Dir == e.Dir })
+	})
+}
