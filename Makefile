@@ -164,7 +164,7 @@ python: build .venv/built $(PYTHON_LINTERS) ## Make .venv: the Python client, ed
 	@install -m 755 bin/mobula clients/python/src/mobula/_bin/mobula
 
 # Python that is no part of the package: programs, tools and tests, whose functions need no docstrings.
-PYTHON_OUTSIDE := examples tests/bench tests/languages tools/api tools/docs services/dashboard/web/test/programs
+PYTHON_OUTSIDE := clients/python-ray examples tests/bench tests/languages tools/api tools/docs services/dashboard/web/test/programs
 
 .PHONY: python-lint
 python-lint: python ## Check the style and types of the Python client.
@@ -172,6 +172,7 @@ python-lint: python ## Check the style and types of the Python client.
 	@cd clients/python && ../../.venv/bin/ruff check . && ../../.venv/bin/ruff format --check . && ../../.venv/bin/mypy
 	@.venv/bin/ruff check --config clients/python/pyproject.toml --ignore D1 $(PYTHON_OUTSIDE)
 	@cd tools/api && ../../.venv/bin/mypy --strict check.py
+	@cd clients/python && ../../.venv/bin/mypy ../python-ray/src/mobula_ray.py
 	@cd clients/python && ../../.venv/bin/basedpyright --pythonpath ../../.venv/bin/python
 
 .PHONY: python-test

@@ -13,7 +13,7 @@ def main() -> NoReturn:
         from mobula import _compare
 
         sys.exit(_compare.main(sys.argv[2:]))
-    if sys.argv[1:2] == ["serve"]:
+    if sys.argv[1:2] in (["serve"], ["ray"]):
         os.environ.setdefault("MOBULA_PYTHON", sys.executable)
     from mobula._program.node import StartError, find_binary
 

@@ -95,7 +95,7 @@ def init(
     Args:
         address: the address of a running node, as ``mobula up`` prints it, or its directory. The ``"host:port"`` of a cluster's head joins this
             machine's node of that cluster. ``"auto"`` joins the node of the only cluster on this machine. ``"local"`` starts a new node. The default
-            is MOBULA_ADDRESS, then RAY_ADDRESS, then a node that ``mobula up`` has started, and otherwise a new node.
+            is MOBULA_ADDRESS, then RAY_ADDRESS, then a node that ``mobula up`` or ``ray start`` has started, and otherwise a new node.
         num_cpus: the CPUs of a new node. The default is the number that the machine or the container has.
         num_gpus: the GPUs of a new node.
         resources: the custom resources of a new node, as quantities by name.
@@ -208,7 +208,7 @@ def _find(address: str | None) -> str | None:
         directory = default_directory()
         if _answers(directory):
             return directory
-        return None if address is None else lookup.look_up(address)
+        return lookup.look_up("auto") if address or any(map(_answers, lookup.ray_start_directories())) else None
     assert address is not None
     path = address.removeprefix("unix:")
     if os.path.isdir(path):

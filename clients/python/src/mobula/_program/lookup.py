@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import re
 
@@ -26,3 +27,20 @@ def look_up(address: str) -> str:
     if done.returncode:
         raise ConnectionError(done.stderr.decode(errors="replace").strip().removeprefix("mobula: "))
     return os.fsdecode(done.stdout.removesuffix(b"\n"))
+
+
+def ray_start_directories() -> list[str]:
+    """Returns the directories of this machine's nodes of ``ray start``, running or not. In a Slurm job, it returns only those of that job.
+
+    It reads the links that internal/registry keeps, so that a program without such a node need not run the mobula program.
+    """
+    state = os.environ.get("XDG_STATE_HOME", "")
+    if not os.path.isabs(state):
+        state = os.path.expanduser("~/.local/state")
+    places = [f"{state}/mobula/{os.uname().nodename}/nodes/ray", f"{os.environ.get('TMPDIR') or '/tmp'}/mobula-nodes-{os.getuid()}/ray"]
+    job = os.environ.get("SLURM_JOB_ID")
+    directories: list[str] = []
+    for place in places:
+        with contextlib.suppress(OSError):
+            directories += [os.path.join(place, name) for name in os.listdir(place) if not job or name.partition("-")[2] == job]
+    return [os.path.realpath(link) for link in directories]

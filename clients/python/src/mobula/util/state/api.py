@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from mobula._gen import controlplane_pb2, state_pb2
-from mobula._program.cluster import Addresses, address_of, is_head
+from mobula._program.cluster import NODE_NAME, Addresses, address_of, is_head
 from mobula._program.state import LIMIT, LIMIT_MAX, Filter, Listing, R, call, parse_id
 from mobula.util.state.common import (
     ActorState,
@@ -134,7 +134,8 @@ def list_nodes(
         r = n.record
         ended = r.status not in (controlplane_pb2.NODE_STATUS_ALIVE, controlplane_pb2.NODE_STATUS_DRAINING)
         rows.append(NodeState(
-            node_id=r.ref.node_id.hex(), node_ip=address_of(n)[0], is_head_node=is_head(n), state="DEAD" if ended else "ALIVE", node_name=r.hostname,
+            node_id=r.ref.node_id.hex(), node_ip=address_of(n)[0], is_head_node=is_head(n), state="DEAD" if ended else "ALIVE",
+            node_name=next((label.value for label in r.labels if label.name == NODE_NAME), r.hostname),
             resources_total=quantities({u.name: u.total for u in n.resources if u.total}),
             labels={label.name: label.value for label in r.labels}, start_time_ms=r.registered_unix_ns // MS,
             end_time_ms=r.ended_unix_ns // MS, state_message=r.cause.message or r.drain_reason or None,

@@ -1,0 +1,139 @@
+"""The package mobula-ray, and programs on the nodes of ``ray start``."""
+
+from __future__ import annotations
+
+import configparser
+import json
+import os
+import re
+import subprocess
+import sys
+import sysconfig
+import tempfile
+import urllib.request
+import zipfile
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+import mobula
+
+PROJECT = Path(__file__).parents[2] / "python-ray"
+SITE = sysconfig.get_path("purelib")
+SMALL = ["--node-ip-address=127.0.0.2", "--include-dashboard=false", "--dashboard-agent-listen-port=0", "--num-cpus=1", "--num-gpus=0"]
+
+pytestmark = pytest.mark.skipif(Path(SITE, "ray").exists(), reason="Ray is installed")
+
+
+@pytest.fixture(scope="module")
+def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    out = tmp_path_factory.mktemp("wheel")
+    subprocess.run([sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", out], cwd=PROJECT, check=True, capture_output=True)
+    (built,) = out.iterdir()
+    return built
+
+
+class Machine:
+    """A home directory with a virtual environment, which has the packages of this one and mobula-ray."""
+
+    def __init__(self, home: Path, wheel: Path, binary: str) -> None:
+        self.home = home
+        self.site = Path(sysconfig.get_path("purelib", "venv", vars={"base": home / "venv"}))
+        self._env = {"HOME": str(home), "TMPDIR": str(home), "MOBULA_BINARY": binary, "PATH": f"{home}/venv/bin:/usr/bin:/bin"}
+        subprocess.run([sys.executable, "-m", "venv", "--without-pip", home / "venv"], check=True)
+        (self.site / "outer.pth").write_text(f"import site; site.addsitedir({SITE!r})\n")
+        with zipfile.ZipFile(wheel) as files:
+            files.extractall(self.site)
+        entries = configparser.ConfigParser()
+        entries.read(self.site.glob("mobula_ray-*/entry_points.txt"))
+        self._scripts = dict(entries["console_scripts"])
+
+    def run(self, command: str, *arguments: str, **variables: str) -> subprocess.CompletedProcess[str]:
+        """Runs ``python``, or a command of the package as the script that an installer writes would."""
+        if command != "python":
+            module, function = self._scripts[command].split(":")
+            arguments = ("-c", f"import {module}; {module}.{function}()", *arguments)
+        return subprocess.run(["python", *arguments], env=self._env | variables, cwd=self.home, capture_output=True, text=True, timeout=120)
+
+    def must(self, command: str, *arguments: str, **variables: str) -> str:
+        done = self.run(command, *arguments, **variables)
+        assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout
+
+
+@pytest.fixture
+def machine(wheel: Path, binary: str) -> Iterator[Machine]:
+    with tempfile.TemporaryDirectory() as home:
+        yield Machine(Path(home), wheel, binary)
+        subprocess.run([binary, "ray", "stop", "--force"], env={"HOME": home, "TMPDIR": home}, check=True, capture_output=True)
+
+
+def test_wheel_has_no_file_of_rays_package_and_needs_this_mobula(wheel: Path) -> None:
+    with zipfile.ZipFile(wheel) as files:
+        assert {name for name in files.namelist() if ".dist-info/" not in name} == {"ray.py", "mobula_ray.py", "mobula_ray.pth"}
+        assert f"Requires-Dist: mobula=={mobula.__version__}\n" in files.read(f"mobula_ray-{mobula.__version__}.dist-info/METADATA").decode()
+
+
+PROGRAM = """
+import json, os
+import ray.util
+import ray
+
+@ray.remote
+def look():
+    import ray
+
+    return ray.util.get_node_ip_address(), os.environ.get("HF_TOKEN"), os.environ.get("RAY_AUTH_TOKEN")
+
+ray.init()
+from ray.util.state import list_nodes
+
+(node,) = ray.nodes()
+names = [node["NodeName"], list_nodes()[0].node_name]
+print(json.dumps({"version": ray.__version__, "task": ray.get(look.remote()), "names": names, "labels": node["Labels"]}))
+"""
+
+
+def test_script_that_imports_ray_runs_on_the_node_of_ray_start(machine: Machine) -> None:
+    (machine.home / "labels.yaml").write_text("zone: a\nrack: 7\n")
+    (machine.home / "script.py").write_text(PROGRAM)
+    flags = ["--node-name=first", "--labels-file=labels.yaml", "--labels=zone=b", "--temp-dir=elsewhere", "--metrics-export-port=0"]
+    variables = {"HF_TOKEN": "of the node", "RAY_AUTH_TOKEN": "a secret of enough length", "RAY_NODE_TYPE_NAME": "gpus"}
+    banner = machine.must("ray", "start", "--head", "--port=0", *SMALL, *flags, **variables)
+    seen = json.loads(machine.must("python", "script.py"))
+    assert seen["task"] == ["127.0.0.2", "of the node", None]
+    assert seen["names"] == ["first", "first"]
+    assert seen["labels"].items() >= {"zone": "b", "rack": "7", "ray.io/node-group": "gpus"}.items()
+    assert machine.must("ray", "--version") == f"ray, version {seen['version']}\n"
+
+    port = Path(re.findall(r"files in (.*)", banner)[0], "metrics", "port").read_text()
+    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://127.0.0.2:{port}/metrics", timeout=60) as metrics:
+        assert metrics.status == 200
+
+
+def test_programs_of_a_slurm_job_use_the_node_of_that_job(machine: Machine) -> None:
+    for job in "12":
+        machine.must("ray", "start", "--head", "--port=0", *SMALL, f"--node-name=job {job}", SLURM_JOB_ID=job)
+    program = "import ray; ray.init({}); print(ray.nodes()[0]['NodeName'])"
+    assert machine.must("python", "-c", program.format("'auto'"), SLURM_JOB_ID="1") == "job 1\n"
+    assert machine.must("python", "-c", program.format(""), SLURM_JOB_ID="2") == "job 2\n"
+    assert machine.must("python", "-c", program.format("num_cpus=1, include_dashboard=False"), SLURM_JOB_ID="3") == os.uname().nodename + "\n"
+
+
+def test_serve_is_the_command_of_the_group(machine: Machine) -> None:
+    echo = machine.home / "echo"
+    echo.write_text('#!/bin/sh\necho "$MOBULA_PYTHON $*"\n')
+    echo.chmod(0o755)
+    assert machine.must("serve", "status", MOBULA_BINARY=str(echo)) == f"{machine.home}/venv/bin/python ray serve status\n"
+
+
+def test_names_are_refused_beside_ray(machine: Machine) -> None:
+    (machine.site / "ray").mkdir()
+    (machine.site / "ray" / "__init__.py").touch()
+    (machine.site / "ray" / "_version.py").write_text("version = '2.60.0'\n")
+    for command in (["ray", "--version"], ["serve", "status"], ["python", "-c", "import ray"]):
+        done = machine.run(*command)
+        assert done.returncode == 1 and "both Ray" in done.stderr and "pip uninstall ray" in done.stderr
+    machine.must("python", "-c", "import importlib.util; assert importlib.util.find_spec('ray')")
+    assert machine.must("python", "-m", "mobula.ray", "-c", "import ray; print(ray.__name__)") == "mobula.ray\n"
