@@ -115,6 +115,7 @@ nav:
           - languages.md
           - python/go.md
       - operations.md
+      - ray-start.md
       - dashboard.md
       - tracing.md
   - Libraries:
@@ -130,6 +131,7 @@ nav:
       - Python errors: python/errors.md
       - typescript-examples.md
       - cli.md
+      - ray-commands.md
       - reference/commands.md
       - Annotations and typed stubs: codegen.md
       - python/coming-from-ray.md
