@@ -56,7 +56,7 @@ func DefaultAddress(address string) string {
 }
 
 func dialHead(ctx context.Context, address, password string) (*Client, error) {
-	if err := AwaitHead(ctx, address, 0); err != nil {
+	if err := CheckHead(ctx, address); err != nil {
 		return nil, err
 	}
 	secret, err := FindSecret(password)

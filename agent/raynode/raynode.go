@@ -14,6 +14,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"sync"
 	"syscall"
 	"time"
 
@@ -107,7 +108,8 @@ func open(ctx context.Context, cfg Config, wait time.Duration) (node *agent.Agen
 		return agent.Open(ctx, cfg.Node)
 	}
 	address := cfg.Node.Join.Address
-	err = untilHeadAnswers(ctx, address, wait, func() error {
+	waiting := func() { cfg.Node.Logger.Info("waiting for the head", "address", address, "timeout", wait) }
+	err = untilHeadAnswers(ctx, address, wait, waiting, func() error {
 		if err := transport.PingHead(ctx, address); err != nil {
 			return err
 		}
@@ -122,21 +124,29 @@ func open(ctx context.Context, cfg Config, wait time.Duration) (node *agent.Agen
 	return node, err
 }
 
-// AwaitHead waits until a head answers at an address. With a timeout of 0 it asks once. It needs no secret.
-func AwaitHead(ctx context.Context, address string, timeout time.Duration) error {
-	return advise(untilHeadAnswers(ctx, address, timeout, func() error { return transport.PingHead(ctx, address) }))
+// CheckHead asks once whether a head answers at an address. It needs no secret.
+func CheckHead(ctx context.Context, address string) error {
+	return AwaitHead(ctx, address, 0, func() {})
+}
+
+// AwaitHead waits until a head answers at an address. If the first attempt fails, it calls waiting.
+func AwaitHead(ctx context.Context, address string, timeout time.Duration, waiting func()) error {
+	return advise(untilHeadAnswers(ctx, address, timeout, waiting, func() error { return transport.PingHead(ctx, address) }))
 }
 
 // untilHeadAnswers repeats an attempt while it fails for lack of a head, until the timeout has passed.
-func untilHeadAnswers(ctx context.Context, address string, timeout time.Duration, attempt func() error) error {
+func untilHeadAnswers(ctx context.Context, address string, timeout time.Duration, waiting func(), attempt func() error) error {
+	waiting = sync.OnceFunc(waiting)
 	deadline, retry := time.Now().Add(timeout), backoff.New(retryFirst, retryLimit)
 	for {
 		err := attempt()
 		if !headIsAbsent(err) {
 			return err
 		}
-		if time.Now().Before(deadline) && retry.Wait(ctx) {
-			continue
+		if time.Now().Before(deadline) {
+			if waiting(); retry.Wait(ctx) {
+				continue
+			}
 		}
 		if errors.Is(err, syscall.ECONNREFUSED) { // The usual advice names a flag of "mobula up".
 			err = errors.New(`nothing is listening there: start the head with "ray start --head"`)

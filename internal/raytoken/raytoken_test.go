@@ -21,7 +21,7 @@ func emptyHome(t *testing.T) string {
 	return home
 }
 
-func TestVariableComesBeforeTheNamedFileAndThatBeforeTheHome(t *testing.T) {
+func TestVariableComesBeforeTheNamedFileAndThatBeforeTheHome(t *testing.T) { //nolint:paralleltest // it sets variables
 	named := filepath.Join(emptyHome(t), "named")
 	if _, err := Find(); !errors.Is(err, ErrNotFound) {
 		t.Fatalf("got %v", err)

@@ -29,7 +29,7 @@ neither a token nor a node on this machine.
 		if err != nil {
 			return err
 		}
-		return raynode.AwaitHead(ctx, head.String(), 0)
+		return raynode.CheckHead(ctx, head.String())
 	}
 	return cmd
 }

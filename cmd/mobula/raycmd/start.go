@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -175,7 +176,8 @@ func (l *launch) asMember(head raynode.HeadAddress, rejoinTimeout time.Duration)
 // detach starts the node in the background, and returns when it is ready.
 func (l *launch) detach() (err error) {
 	if join := l.cfg.Node.Join; join != nil { // The wait happens here, because a process in the background must be ready within a minute.
-		if err := raynode.AwaitHead(l.cmd.Context(), join.Address, l.cfg.JoinTimeout); err != nil {
+		waiting := func() { l.note(fmt.Sprintf("Waiting up to %v for the head at %s.", l.cfg.JoinTimeout, join.Address)) }
+		if err := raynode.AwaitHead(l.cmd.Context(), join.Address, l.cfg.JoinTimeout, waiting); err != nil {
 			return err
 		}
 	}
@@ -241,10 +243,8 @@ func (l *launch) banner(ctx context.Context, node *agent.Agent) (string, error) 
 		}
 	}
 	if access, err := dashboard.ReadAccess(l.cfg.Node.Dir); err == nil {
-		text += fmt.Sprintf("To log in to the dashboard at %s, run\n  mobula dashboard --address auto\n", access.URL)
-		for _, note := range access.Notes {
-			text += note + "\n"
-		}
+		lines := []string{"To log in to the dashboard at " + access.URL + ", run", "  mobula dashboard --address auto"}
+		text += strings.Join(append(lines, access.Notes...), "\n") + "\n"
 	}
 	return text + "To stop this machine's nodes, run\n  ray stop\n", nil
 }
