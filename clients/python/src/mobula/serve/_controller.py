@@ -9,7 +9,7 @@ import time
 from typing import Any
 
 from mobula import ActorHandle
-from mobula.serve import _actors, _applications, _store
+from mobula.serve import _actors, _applications, _details, _store
 from mobula.serve._control_loop import ControlLoop
 from mobula.serve._controller_state import State, decode, encode
 from mobula.serve._replica_set import DRAINING_POLL_S, own_node_drains, spawn
@@ -212,6 +212,11 @@ class ServeController:
             return ServeStatus()
         applications = {name: _applications.overview(loop.state, app, loop.nodes) for name, app in loop.state.apps.items()}
         return ServeStatus(loop.proxies.statuses(), applications, loop.state.target_capacity)
+
+    async def details(self) -> dict[str, Any] | None:
+        """Returns the document of ``GET /api/serve/applications/``, or None if Serve does not run."""
+        loop = await self._open()
+        return None if loop is None else _details.describe(loop)
 
     async def follow(self, key: str, known: Table | None, router: str, load: list[float]) -> Table | None:
         """Returns a deployment's routing table when it differs from ``known``, or after a while. Returns None if the deployment is gone."""

@@ -20,11 +20,13 @@ from mobula.serve.config import HTTPOptions, parse
 from mobula.serve.exceptions import DeployError, RayServeException
 
 
-def deploy_config(config: dict[str, Any], *, declarative: bool = True, path: str | None = None, revision: str = "") -> list[AppSpec]:
+def deploy_config(
+    config: dict[str, Any], *, declarative: bool = True, path: str | None = None, revision: str = "", wait: bool = True
+) -> list[AppSpec]:
     """Deploys the content of a file, and returns when its applications run. If an import fails or an option is refused, nothing changes.
 
     If ``declarative`` is set, the applications of earlier files that this one lacks are deleted. ``path`` is where the file is. Running
-    replicas are replaced if they were deployed with another ``revision``.
+    replicas are replaced if they were deployed with another ``revision``. Without ``wait``, it returns when the controller has the applications.
     """
     manifest, submitted = parse_manifest(config), as_json(config)
     _actors.find_controller()  # It refuses an earlier version of Serve before the imports take their time.
@@ -50,7 +52,11 @@ def deploy_config(config: dict[str, Any], *, declarative: bool = True, path: str
             raise DeployError("\n".join(failures))
         _start(manifest)
         undo.pop_all()
-    _api.deploy(specs, submitted if declarative else None)
+    source_file = submitted if declarative else None
+    if wait:
+        _api.deploy(specs, source_file)
+    else:
+        _api.call("submit", specs, source_file)
     return specs
 
 

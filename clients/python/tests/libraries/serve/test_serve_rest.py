@@ -1,0 +1,95 @@
+"""The routes below /api/serve, through the commands of ``mobula ray serve``."""
+
+import json
+import os
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+import pytest
+import requests
+import yaml
+from eventually import eventually
+
+from mobula.serve import _rest
+from mobula.serve._manifest import parse_manifest
+
+WORD = """
+import os
+from ray import serve
+
+def build(args):
+    answer = lambda: {"word": args["word"], "pid": os.getpid(), "token": os.environ.get("RAY_AUTH_TOKEN")}
+    return serve.deployment(answer, name="Word").bind()
+"""
+
+
+class Head:
+    def __init__(self, binary, directory, cwd):
+        self.binary, self.directory, self.cwd = binary, directory, cwd
+        self.environment = {name: value for name, value in os.environ.items() if not name.startswith("RAY_")}
+        self.environment |= {"MOBULA_PYTHON": sys.executable, "MOBULA_ADDRESS": directory, "RAY_AUTH_TOKEN": "the secret of the cluster"}
+
+    def run(self, *words, check=True):
+        return subprocess.run([self.binary, *words], env=self.environment, cwd=self.cwd, capture_output=True, text=True, check=check)
+
+    def request(self, method, **options):
+        access = json.loads(Path(self.directory, "http-api.json").read_text())
+        headers = {"X-Ray-Authorization": "Bearer " + access["token"]}
+        return requests.request(method, access["url"] + "/api/serve/applications/", headers=headers, timeout=120, **options)
+
+    def deploy(self, *applications):
+        config = {"http_options": {"host": "127.0.0.1", "port": 0}, "applications": list(applications)}
+        (self.cwd / "config.yaml").write_text(yaml.safe_dump(config))
+        self.run("ray", "serve", "deploy", "config.yaml")
+
+    def statuses(self):
+        return {name: app["status"] for name, app in self.request("GET").json()["applications"].items()}
+
+
+@pytest.fixture
+def head(binary, tmp_path):
+    with tempfile.TemporaryDirectory() as directory:  # The path of a socket must be short.
+        head = Head(binary, directory, tmp_path)
+        head.run("up", "--detach", "--dir", directory, "--cpus", "2", "--gpus", "0", "--dashboard-port", "0")
+        yield head
+        head.run("down", "--force")
+
+
+def test_by_default_every_node_has_a_proxy_that_other_machines_reach():
+    def options(**config):
+        given = _rest.http_options(parse_manifest({"applications": [], **config}))
+        return given.host, given.port, given.location
+
+    assert options() == ("0.0.0.0", 8000, "EveryNode")
+    assert options(proxy_location="HeadOnly", http_options={"host": "::1"}) == ("::1", 8000, "HeadOnly")
+    assert options(proxy_location="Disabled")[0] is None
+
+
+def test_a_file_is_deployed_after_the_answer(head):
+    (head.cwd / "word.py").write_text(WORD)
+    word = {"name": "word", "import_path": "word:build", "args": {"word": "one"}}
+    refused = head.request("PUT", json={"applications": [word, word]})
+    assert (refused.status_code, "two applications" in refused.text) == (400, True)
+
+    head.deploy(word)
+    eventually(lambda: head.statuses() != {"word": "DEPLOYING"})
+    details = head.request("GET").json()
+    assert details["applications"]["word"]["status"] == "RUNNING", details
+    assert details["proxy_location"] == "EveryNode"
+    (url,) = (proxy["url"] for proxy in details["proxies"].values())
+    first = requests.get(url, timeout=60).json()
+    assert first == {"word": "one", "pid": first["pid"], "token": None}
+    assert requests.get(url + "/-/healthz", timeout=60).text == "success"
+    status = yaml.safe_load(head.run("ray", "serve", "status").stdout)
+    assert status["applications"]["word"]["deployments"]["Word"]["replica_states"] == {"RUNNING": 1}
+    assert yaml.safe_load(head.run("ray", "serve", "config").stdout) == word
+
+    head.deploy({**word, "import_path": "missing:app"})
+    eventually(lambda: head.statuses() == {"word": "DEPLOY_FAILED"})
+    assert "there is no module missing" in head.run("ray", "serve", "status", "--name", "word").stdout
+    assert requests.get(url, timeout=60).json() == first
+
+    head.run("ray", "serve", "shutdown", "-y")
+    assert head.request("GET").json() == {"controller_info": {}, "proxies": {}, "applications": {}, "target_capacity": None}
