@@ -124,7 +124,7 @@ func newRoot() *cobra.Command {
 	add("state", newUsage(), newTaskStream(), newTimeline(), newDashboard(), newReport())
 	add("call", newDescribe(), newCall(), newServe())
 	add("stop", newStop(), newCancel(), newKill())
-	add("care", newControlPlane(), newToken(), newBackup(), newRestore())
+	add("care", newControlPlane(), newToken(), newAPIToken(), newBackup(), newRestore())
 	root.AddCommand(raycmd.New(raycmd.Program{Version: buildVersion(), Detach: detach, Detached: takeReporter}), newTune(), newVersion())
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return &usageError{err: err, command: cmd.CommandPath()} })
 	markUsage(root)

@@ -79,6 +79,8 @@ type Host struct {
 	URL string
 	// Tokens creates tokens for the processes that the service starts.
 	Tokens Issuer
+	// Routes serves all routes of the port, with their checks. A handler may use it to ask another service in the name of its caller.
+	Routes http.Handler
 }
 
 // Issuer creates tokens that are kept only in memory. Its methods may be called from any goroutine.

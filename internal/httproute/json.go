@@ -27,8 +27,9 @@ func ReadJSON(w http.ResponseWriter, r *http.Request, bytesMax int64, value any)
 	}
 	if err != nil {
 		http.Error(w, fmt.Sprintf("The request's JSON is not valid: %.500v", err), http.StatusBadRequest)
+		return false
 	}
-	return err == nil
+	return true
 }
 
 // WriteJSON answers with a status and a value.

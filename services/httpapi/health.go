@@ -64,7 +64,7 @@ func healthRoutes(node dashboardconfig.Node) []httproute.Route {
 		return err
 	})
 	controlPlane := newProbe(func(ctx context.Context) error {
-		_, err := mobulav1.NewNodeServiceClient(node.Conn).ListNodes(ctx, &mobulav1.ListNodesRequest{})
+		_, err := mobulav1.NewNodeServiceClient(node.Conn).ListNodes(ctx, &mobulav1.ListNodesRequest{Limit: 1})
 		return err
 	})
 	return []httproute.Route{

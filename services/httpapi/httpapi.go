@@ -105,7 +105,7 @@ func (s *server) mount(pages httproute.Pages, services []httproute.Open, access 
 	s.router = newRouter(pages, auth, s.node.Logger)
 	routes := slices.Concat(auth.routes(), tokenRoutes(tokens, s.node.Logger), versionRoutes(s.node), healthRoutes(s.node))
 	for _, open := range services {
-		service, err := open(httproute.Host{Node: s.node, URL: access.URL, Tokens: tokens})
+		service, err := open(httproute.Host{Node: s.node, URL: access.URL, Tokens: tokens, Routes: s.router})
 		if err != nil {
 			return err
 		}
@@ -115,7 +115,7 @@ func (s *server) mount(pages httproute.Pages, services []httproute.Open, access 
 	if err := s.router.add(routes); err != nil {
 		return err
 	}
-	return writePrivate(filepath.Join(s.node.Dir, httproute.AccessFile), access)
+	return writePrivate(filepath.Join(s.node.Dir, httproute.AccessFile), access, 0)
 }
 
 func (s *server) removeAccess() error {

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// LifetimeMax is the longest time for which a token can be created.
-	LifetimeMax = 366 * 24 * time.Hour
+	// lifetimeMax is the longest time for which a token can be created.
+	lifetimeMax = 366 * 24 * time.Hour
 	// noteBytesMax limits the note of a token, and tokenRequestBytesMax the request for one.
 	noteBytesMax, tokenRequestBytesMax = 200, 4 << 10
 )
@@ -29,13 +29,14 @@ type TokenRequest struct {
 	Note string `json:"note"`
 }
 
-func (r TokenRequest) check() error {
+// Check returns why a token cannot be created, or nil.
+func (r TokenRequest) Check() error {
 	switch {
 	case r.Role != httproute.Read && r.Role != httproute.Submit:
 		// A token with the role Write could create its own successor, and so would never expire.
 		return errors.New("the role must be read or submit")
-	case r.LifetimeSeconds <= 0 || r.LifetimeSeconds > LifetimeMax.Seconds():
-		return fmt.Errorf("the lifetime must be positive, and at most %.0f days", LifetimeMax.Hours()/24)
+	case r.LifetimeSeconds <= 0 || r.LifetimeSeconds > lifetimeMax.Seconds():
+		return fmt.Errorf("the lifetime must be positive, and at most %.0f days", lifetimeMax.Hours()/24)
 	case len(r.Note) > noteBytesMax || strings.ContainsFunc(r.Note, unicode.IsControl):
 		return fmt.Errorf("the note must be one line of at most %d bytes", noteBytesMax)
 	}
@@ -74,7 +75,7 @@ func (a tokenAPI) create(w http.ResponseWriter, r *http.Request) {
 	if !httproute.ReadJSON(w, r, tokenRequestBytesMax, &request) {
 		return
 	}
-	if err := request.check(); err != nil {
+	if err := request.Check(); err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}

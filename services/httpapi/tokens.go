@@ -176,6 +176,11 @@ func (s *tokenStore) created() []storedToken {
 	})
 }
 
+// save replaces the file. The caller holds saving.
+func (s *tokenStore) save(tokens []storedToken) error {
+	return writePrivate(s.path, storedTokens{tokensVersion, tokens}, os.O_SYNC)
+}
+
 // create returns a new token that survives a restart of the node.
 func (s *tokenStore) create(role httproute.Role, note string, lifetime time.Duration) (_ Token, secret string, _ error) {
 	s.saving.Lock()
@@ -186,7 +191,7 @@ func (s *tokenStore) create(role httproute.Role, note string, lifetime time.Dura
 	}
 	t, secret := newToken(role, note)
 	t.Expires = t.Created.Add(lifetime)
-	if err := writePrivate(s.path, storedTokens{tokensVersion, append(tokens, t)}); err != nil {
+	if err := s.save(append(tokens, t)); err != nil {
 		return Token{}, "", err
 	}
 	s.add(t)
@@ -205,7 +210,7 @@ func (s *tokenStore) revoke(id string) error {
 	case !e.Expires.IsZero():
 		// If the file kept the token, a restart would make it valid again. So it stays listed until the file is written.
 		others := slices.DeleteFunc(s.created(), func(t storedToken) bool { return t.ID == id })
-		if err := writePrivate(s.path, storedTokens{tokensVersion, others}); err != nil {
+		if err := s.save(others); err != nil {
 			return fmt.Errorf("the token is still valid: %w", err)
 		}
 	}
@@ -240,18 +245,18 @@ func (s *tokenStore) Release(id string) {
 	}
 }
 
-// writePrivate replaces a file atomically with a value in JSON. Only the node's user can read the file.
-func writePrivate(path string, value any) error {
+// writePrivate replaces a file atomically with a value in JSON. Only the node's user can read the file. flags are further flags of os.OpenFile.
+func writePrivate(path string, value any, flags int) error {
 	text, err := json.MarshalIndent(value, "", "  ")
 	if err != nil {
 		return err
 	}
-	f, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	f, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC|flags, 0o600)
 	if err != nil {
 		return err
 	}
 	_, err = f.Write(append(text, '\n'))
-	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
+	if err := errors.Join(err, f.Close()); err != nil {
 		return err
 	}
 	return os.Rename(path+".new", path)

@@ -10,7 +10,6 @@ import (
 )
 
 func versionRoutes(node dashboardconfig.Node) []httproute.Route {
-	// Ray's command line builds a class from all keys of some answers, so Mobula's version goes into a key that Ray has.
 	version := map[string]string{
 		"version": "4", "ray_version": rayversion.Version, "ray_commit": "mobula-" + node.Version, "session_name": time.Now().Format("session_2006-01-02_15-04-05"),
 	}

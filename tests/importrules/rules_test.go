@@ -312,7 +312,7 @@ func binaryOnlyWires(m *module) []string {
 			continue
 		}
 		for _, dir := range f.local {
-			root := slices.Contains([]string{"controlplane", "nodemanager", "agent", "services/dashboard", "services/httpapi", "services/metrics", "services/serve", "services/tunereport", "clients/go/mobula", "codegen/schema", "gen/mobula/v1", "gen/mobula/schema/v1"}, dir)
+			root := slices.Contains([]string{"controlplane", "nodemanager", "agent", "services/dashboard", "services/httpapi", "services/metrics", "services/rayapi", "services/serve", "services/tunereport", "clients/go/mobula", "codegen/schema", "gen/mobula/v1", "gen/mobula/schema/v1"}, dir)
 			plugged := slices.Contains([]string{"agent/cluster", "agent/fault", "agent/raynode", "gen/mobula/cluster/v1", "gen/mobula/servers/v1"}, dir) // by the binary, so that no embedded node links them
 			if !root && !plugged && !withinAny(dir, "internal", "cmd/mobula") {
 				bad = append(bad, fmt.Sprintf("%s imports %s: the binary wires the roots of components, not their parts", f.path, dir))

@@ -3,6 +3,7 @@ package httpport
 
 import (
 	"errors"
+	"os"
 	"path/filepath"
 
 	"github.com/spf13/cobra"
@@ -11,13 +12,16 @@ import (
 	"github.com/mobula-dev/mobula/internal/httproute"
 	"github.com/mobula-dev/mobula/services/dashboard"
 	"github.com/mobula-dev/mobula/services/httpapi"
+	"github.com/mobula-dev/mobula/services/rayapi"
 )
 
 // Opener returns the function that starts a node's dashboard, the services that share its port, and the health port. It reads cfg when
-// the node starts.
+// the node starts. Call it before the node changes its working directory, from which Serve imports applications.
 func Opener(cfg *httpapi.Config) dashboardconfig.Open {
+	workDir, _ := os.Getwd() // Without one, Serve uses the node's directory.
 	services := []httproute.Open{
-		// One line for each service.
+		rayapi.OpenState,
+		rayapi.ServeOpener(workDir),
 	}
 	return cfg.Opener(dashboard.OpenBehind, services)
 }

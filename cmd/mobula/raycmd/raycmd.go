@@ -51,6 +51,7 @@ func New(program Program) *cobra.Command {
 	cmd.SetVersionTemplate("ray, version {{.Version}}\n")
 	cmd.Flags().Bool("version", false, "print the version of Ray whose commands these are")
 	cmd.AddCommand(newStart(program), newStop(), newStatus(), newHealthCheck(), newSymmetricRun(program), newGetAuthToken())
+	cmd.AddCommand(newList(), newGet(), newSummary(), newLogs(), newServe())
 	cmd.AddCommand(refusals()...)
 	return cmd
 }

@@ -18,11 +18,8 @@ func refusals() []*cobra.Command {
 		{[]string{"debug"}, `Mobula has no remote debugger. "mobula stack --address auto" shows what workers are doing`},
 		{[]string{"kuberay-autoscaler"}, "Mobula has no autoscaler. Set enableInTreeAutoscaling to false"},
 		{[]string{"drain-node"}, `Use "mobula drain --address auto"`},
-		{[]string{"get"}, `Use "ray list" with --filter, or "mobula explain --address auto"`},
-		{[]string{"logs"}, `Use "mobula logs --address auto"`},
 		{[]string{"memory"}, `Use "mobula memory --address auto"`},
 		{[]string{"stack"}, `Use "mobula stack --address auto"`},
-		{[]string{"summary"}, `Use "mobula summary --address auto"`},
 		{[]string{"timeline"}, `Use "mobula timeline --address auto"`},
 	} {
 		for _, name := range r.names {

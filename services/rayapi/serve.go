@@ -1,0 +1,146 @@
+package rayapi
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net/http"
+	"os"
+	"time"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/httproute"
+)
+
+const (
+	// servePath is the path of all three Serve routes.
+	servePath = "/api/serve/applications"
+	// configBytesMax limits a configuration file. Serve's controller stores less than that.
+	configBytesMax = 1 << 20
+	// serveTimeout limits the time for checking a file or reading the state.
+	serveTimeout = time.Minute
+	// Serve runs for as long as this key exists in the control plane.
+	serveNamespace, serveStateKey = "mobula.dev/serve", "state"
+)
+
+// serveAPI serves the routes of Serve.
+type serveAPI struct {
+	node     mobulav1.NodeServiceClient
+	control  mobulav1.ControlPlaneServiceClient
+	deployer *deployer
+	reader   *detailsReader
+}
+
+// ServeOpener returns the function that starts the Serve routes. Applications without a working directory are imported from workDir.
+func ServeOpener(workDir string) httproute.Open {
+	return func(host httproute.Host) (httproute.Service, error) {
+		python := pythonLauncher{python: cmp.Or(os.Getenv("MOBULA_PYTHON"), "python3"), nodeDir: host.Dir, workDir: workDir}
+		return &serveAPI{
+			node: mobulav1.NewNodeServiceClient(host.Conn), control: mobulav1.NewControlPlaneServiceClient(host.Conn),
+			deployer: newDeployer(python, host.Logger), reader: newDetailsReader(python),
+		}, nil
+	}
+}
+
+// Routes implements httproute.Service.
+func (s *serveAPI) Routes() []httproute.Route {
+	return []httproute.Route{
+		{Pattern: "GET " + servePath, Role: httproute.Read, Handler: s.get},
+		{Pattern: "PUT " + servePath, Role: httproute.Write, Handler: s.put},
+		{Pattern: "DELETE " + servePath, Role: httproute.Write, Handler: s.delete},
+	}
+}
+
+// Close implements httproute.Service. Serve keeps running.
+func (s *serveAPI) Close() error {
+	s.deployer.close()
+	s.reader.close()
+	return nil
+}
+
+func (s *serveAPI) put(w http.ResponseWriter, r *http.Request) {
+	var config Row
+	if !httproute.ReadJSON(w, r, configBytesMax, &config) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), serveTimeout)
+	defer cancel()
+	err := s.deployer.deploy(ctx, config)
+	if refused, ok := errors.AsType[*refusedError](err); ok {
+		err = badRequest("The configuration is not valid: %v", refused)
+	}
+	if err != nil {
+		respondPlain(w, err)
+	}
+}
+
+func (s *serveAPI) delete(w http.ResponseWriter, r *http.Request) {
+	ctx, cancel := context.WithTimeout(r.Context(), timeoutMax)
+	defer cancel()
+	if err := s.deployer.shutDown(ctx, s.runs); err != nil {
+		respondPlain(w, err)
+	}
+}
+
+func (s *serveAPI) get(w http.ResponseWriter, r *http.Request) {
+	source := r.URL.Query().Get("api_type")
+	if source != "" && source != "declarative" && source != "imperative" {
+		respondPlain(w, badRequest("api_type is %.40q, but must be declarative or imperative.", source))
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), serveTimeout)
+	defer cancel()
+	details, err := s.details(ctx)
+	if err != nil {
+		respondPlain(w, err)
+		return
+	}
+	applications := cell[Row](details, "applications")
+	for name := range applications {
+		if source != "" && cell[Row](applications, name)["source"] != source {
+			delete(applications, name)
+		}
+	}
+	if hidesEnvVars(r) {
+		for name := range applications { // An application may have the name of a key that is hidden.
+			hideEnvVars(cell[Row](applications, name)["deployed_app_config"])
+		}
+	}
+	httproute.WriteJSON(w, http.StatusOK, details)
+}
+
+// runs reports whether Serve runs. That needs no Python.
+func (s *serveAPI) runs(ctx context.Context) (bool, error) {
+	key := &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_KEYS, Namespace: serveNamespace, Name: serveStateKey}
+	found, err := s.control.GetRecords(ctx, &mobulav1.GetRecordsRequest{Keys: []*mobulav1.RecordKey{key}})
+	return len(found.GetRecords()) > 0 && found.GetRecords()[0].GetKey() != nil, err
+}
+
+// details returns the state of Serve, with the applications of a file that the controller does not have.
+func (s *serveAPI) details(ctx context.Context) (Row, error) {
+	unsubmitted := s.deployer.unsubmitted() // It is read first: a file that is submitted meanwhile must not be missing from both.
+	runs, err := s.runs(ctx)
+	var details Row
+	if runs {
+		details, err = s.reader.read(ctx)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if details == nil {
+		details = Row{"controller_info": Row{}, "proxies": Row{}, "applications": Row{}, "target_capacity": nil}
+	}
+	if unsubmitted == nil {
+		return details, nil
+	}
+	if controller := cell[Row](details, "controller_info"); len(controller) == 0 {
+		// Ray's "serve shutdown" does nothing unless the controller has a node, and it must be able to withdraw the file.
+		own, err := s.node.GetStatus(ctx, &mobulav1.GetStatusRequest{})
+		if err != nil {
+			return nil, err
+		}
+		controller["node_id"] = hexOrNull(own.GetNode().GetRecord().GetRef().GetNodeId())
+	}
+	unsubmitted.addTo(details)
+	return details, nil
+}
