@@ -133,6 +133,7 @@ nav:
       - cli.md
       - ray-commands.md
       - reference/commands.md
+      - reference/http-api.md
       - Annotations and typed stubs: codegen.md
       - python/coming-from-ray.md
       - Benchmarks:
