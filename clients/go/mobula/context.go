@@ -48,6 +48,15 @@ func Task(ctx context.Context) (info TaskInfo, ok bool) {
 	return info, true
 }
 
+// NodeAddress returns the address of the node that this process is connected to, as WithAddress and MOBULA_ADDRESS take it. A task can pass it
+// to a program that it starts. The result is empty without a session.
+func NodeAddress(ctx context.Context) string {
+	if rt, _ := core.From(ctx); rt != nil {
+		return rt.Session.Welcome().GetAddress()
+	}
+	return ""
+}
+
 // ExitActor makes the current actor exit when the method that got ctx returns. Queued calls then fail with ActorDied. Outside an actor it does
 // nothing.
 func ExitActor(ctx context.Context) {

@@ -182,6 +182,7 @@ func Init(ctx context.Context, options ...InitOption) (_ context.Context, stop f
 		return ctx, func() {}, public(errors.New("this process is a worker, which already has a session: do not call Init, and use the task's context or any other context"))
 	}
 	c.address = chooseAddress(ctx, &c)
+	c.inheritSubmission()
 	if unused := c.ofNode(); c.address != "" && len(unused) > 0 && !c.quiet {
 		core.Warn(fmt.Sprintf("%s is for a node that Init starts; this program uses the one at %s, which got its settings from mobula up", strings.Join(unused, ", "), c.address))
 	}
@@ -199,6 +200,9 @@ func Init(ctx context.Context, options ...InitOption) (_ context.Context, stop f
 		return ctx, func() {}, public(err)
 	}
 	core.Enter(rt)
+	if c.address != "" {
+		reportToSubmission(rt.Session.Job())
+	}
 	var once sync.Once
 	stop = func() {
 		once.Do(func() {

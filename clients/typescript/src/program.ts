@@ -12,6 +12,7 @@ import { invalid } from "./options.js";
 import { type Project, readProject, sendProject } from "./project.js";
 import { getValue, heldBy, packFor, Ref } from "./refs.js";
 import { RESULT_WINDOW, Session, type WaitOptions } from "./session.js";
+import { reportToSubmission, submissionVariables } from "./submission.js";
 import { enterLoad, isWorker, loading, running } from "./task.js";
 import { closeTracing, openTracing } from "./tracing.js";
 
@@ -110,7 +111,7 @@ async function connect({ address: option, namespace = "", workerEnv = {}, logs =
     namespace,
     workingDir: directory,
     workerArgs: workerArgs(files?.directory),
-    workerEnv: { ...environment(connection.owned), ...workerEnv, ...projectEnv },
+    workerEnv: { ...environment(connection.owned), ...submissionVariables(), ...workerEnv, ...projectEnv },
     functions: names(directory).map((name) => ({ name })),
     ownsNode: connection.owned,
     wantsLogs: logs,
@@ -120,6 +121,7 @@ async function connect({ address: option, namespace = "", workerEnv = {}, logs =
   const opened = await Session.open(connection, hello, { notice: printer() });
   await openTracing({ node: opened.welcome.nodeId, job: opened.welcome.jobId, worker: undefined });
   reportMetrics(opened.welcome.address);
+  if (!connection.owned) reportToSubmission(opened.welcome.jobId);
   if (settings.dashboard) announceDashboard(opened.welcome.address, connection.owned);
   process.once("beforeExit", shutdown); // the program is about to exit, and the final output of its workers may not have arrived yet
   return opened;

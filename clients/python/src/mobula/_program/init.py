@@ -250,13 +250,14 @@ def _open(
     tracing_hook: str | None,
     logging_config: Any,
 ) -> Context:
+    from mobula._program import submission
     from mobula._program.hello import add_environment, check_environment, make_hello
     from mobula._program.logs import Printer
     from mobula._session.session import Session
     from mobula._session.shared_types import Refused, SessionLost
 
     raise_file_limit()
-    environment = check_environment(runtime_env)
+    environment = check_environment(submission.merge_environment(runtime_env))
     hello = make_hello(namespace, logs, whole_environment=directory is None)
     if tracing_hook:
         from mobula._calls import tracing
@@ -275,6 +276,7 @@ def _open(
     try:
         hello.owns_node = node is not None
         environment = add_environment(hello, environment, node.directory if node is not None else directory or "")
+        submission.adjust_hello(hello, environment)
         quiet = "1" in (os.environ.get("MOBULA_IGNORE_UNHANDLED_ERRORS"), os.environ.get("RAY_IGNORE_UNHANDLED_ERRORS"))
         s = Session(connection, hello, notice=printer.notice, unhandled=None if quiet else printer.unhandled)
     except BaseException as e:  # also after Ctrl-C, so that no node or connection is left behind
@@ -286,6 +288,8 @@ def _open(
         raise
     process.session, process.node, process.printer = s, node, printer
     try:
+        if node is None:
+            submission.report_job(s.job_id)
         _after_open(s, directory, environment)
     except BaseException:
         _end()

@@ -1,0 +1,61 @@
+"""What a submitted program takes from its submission, and tells its supervisor. services/jobs/internal/supervisor sets the variables."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections.abc import Mapping
+from typing import Any
+
+_CONFIG = "RAY_JOB_CONFIG_JSON_ENV_VAR"
+_DIRECTORY = "MOBULA_SUBMISSION_DIR"
+_PYTHON = "MOBULA_SUBMISSION_PYTHON"
+_OVERRIDE = "RAY_OVERRIDE_JOB_RUNTIME_ENV"
+
+
+def _submitted() -> dict[str, Any]:
+    """Returns the fields of the submission's runtime environment. There are none outside of a submission."""
+    if not (os.environ.get(_DIRECTORY) and os.environ.get(_CONFIG)):
+        return {}
+    import json
+
+    return {name: value for name, value in json.loads(os.environ[_CONFIG])["runtime_env"].items() if value is not None}
+
+
+def merge_environment(own: Mapping[str, Any] | None) -> Mapping[str, Any] | None:
+    """Returns the runtime environment of ``init`` together with that of the submission.
+
+    Raises ValueError if both set the same field or the same variable, unless RAY_OVERRIDE_JOB_RUNTIME_ENV=1 lets ``init`` take precedence.
+    """
+    submitted = _submitted()
+    if not submitted:
+        return own
+    from mobula._runtime_env import merge
+
+    own = {name: value for name, value in (own or {}).items() if value is not None}
+    both = sorted((set(own) & set(submitted)) - {"env_vars"})
+    both += [f"env_vars[{name!r}]" for name in sorted(set(own.get("env_vars", ())) & set(submitted.get("env_vars", ())))]
+    if both and os.environ.get(_OVERRIDE) != "1":
+        raise ValueError(
+            f"Failed to merge the Job's runtime env with that of init, because both set {', '.join(both)}. "
+            f"Remove it from one of them, or set {_OVERRIDE}=1 to let init take precedence."
+        )
+    return merge(submitted, own)
+
+
+def adjust_hello(hello: Any, environment: Mapping[str, Any]) -> None:
+    """Keeps workers from depending on what only the entrypoint has: its private directory, and its virtual environment."""
+    if not os.environ.get(_DIRECTORY):
+        return
+    snapshot = str(environment.get("working_dir", "")).removeprefix("file://")
+    if snapshot:
+        hello.working_dir = snapshot if os.path.isdir(snapshot) else "/"
+    if os.environ.get(_PYTHON) and os.path.dirname(os.path.dirname(hello.worker_args[0])) == os.environ.get("VIRTUAL_ENV"):
+        hello.worker_args[0] = os.environ[_PYTHON]
+
+
+def report_job(job_id: bytes) -> None:
+    """Tells the supervisor which job this program has become. If that fails, the submission shows no job."""
+    if directory := os.environ.get(_DIRECTORY):
+        with contextlib.suppress(OSError), open(os.path.join(directory, "drivers"), "a", encoding="ascii") as file:
+            file.write(f"{job_id.hex()} {os.getpid()}\n")

@@ -1,0 +1,40 @@
+"""Sets up the runtime environment of a submission's entrypoint: ``python -m mobula._runtime_env.entrypoint REQUEST RESULT``.
+
+The supervisor runs it for packages, wheels and downloads. REQUEST is a file with the runtime environment. RESULT gets the fields of ``layout``
+in services/jobs/internal/supervisor. Both are JSON.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import sys
+from collections.abc import Mapping
+from typing import Any
+
+from mobula._runtime_env.fields import check_job
+from mobula._runtime_env.prepare import SetupError, prepare
+
+
+def layout(given: Mapping[str, Any]) -> dict[str, Any]:
+    """Sets up an environment, and says where its parts are, or why that has failed."""
+    try:
+        env = check_job(given)
+        env.pop("py_executable", None)  # It starts workers. The entrypoint names its own program.
+        command, directory, path, _ = prepare(env)
+    except (SetupError, OSError, TypeError, ValueError) as e:
+        return {"error": str(e) or type(e).__name__}
+    virtual_env = os.path.dirname(os.path.dirname(command[0])) if env.get("pip") or env.get("uv") else ""
+    return {"directory": directory, "path": path, "virtual_env": virtual_env}
+
+
+def main(request: str, result: str) -> None:
+    """Handles the request in one file, and writes the result to another."""
+    with open(request, encoding="utf-8") as file:
+        found = layout(json.load(file))
+    with open(result, "w", encoding="utf-8") as file:
+        json.dump(found, file)
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
