@@ -2,6 +2,7 @@ package agent
 
 import (
 	"errors"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -30,7 +31,10 @@ func (a *Agent) openDashboard() error {
 	if a.dashboardConn, err = connect(socketOf(a.cfg.Dir), a.dir.token); err != nil {
 		return err
 	}
-	a.dashboard, err = a.cfg.OpenDashboard(a.cfg.Dashboard, dashboardconfig.Node{Dir: a.cfg.Dir, Conn: a.dashboardConn, Version: a.cfg.Build, Logger: a.log})
+	a.dashboard, err = a.cfg.OpenDashboard(a.cfg.Dashboard, dashboardconfig.Node{
+		Dir: a.cfg.Dir, Conn: a.dashboardConn, Version: a.cfg.Build, Logger: a.log,
+		Ref: a.refOf(), Control: a.records, CreateLog: func(name string) io.WriteCloser { return a.logs.Create(name) },
+	})
 	return err
 }
 

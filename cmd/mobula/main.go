@@ -13,9 +13,11 @@ import (
 
 	"github.com/mobula-dev/mobula/agent"
 	"github.com/mobula-dev/mobula/agent/cluster"
+	"github.com/mobula-dev/mobula/cmd/mobula/jobcmd"
 	"github.com/mobula-dev/mobula/cmd/mobula/raycmd"
 	"github.com/mobula-dev/mobula/internal/takeover"
 	"github.com/mobula-dev/mobula/services/dashboard"
+	"github.com/mobula-dev/mobula/services/jobs"
 	"github.com/mobula-dev/mobula/services/metrics"
 )
 
@@ -26,6 +28,7 @@ const (
 )
 
 func main() {
+	jobs.Takeover() // The only worker that runs in this program is the supervisor of a submission.
 	// A node starts its own program as the guard of its workers. Take serves that role and does not return.
 	child, ok, err := takeover.Take()
 	switch {
@@ -112,6 +115,7 @@ func newRoot() *cobra.Command {
 	root.SetOut(os.Stdout)
 	root.SetErr(os.Stderr)
 	root.AddGroup(&cobra.Group{ID: "node", Title: "Run a node:"}, &cobra.Group{ID: "state", Title: "Inspect nodes and their work:"}, &cobra.Group{ID: "call", Title: "Call functions:"})
+	root.AddGroup(&cobra.Group{ID: "submit", Title: "Run commands on a cluster:"})
 	root.AddGroup(&cobra.Group{ID: "stop", Title: "Stop work:"}, &cobra.Group{ID: "care", Title: "Manage a cluster:"})
 	add := func(group string, commands ...*cobra.Command) {
 		for _, c := range commands {
@@ -125,7 +129,10 @@ func newRoot() *cobra.Command {
 	add("call", newDescribe(), newCall(), newServe())
 	add("stop", newStop(), newCancel(), newKill())
 	add("care", newControlPlane(), newToken(), newAPIToken(), newBackup(), newRestore())
-	root.AddCommand(raycmd.New(raycmd.Program{Version: buildVersion(), Detach: detach, Detached: takeReporter}), newTune(), newVersion())
+	add("submit", jobcmd.NewSubmit(), jobcmd.NewSubmission())
+	ray := raycmd.New(raycmd.Program{Version: buildVersion(), Detach: detach, Detached: takeReporter})
+	ray.AddCommand(jobcmd.NewRayJob())
+	root.AddCommand(ray, newTune(), newVersion())
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return &usageError{err: err, command: cmd.CommandPath()} })
 	markUsage(root)
 	return root

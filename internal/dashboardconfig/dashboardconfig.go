@@ -7,6 +7,8 @@ import (
 	"log/slog"
 
 	"google.golang.org/grpc"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
 // DefaultPort is the port on which Ray's users expect a dashboard.
@@ -42,6 +44,12 @@ type Node struct {
 	Version string
 	// Logger receives the dashboard's log.
 	Logger *slog.Logger
+	// Ref identifies the node and its epoch.
+	Ref *mobulav1.NodeRef
+	// Control reaches the control plane in the role of a node, for a service that keeps records there.
+	Control mobulav1.ControlPlaneServiceClient
+	// CreateLog creates a log in the node's log directory, where ReadLog finds it.
+	CreateLog func(name string) io.WriteCloser
 }
 
 // Open starts a dashboard. The node closes it before it stops anything else, so that the final records can be written.

@@ -19,6 +19,8 @@ const (
 	GroupNames = "mobula.dev/groups"
 	// JoinTokens has the tokens with which machines join the cluster.
 	JoinTokens = "mobula.dev/join-tokens"
+	// Submissions has the record of each submission, under its id.
+	Submissions = "mobula.dev/submissions"
 )
 
 // IsReserved reports whether a namespace belongs to the nodes or to a library.
@@ -27,7 +29,7 @@ func IsReserved(namespace string) bool { return strings.HasPrefix(namespace, Pre
 // IsInternal reports whether a namespace belongs to the nodes, so that no client may use it.
 func IsInternal(namespace string) bool {
 	switch namespace {
-	case DurableActors, Snapshots, DetachedGroups, Fences, GroupNames, JoinTokens:
+	case DurableActors, Snapshots, DetachedGroups, Fences, GroupNames, JoinTokens, Submissions:
 		return true
 	default:
 		return false

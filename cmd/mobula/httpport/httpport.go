@@ -12,6 +12,7 @@ import (
 	"github.com/mobula-dev/mobula/internal/httproute"
 	"github.com/mobula-dev/mobula/services/dashboard"
 	"github.com/mobula-dev/mobula/services/httpapi"
+	"github.com/mobula-dev/mobula/services/jobs"
 	"github.com/mobula-dev/mobula/services/rayapi"
 )
 
@@ -22,6 +23,7 @@ func Opener(cfg *httpapi.Config) dashboardconfig.Open {
 	services := []httproute.Open{
 		rayapi.OpenState,
 		rayapi.ServeOpener(workDir),
+		jobs.Opener(),
 	}
 	return cfg.Opener(dashboard.OpenBehind, services)
 }

@@ -1,0 +1,166 @@
+// Package jobcmd has the commands for submissions: "mobula submit", "mobula submission", and "mobula ray job" with Ray's output. See
+// docs/jobs.md.
+package jobcmd
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mobula-dev/mobula/services/jobs/client"
+	"github.com/mobula-dev/mobula/services/jobs/submission"
+)
+
+// usage marks an error as a mistake in the command line.
+func usage(cmd *cobra.Command, err error) error { return cmd.FlagErrorFunc()(cmd, err) }
+
+// withClient completes a command that calls a Jobs API. It adds the flags that say how to reach the API.
+func withClient(cmd *cobra.Command, run func(cmd *cobra.Command, c *client.Client, args []string) error) *cobra.Command {
+	var cfg client.Config
+	var headers, verify string
+	f := cmd.Flags()
+	f.StringVar(&cfg.Address, "address", "", "dashboard's URL, or a node on this machine (default: $RAY_API_SERVER_ADDRESS, $MOBULA_ADDRESS, $RAY_ADDRESS, or else auto)")
+	f.StringVar(&headers, "headers", "", "HTTP headers to send, as a `JSON` object")
+	f.StringVar(&verify, "verify", "true", "whether to check the server's certificate, or a PEM `file` with the certificates to trust")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := decodeFlag("headers", headers, &cfg.Headers); err != nil {
+			return usage(cmd, err)
+		}
+		if check, err := strconv.ParseBool(verify); err == nil {
+			cfg.SkipVerify = !check
+		} else {
+			cfg.Authorities = verify
+		}
+		c, err := client.New(cmd.Context(), cfg)
+		if err != nil {
+			return err
+		}
+		return run(cmd, c, args)
+	}
+	return cmd
+}
+
+// decodeFlag decodes the JSON object in a flag, unless the flag is empty.
+func decodeFlag(name, text string, into any) error {
+	if text == "" {
+		return nil
+	}
+	if err := json.Unmarshal([]byte(text), into); err != nil {
+		return fmt.Errorf("--%s needs a JSON object: %w", name, err)
+	}
+	return nil
+}
+
+// submitOptions are the flags of a command that submits.
+type submitOptions struct {
+	request                                 submission.Request
+	workingDir, envFile, envJSON            string
+	metadataJSON, resourcesJSON, labelsJSON string
+	variables                               []string
+	noWait                                  bool
+}
+
+func (o *submitOptions) flags(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.StringVar(&o.request.SubmissionID, "submission-id", "", "`id` of the submission (default: a random id)")
+	f.StringVar(&o.workingDir, "working-dir", "", "`directory` or zip file to upload, or the URI of an archive; the command and its tasks start in a copy")
+	f.StringVar(&o.envFile, "runtime-env", "", "YAML `file` with the runtime environment")
+	f.StringVar(&o.envJSON, "runtime-env-json", "", "runtime environment, as a `JSON` object")
+	f.StringVar(&o.metadataJSON, "metadata-json", "", "strings to keep with the submission, as a `JSON` object")
+	f.Float64Var(&o.request.CPUs, "entrypoint-num-cpus", 0, "CPUs to reserve for the command itself")
+	f.Float64Var(&o.request.GPUs, "entrypoint-num-gpus", 0, "GPUs to reserve for the command itself")
+	f.Float64Var(&o.request.Memory, "entrypoint-memory", 0, "memory to reserve for the command itself, in `bytes`")
+	f.StringVar(&o.resourcesJSON, "entrypoint-resources", "", "custom resources to reserve for the command itself, as a `JSON` object")
+	f.StringVar(&o.labelsJSON, "entrypoint-label-selector", "", "conditions on the labels of the command's node, as a `JSON` object")
+	f.BoolVar(&o.noWait, "no-wait", false, "return at once, instead of following the log")
+}
+
+// submit submits the command that words name, and returns the submission's id.
+func (o *submitOptions) submit(cmd *cobra.Command, c *client.Client, words []string) (string, error) {
+	r := o.request
+	err := errors.Join(
+		decodeFlag("runtime-env-json", o.envJSON, &r.RuntimeEnv), decodeFlag("metadata-json", o.metadataJSON, &r.Metadata),
+		decodeFlag("entrypoint-resources", o.resourcesJSON, &r.Resources), decodeFlag("entrypoint-label-selector", o.labelsJSON, &r.LabelSelector))
+	switch {
+	case err != nil:
+		return "", usage(cmd, err)
+	case o.envFile != "" && o.envJSON != "":
+		return "", usage(cmd, errors.New("--runtime-env and --runtime-env-json cannot be combined"))
+	case o.envFile != "":
+		if r.RuntimeEnv, err = client.ReadRuntimeEnv(o.envFile); err != nil {
+			return "", err
+		}
+	}
+	if o.workingDir != "" {
+		r.RuntimeEnv = r.RuntimeEnv.With("working_dir", o.workingDir)
+	}
+	if r.RuntimeEnv, err = addVariables(r.RuntimeEnv, o.variables); err != nil {
+		return "", usage(cmd, err)
+	}
+	r.Entrypoint = shellCommand(words)
+	return c.Submit(cmd.Context(), r)
+}
+
+// addVariables adds the values of --env to the variables of a runtime environment.
+func addVariables(env submission.RuntimeEnv, pairs []string) (submission.RuntimeEnv, error) {
+	if len(pairs) == 0 {
+		return env, nil
+	}
+	parsed, err := submission.RuntimeEnv{"env_vars": env["env_vars"]}.Parse()
+	if err != nil {
+		return nil, err
+	}
+	vars := make(map[string]string)
+	maps.Copy(vars, parsed.EnvVars)
+	for _, pair := range pairs {
+		name, value, ok := strings.Cut(pair, "=")
+		if !ok {
+			return nil, fmt.Errorf("--env %q: want name=value", pair)
+		}
+		vars[name] = value
+	}
+	return env.With("env_vars", vars), nil
+}
+
+// shellCommand returns the command with which a shell passes each word on unchanged. As in a shell, leading words of the form NAME=value set
+// variables if they need no quotes.
+func shellCommand(words []string) string {
+	special := func(r rune) bool {
+		return (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && (r < '0' || r > '9') && !strings.ContainsRune("/:._-+@%,=", r)
+	}
+	quoted := make([]string, len(words))
+	for i, word := range words {
+		if quoted[i] = word; word == "" || strings.ContainsFunc(word, special) {
+			quoted[i] = "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+		}
+	}
+	return strings.Join(quoted, " ")
+}
+
+// printf writes to a command's standard output.
+func printf(cmd *cobra.Command, format string, args ...any) error {
+	_, err := fmt.Fprintf(cmd.OutOrStdout(), format, args...)
+	return err
+}
+
+// printJSON writes a value to a command's standard output.
+func printJSON(cmd *cobra.Command, value any) error {
+	encoder := json.NewEncoder(cmd.OutOrStdout())
+	encoder.SetIndent("", "  ")
+	encoder.SetEscapeHTML(false)
+	return encoder.Encode(value)
+}
+
+// printLog writes the log that a submission has so far.
+func printLog(cmd *cobra.Command, c *client.Client, id string) error {
+	text, err := c.Log(cmd.Context(), id)
+	if err != nil {
+		return err
+	}
+	return printf(cmd, "%s", text)
+}

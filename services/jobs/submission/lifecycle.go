@@ -1,0 +1,112 @@
+package submission
+
+import "fmt"
+
+// The life cycle of a submission:
+//
+//	PENDING ──Started──► RUNNING ──Exited with 0──► SUCCEEDED
+//	   │                    ├──Exited otherwise, Aborted──► FAILED
+//	   └──Aborted──► FAILED
+//
+// After StopRequested, Exited and Aborted lead to STOPPED instead. The request itself changes no status, so a final status means that the
+// entrypoint no longer runs, unless its node was lost. A final record ignores all events. Every event may be repeated.
+
+// Event is something that happens to a submission.
+type Event interface {
+	// apply changes a record that is not final, and reports whether there was anything to change.
+	apply(r *Record) bool
+}
+
+// New returns the record of a submission that an owner has accepted at a time, in Unix milliseconds.
+func New(request Request, uid string, owner Owner, nowMS int64) Record {
+	r := Record{Version: FormatVersion, Request: request, UID: uid, Owner: owner, Status: Pending, Message: "Job has not started yet.", StartMS: nowMS}
+	if request.HasDemand() {
+		r.Message += " It may be waiting for a node that has its resources and labels."
+	}
+	return r
+}
+
+// Apply returns the record after an event, and whether it differs from the record before.
+func (r Record) Apply(e Event) (_ Record, changed bool) {
+	changed = !r.Status.Final() && e.apply(&r)
+	return r, changed
+}
+
+// Started says that the entrypoint runs.
+type Started struct {
+	// Node is the entrypoint's node, in hexadecimal.
+	Node string
+}
+
+func (e Started) apply(r *Record) bool {
+	if r.Status != Pending {
+		return false
+	}
+	r.Status, r.Message, r.Node = Running, "Job is currently running.", e.Node
+	return true
+}
+
+// DriverConnected says that a program of the entrypoint has called init.
+type DriverConnected struct {
+	// Driver is that program.
+	Driver DriverInfo
+}
+
+func (e DriverConnected) apply(r *Record) bool {
+	if r.Driver != nil && *r.Driver == e.Driver {
+		return false
+	}
+	r.Driver = &e.Driver
+	return true
+}
+
+// StopRequested says that a client wants the submission to stop.
+type StopRequested struct{}
+
+func (StopRequested) apply(r *Record) bool {
+	changed := !r.StopRequested
+	r.StopRequested = true
+	return changed
+}
+
+// Exited says that the entrypoint has exited.
+type Exited struct {
+	// AtMS is the time, in Unix milliseconds.
+	AtMS int64
+	// Code is as Record.ExitCode.
+	Code int
+	// LastLines are the last lines of the log.
+	LastLines string
+}
+
+func (e Exited) apply(r *Record) bool {
+	r.ExitCode = &e.Code
+	if e.Code == 0 {
+		finish(r, e.AtMS, Succeeded, "", "Job finished successfully.")
+	} else {
+		finish(r, e.AtMS, Failed, CommandError, fmt.Sprintf("Job entrypoint command failed with exit code %d, last available logs:\n%s", e.Code, e.LastLines))
+	}
+	return true
+}
+
+// Aborted says that the entrypoint will never start, or that its exit will never be known.
+type Aborted struct {
+	// AtMS is the time, in Unix milliseconds.
+	AtMS int64
+	// Type and Message say why.
+	Type    ErrorType
+	Message string
+}
+
+func (e Aborted) apply(r *Record) bool {
+	finish(r, e.AtMS, Failed, e.Type, e.Message)
+	return true
+}
+
+// finish makes the status final. The clock of another node may be behind the owner's, so the end is never set before the start.
+func finish(r *Record, atMS int64, status Status, errorType ErrorType, message string) {
+	if r.StopRequested {
+		status, errorType, message = Stopped, "", "Job was intentionally stopped."
+	}
+	r.Status, r.ErrorType, r.Message, r.EndMS = status, errorType, message, max(atMS, r.StartMS)
+}
