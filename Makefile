@@ -359,7 +359,7 @@ slow: python typescript .venv-libraries/built .bin/minio.built $(WEB)/node_modul
 	@echo "==> send random types between the languages, with $(TYPE_SEEDS) seeds"
 	@go test -timeout 120m -run TestTheDeclaredTypeArrives ./tests/languages -seed $(TYPE_SEED) -seeds $(TYPE_SEEDS)
 	@tools/fuzz.sh $(FUZZ_TIME)
-	@$(MAKE) --no-print-directory scenarios random-programs upgrade-test collector-test
+	@$(MAKE) --no-print-directory scenarios random-programs upgrade-test collector-test ray-clients-test
 	@PYTEST_ADDOPTS='-n $(TEST_JOBS) --dist loadfile' tools/conda-test.sh suite
 	@echo "==> pytest: packages from PyPI that are written for Ray"
 	@cd clients/python && MOBULA_THIRD_PARTY=1 ../../.venv/bin/python -m pytest -q tests/test_third_party.py
@@ -390,6 +390,19 @@ random-programs: python ## Run PROGRAM_SEEDS random programs from PROGRAM_SEED o
 	@echo "==> $(PROGRAM_SEEDS) random programs"
 	@cd clients/python && MOBULA_BINARY="$(CURDIR)/bin/mobula" \
 	  ../../.venv/bin/python -m tests.random_programs $(PROGRAM_SEED) $(PROGRAM_SEEDS) $(PROGRAM_FLAGS)
+
+# The Python whose Ray `make ray-clients-test` uses. By default, Ray is installed into an environment of its own.
+RAY_PYTHON ?= $(CURDIR)/.venv-ray-clients/bin/python
+
+$(CURDIR)/.venv-ray-clients/bin/python:
+	@echo "==> .venv-ray-clients: install Ray (once)"
+	@$(PYTHON) -m venv --clear .venv-ray-clients
+	@$@ $(PIP_INSTALL) 'ray[default,serve]==2.60.0' || { rm -rf .venv-ray-clients; exit 1; }
+
+.PHONY: ray-clients-test
+ray-clients-test: python $(RAY_PYTHON) ## Drive a node's HTTP port with Ray's own clients from PyPI. No Ray cluster is started.
+	@echo "==> pytest: Ray's clients"
+	@cd clients/python && MOBULA_BINARY="$(CURDIR)/bin/mobula" MOBULA_RAY_PYTHON="$(RAY_PYTHON)" ../../.venv/bin/python -m pytest -q -m slow tests/ray_clients
 
 .bin/mobula-$(UPGRADE_FROM):
 	@echo "==> go build $@ (once)"
@@ -438,6 +451,11 @@ bench-dashboard: python ## Measure the CPU time and the memory that an open page
 bench-transfers: python ## Measure a shuffle and a broadcast between nodes, on Mobula and on Ray.
 	@echo "==> tests/bench/transfers.py"
 	@.venv/bin/python tests/bench/transfers.py $(BENCH_FLAGS)
+
+.PHONY: bench-submissions
+bench-submissions: python ## Measure submissions through the Jobs API, on Mobula and on Ray.
+	@echo "==> tests/bench/submissions.py"
+	@.venv/bin/python tests/bench/submissions.py $(BENCH_FLAGS)
 
 .PHONY: bench-libraries
 bench-libraries: python .venv-libraries/built ## Run the benchmark of the libraries beside their peers, which are installed into .venv-ray-libraries.

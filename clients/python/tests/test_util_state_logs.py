@@ -162,7 +162,7 @@ def test_bytes_and_colours(node: None) -> None:
         ({"pid": 1}, StateApiException, "no process 1"),
         ({"filename": "node.log", "suffix": "in"}, ValueError, "suffix"),
         ({"filename": "node.log", "node_id": "00" * 16}, StateApiException, "no node"),
-        ({"submission_id": "job"}, StateApiException, "submitted"),
+        ({"submission_id": "job"}, StateApiException, "get_job_logs returns the log of a submission"),
     ],
 )
 def test_logs_that_cannot_be_are_refused(node: None, which: dict[str, Any], error: type[Exception], message: str) -> None:

@@ -76,7 +76,7 @@ def resolve(env: Mapping[str, Any], node_directory: str) -> dict[str, Any]:
     try:
         if directory and not is_uri(directory):
             what = f"working_dir {directory}"
-            out["working_dir"] = "file://" + snapshot.take(directory, store, [*_default_excludes(), *excludes])
+            out["working_dir"] = "file://" + snapshot.take(directory, store, [*default_excludes(), *excludes])
         for i, module in enumerate(modules):
             if not is_uri(module):
                 what = f"module {module}"
@@ -89,7 +89,8 @@ def resolve(env: Mapping[str, Any], node_directory: str) -> dict[str, Any]:
     return out
 
 
-def _default_excludes() -> list[str]:
+def default_excludes() -> list[str]:
+    """Returns the patterns that are left out of every working directory."""
     text = os.environ.get("RAY_OVERRIDE_RUNTIME_ENV_DEFAULT_EXCLUDES", ".git,.venv,venv,__pycache__")
     return [p for p in text.split(",") if p]
 

@@ -127,15 +127,18 @@ class Entry(NamedTuple):
     size: int
 
 
-def walk(root: str, excludes: Iterable[str] = ()) -> list[Entry]:
+def walk(root: str, excludes: Iterable[str] = (), *, gitignore: bool = True) -> list[Entry]:
     """Returns what of a directory is sent, in the order of names. Links are followed; sockets, pipes and devices are left out."""
-    entries = list(_below(root, "", [("", matcher(excludes))], (os.path.realpath(root),)))
+    ignore_files = _IGNORE_FILES if gitignore else _IGNORE_FILES[1:]
+    entries = list(_below(root, "", [("", matcher(excludes))], (os.path.realpath(root),), ignore_files))
     entries.sort(key=lambda e: e.name)
     return entries
 
 
-def _below(directory: str, prefix: str, rules: list[tuple[str, Callable[[str], bool]]], above: tuple[str, ...]) -> Iterator[Entry]:
-    for name in _IGNORE_FILES:
+def _below(
+    directory: str, prefix: str, rules: list[tuple[str, Callable[[str], bool]]], above: tuple[str, ...], ignore_files: tuple[str, ...]
+) -> Iterator[Entry]:
+    for name in ignore_files:
         path = os.path.join(directory, name)
         if os.path.isfile(path):
             with open(path, encoding="utf-8", errors="replace") as f:
@@ -157,7 +160,7 @@ def _below(directory: str, prefix: str, rules: list[tuple[str, Callable[[str], b
             if real in above:
                 continue  # a link to a directory in which it is
             yield Entry(name, child.path, -1)
-            yield from _below(child.path, name + "/", rules, (*above, real))
+            yield from _below(child.path, name + "/", rules, (*above, real), ignore_files)
 
 
 def _limit() -> int:

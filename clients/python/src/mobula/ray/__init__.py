@@ -48,7 +48,7 @@ _HOMES = {
 }
 _MODULES = frozenset({
     "_common", "_private", "_raylet", "actor", "cloudpickle", "cluster_utils", "cross_language", "dag", "exceptions", "experimental",
-    "job_config", "remote_function", "runtime_context", "runtime_env", "types", "util",
+    "job_config", "job_submission", "remote_function", "runtime_context", "runtime_env", "types", "util",
 })  # fmt: skip
 
 _hook.explain_missing()

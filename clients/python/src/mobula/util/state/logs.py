@@ -103,7 +103,7 @@ def get_log(
         suffix: the stream, "out" or "err", unless ``filename`` is given.
         encoding: the encoding of the text. With None, it yields bytes.
         errors: how to handle decoding errors, as in ``bytes.decode``.
-        submission_id: not supported, because there are no submitted jobs.
+        submission_id: not supported. `JobSubmissionClient.get_job_logs` returns the log of a submission.
         attempt_number: the attempt of a task. Only the latest attempt is available.
         filter_ansi_code: whether to remove colours and other escape sequences.
 
@@ -112,7 +112,7 @@ def get_log(
     """
     node = _find_node(address, node_id, node_ip)
     if submission_id is not None:
-        raise StateApiException("there are no submitted jobs: give filename, actor_id, task_id or pid")
+        raise StateApiException("JobSubmissionClient.get_job_logs returns the log of a submission; here, give filename, actor_id, task_id or pid")
     request = _request(filename, actor_id, task_id, pid, suffix)
     request.scope, request.node_id = state_pb2.SCOPE_CLUSTER, node
     if attempt_number and task_id is not None:
