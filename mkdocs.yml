@@ -116,6 +116,7 @@ nav:
           - python/go.md
       - operations.md
       - ray-start.md
+      - jobs.md
       - dashboard.md
       - tracing.md
   - Libraries:
@@ -132,6 +133,7 @@ nav:
       - typescript-examples.md
       - cli.md
       - ray-commands.md
+      - jobs-api.md
       - reference/commands.md
       - reference/http-api.md
       - Annotations and typed stubs: codegen.md
