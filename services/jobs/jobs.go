@@ -62,10 +62,8 @@ func Takeover() {
 	}
 }
 
-// Opener returns the function that starts the service. An entrypoint without a working directory starts in the directory that is current
-// now. A detached node leaves that directory later.
-func Opener() httproute.Open {
-	dir, _ := os.Getwd() // Without it, entrypoints start where workers do.
+// Opener returns the function that starts the service. An entrypoint without a working directory starts in dir, if its machine has it.
+func Opener(dir string) httproute.Open {
 	return func(host httproute.Host) (httproute.Service, error) { return open(host, dir) }
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/mobula-dev/mobula/cmd/mobula/httpport"
 	"github.com/mobula-dev/mobula/services/jobs/client"
 	"github.com/mobula-dev/mobula/services/jobs/submission"
 )
@@ -22,9 +23,9 @@ func usage(cmd *cobra.Command, err error) error { return cmd.FlagErrorFunc()(cmd
 // withClient completes a command that calls a Jobs API. It adds the flags that say how to reach the API.
 func withClient(cmd *cobra.Command, run func(cmd *cobra.Command, c *client.Client, args []string) error) *cobra.Command {
 	var cfg client.Config
-	var headers, verify string
+	var address, headers, verify string
 	f := cmd.Flags()
-	f.StringVar(&cfg.Address, "address", "", "dashboard's URL, or a node on this machine (default: $RAY_API_SERVER_ADDRESS, $MOBULA_ADDRESS, $RAY_ADDRESS, or else auto)")
+	f.StringVar(&address, "address", "", httpport.AddressHelp)
 	f.StringVar(&headers, "headers", "", "HTTP headers to send, as a `JSON` object")
 	f.StringVar(&verify, "verify", "true", "whether to check the server's certificate, or a PEM `file` with the certificates to trust")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -36,7 +37,11 @@ func withClient(cmd *cobra.Command, run func(cmd *cobra.Command, c *client.Clien
 		} else {
 			cfg.Authorities = verify
 		}
-		c, err := client.New(cmd.Context(), cfg)
+		var err error
+		if cfg.Access, _, err = httpport.Find(cmd.Context(), address, "RAY_API_SERVER_ADDRESS"); err != nil {
+			return fmt.Errorf("%w\nFor a cluster on other machines, name its dashboard, as in --address http://HOST:8265", err)
+		}
+		c, err := client.New(cfg)
 		if err != nil {
 			return err
 		}

@@ -3,7 +3,6 @@ package client
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -19,8 +18,6 @@ import (
 
 	"github.com/mobula-dev/mobula/internal/backoff"
 	"github.com/mobula-dev/mobula/internal/httproute"
-	"github.com/mobula-dev/mobula/internal/raytoken"
-	"github.com/mobula-dev/mobula/internal/registry"
 	"github.com/mobula-dev/mobula/services/jobs/submission"
 )
 
@@ -35,9 +32,8 @@ const (
 
 // Config says how to reach a Jobs API.
 type Config struct {
-	// Address is an http:// or https:// URL, for which the client sends Ray's token. Anything else names a node on this machine, whose own token
-	// is used: its directory, its cluster's host:port, or "auto". The default is RAY_API_SERVER_ADDRESS, MOBULA_ADDRESS, RAY_ADDRESS, and "auto".
-	Address string
+	// Access has the address and the token. The token may be empty.
+	Access httproute.Access
 	// Headers are added to each request.
 	Headers map[string]string
 	// Authorities is a PEM file with the certificates to trust instead of the system's. SkipVerify trusts any certificate.
@@ -63,52 +59,22 @@ type StatusError struct {
 func (e *StatusError) Error() string { return fmt.Sprintf("%s (status %d)", e.Text, e.Status) }
 
 // New returns a client. It sends no request.
-func New(ctx context.Context, cfg Config) (*Client, error) {
-	address := cmp.Or(cfg.Address, os.Getenv("RAY_API_SERVER_ADDRESS"), os.Getenv("MOBULA_ADDRESS"), os.Getenv("RAY_ADDRESS"), registry.Auto)
-	c := &Client{headers: make(http.Header)}
-	var token string
-	var err error
-	switch scheme, _, isURL := strings.Cut(address, "://"); {
-	case !isURL:
-		var access httproute.Access
-		access, err = localAccess(ctx, address)
-		c.url, token, c.http = access.URL, access.Token, access.Client()
-	case scheme == "http" || scheme == "https":
-		c.url = strings.TrimRight(address, "/")
-		if c.http, err = httpClient(cfg); err == nil {
-			token, err = raytoken.ForClient()
-		}
-	default:
-		err = fmt.Errorf("%s is not the address of a Jobs API: use the dashboard's address, such as http://HOST:8265", address)
-	}
-	if token != "" {
-		c.headers.Set("Authorization", "Bearer "+token)
+func New(cfg Config) (_ *Client, err error) {
+	c := &Client{url: cfg.Access.URL, headers: make(http.Header)}
+	if cfg.Access.Token != "" {
+		c.headers.Set("Authorization", "Bearer "+cfg.Access.Token)
 	}
 	for name, value := range cfg.Headers {
 		c.headers.Set(name, value)
 	}
+	c.http, err = httpClient(cfg)
 	return c, err
 }
 
-// localAccess returns the access to a node on this machine.
-func localAccess(ctx context.Context, address string) (httproute.Access, error) {
-	const advice = "name the dashboard of the cluster, as in --address http://HOST:8265"
-	dir := strings.TrimSuffix(strings.TrimPrefix(address, "unix:"), "/node.sock")
-	if registry.NeedsLookup(address) {
-		node, err := registry.Find(ctx, address)
-		if err != nil {
-			return httproute.Access{}, fmt.Errorf("%w\nFor a cluster on other machines, %s", err, advice)
-		}
-		dir = node.Dir
-	}
-	access, err := httproute.ReadAccess(dir)
-	if errors.Is(err, httproute.ErrNotServed) {
-		err = fmt.Errorf("no node with a dashboard runs in %s: %s", dir, advice)
-	}
-	return access, err
-}
-
 func httpClient(cfg Config) (*http.Client, error) {
+	if cfg.Access.Certificate != nil {
+		return cfg.Access.Client(), nil
+	}
 	config := &tls.Config{InsecureSkipVerify: cfg.SkipVerify} //nolint:gosec // only if the user asks for it
 	if cfg.Authorities != "" {
 		text, err := os.ReadFile(cfg.Authorities)
