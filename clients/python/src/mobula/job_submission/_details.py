@@ -100,7 +100,7 @@ JobInfo = JobDetails
 
 def parse_details(answer: Mapping[str, Any]) -> JobDetails:
     """Returns the details in an answer of the server. Unknown keys are ignored."""
-    known = {field.name: answer.get(field.name) for field in dataclasses.fields(JobDetails)}
+    known: dict[str, Any] = {field.name: answer.get(field.name) for field in dataclasses.fields(JobDetails)}
     driver = answer.get("driver_info")
     typed: dict[str, Any] = {
         "type": JobType(answer["type"]),
