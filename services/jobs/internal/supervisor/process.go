@@ -13,8 +13,9 @@ import (
 const (
 	// killInterval is the pause between two rounds of SIGKILL. A process may fork while a round is in progress.
 	killInterval = 10 * time.Millisecond
-	// killTimeout is how long processes may survive SIGKILL, for example because they belong to another user. They are then left to the node.
-	killTimeout = 5 * time.Second
+	// killRounds is how many rounds processes may survive, for example because they belong to another user. They are then left to the node.
+	// A limit on the time could pass during a stall of this process, before any round.
+	killRounds = 500
 )
 
 // command is a process to start.
@@ -104,7 +105,7 @@ func (t *processTree) wait(ctx context.Context) int {
 			t.awaitGone(t.grace)
 		}
 	}
-	for deadline := time.Now().Add(killTimeout); !t.awaitGone(killInterval) && time.Now().Before(deadline); {
+	for round := 0; round < killRounds && !t.awaitGone(killInterval); round++ {
 		signalDescendants(t.pid, syscall.SIGKILL)
 	}
 	select {

@@ -171,7 +171,10 @@ func copyOutput(source *os.File, exited <-chan struct{}, reports chan<- Report) 
 	buffer := make([]byte, outputBytes)
 	for {
 		n, err := source.Read(buffer)
-		if err != nil {
+		if errors.Is(err, os.ErrDeadlineExceeded) { // If this process has stalled, the deadline has passed before Read has looked.
+			n = readWithoutWaiting(source, buffer)
+		}
+		if n <= 0 {
 			return
 		}
 		reports <- Report{Output: append([]byte(nil), buffer[:n]...)}
@@ -181,6 +184,14 @@ func copyOutput(source *os.File, exited <-chan struct{}, reports chan<- Report) 
 		default:
 		}
 	}
+}
+
+// readWithoutWaiting reads what is in a pipe, whatever its deadline. The result is not positive if the pipe is empty.
+func readWithoutWaiting(pipe *os.File, buffer []byte) (n int) {
+	if raw, err := pipe.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) { n, _ = syscall.Read(int(fd), buffer) }) // A file that has deadlines never blocks.
+	}
+	return n
 }
 
 func (s *supervisor) runEntrypoint(output *os.File, reports chan<- Report) End {
