@@ -273,8 +273,13 @@ func TestRayStartFormsAClusterWithTheTokenThatTheHeadCreates(t *testing.T) {
 		t.Errorf("a machine without a node sees %d nodes", n)
 	}
 	other.must(join...)
-	for _, status := range []string{head.must("status"), other.with("RAY_ADDRESS=" + address).must("status")} {
-		for _, line := range []string{" 0.0/3.0 CPU\n", " 0.0/1.5 disk\n", " 0B/2.00GiB memory\n", " 0B/200.00MiB object_store_memory\n"} {
+	for _, m := range []rayMachine{head, other.with("RAY_ADDRESS=" + address)} {
+		var status string
+		eventually(t, "both nodes have reported their object store", func() bool { // A node that answers late is listed without it.
+			status = m.must("status")
+			return strings.Contains(status, " 0B/200.00MiB object_store_memory\n")
+		})
+		for _, line := range []string{" 0.0/3.0 CPU\n", " 0.0/1.5 disk\n", " 0B/2.00GiB memory\n"} {
 			if !strings.Contains(status, line) || strings.Count(status, "node_") != 2 {
 				t.Errorf("want two nodes and %q in:\n%s", line, status)
 			}

@@ -35,7 +35,7 @@ FOREVER = "sleep 1000"
 def cluster(binary: str) -> Iterator[tuple[Node, Node]]:
     """A head, and a member with the resource "far", a label and a GPU. Both serve the HTTP port."""
     with nodes(binary) as group:
-        head = group.start("head", "up", "--listen", "127.0.0.1", env={"RAY_AUTH_TOKEN": SECRET, "OF_THE_NODE": "yes"})
+        head = group.start("head", "up", "--listen", "127.0.0.1", "--gpus", "0", env={"RAY_AUTH_TOKEN": SECRET, "OF_THE_NODE": "yes"})
         member = group.start("member", *head.join_arguments(), "--resource", "far=1", "--labels", "zone=b", "--gpus", "1")
         yield head, member
 

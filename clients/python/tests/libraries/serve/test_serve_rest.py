@@ -78,7 +78,7 @@ def test_a_file_is_deployed_after_the_answer(head):
     details = head.request("GET").json()
     assert details["applications"]["word"]["status"] == "RUNNING", details
     assert details["proxy_location"] == "EveryNode"
-    (url,) = (proxy["url"] for proxy in details["proxies"].values())
+    (url,) = eventually(lambda: [proxy["url"] for proxy in head.request("GET").json()["proxies"].values() if proxy["status"] == "HEALTHY"])
     first = requests.get(url, timeout=60).json()
     assert first == {"word": "one", "pid": first["pid"], "token": None}
     assert requests.get(url + "/-/healthz", timeout=60).text == "success"
