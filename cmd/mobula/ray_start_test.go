@@ -392,7 +392,8 @@ func TestRayStopLeavesOtherNodesAlone(t *testing.T) {
 
 func TestRayMemberWaitsForItsHeadAndRejoinsTheNext(t *testing.T) {
 	t.Parallel()
-	m, service := newRayMachine(t), newHeadService(t) // The members find the token only once the head has created it.
+	// The members find the token only once the head has created it. They notice its loss when their lease expires.
+	m, service := newRayMachine(t, fixture.LeaseVariable+"="), newHeadService(t)
 	head := m.with("SLURM_JOB_ID=head")
 	join := smallRayNode("start", "--address", service.address, "--block")
 	patient := m.spawn(join...)

@@ -77,9 +77,10 @@ class Nodes:
     def __init__(self, binary: str, directory: Path) -> None:
         self.binary, self.directory = binary, directory
         self.started: list[Node] = []
+        self.lease = "30s"  # It outlasts a stall of a busy machine. A test that waits for a lease to expire sets "", for the usual one.
 
     def start(self, name: str, *arguments: str, env: Mapping[str, str] | None = None) -> Node:
-        variables = {"XDG_CACHE_HOME": str(self.directory / f"{name}-cache"), **(env or {})}
+        variables = {"XDG_CACHE_HOME": str(self.directory / f"{name}-cache"), "MOBULA_TEST_LEASE": self.lease, **(env or {})}
         self.started.append(Node(self.binary, self.directory / name, *arguments, env=variables))
         return self.started[-1]
 

@@ -523,6 +523,7 @@ def test_records_survive_a_restart_and_what_was_running_has_failed(binary: str) 
 @pytest.mark.slow
 def test_submissions_survive_the_loss_of_a_server_unless_it_has_run_or_accepted_them(binary: str, tmp_path: Path) -> None:
     with nodes(binary) as group:
+        group.lease = ""
         first = group.start("a", "up", "--listen", "127.0.0.1", "--resource", "a=1")
         second, _ = (group.start(name, *first.join_arguments(), "--control") for name in "bc")
         eventually(lambda: first.run("controlplane", "servers").stdout.count("voting") == 3, "three voters")
