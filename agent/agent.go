@@ -30,6 +30,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -158,6 +159,8 @@ type Agent struct {
 	previousEpoch *mobulav1.NodeRecord   // the node's record from before this start, if it is known
 	dashboard     io.Closer              // nil unless the node serves the dashboard or records jobs
 	dashboardConn *grpc.ClientConn       // the dashboard's connection to the API
+
+	openedNode atomic.Pointer[service.Node] // node, for the dashboard, which is served before node is set
 }
 
 // closeTimeout limits each step of Close that waits for another party.
@@ -360,6 +363,7 @@ func (a *Agent) openNode(ctx context.Context, capacity capacity) error {
 	}
 	cfg.CollectHandles = true
 	a.node, err = service.New(cfg)
+	a.openedNode.Store(a.node)
 	return err
 }
 

@@ -5,6 +5,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"os/exec"
 	"path/filepath"
 
 	"github.com/mobula-dev/mobula/internal/dashboardconfig"
@@ -34,8 +35,17 @@ func (a *Agent) openDashboard() error {
 	a.dashboard, err = a.cfg.OpenDashboard(a.cfg.Dashboard, dashboardconfig.Node{
 		Dir: a.cfg.Dir, Conn: a.dashboardConn, Version: a.cfg.Build, Logger: a.log,
 		Ref: a.refOf(), Control: a.records, CreateLog: func(name string) io.WriteCloser { return a.logs.Create(name) },
+		StartTool: a.startTool,
 	})
 	return err
+}
+
+func (a *Agent) startTool(cmd *exec.Cmd) (wait func() error, err error) {
+	node := a.openedNode.Load()
+	if node == nil {
+		return nil, errors.New("the node is still starting")
+	}
+	return node.StartTool(cmd)
 }
 
 // closeDashboard stops the dashboard, which needs the node's API until then.

@@ -2,6 +2,8 @@ package main
 
 import (
 	"encoding/json"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -65,5 +67,24 @@ func TestRaysStateCommandsWorkAtANodeWithoutADashboard(t *testing.T) {
 		if r := execute(t, append(args, "--address", dir)...); r.code != 1 || !strings.Contains(r.stderr, "URL") {
 			t.Errorf("mobula %v: %+v", args, r)
 		}
+	}
+}
+
+func TestTheNodeDoesNotTakeServesProgramForAnOrphan(t *testing.T) {
+	t.Parallel()
+	// The script stands in for Python. It leaves an orphan, and answers once the node has killed that.
+	const script = `#!/bin/sh
+orphan=$(sleep 1000 >/dev/null 2>&1 & echo $!)
+while kill -0 "$orphan"; do kill -CHLD $PPID; sleep 0.01; done
+echo '{"error": "it has survived"}'`
+	dir, python := newDir(t), filepath.Join(t.TempDir(), "python")
+	if err := os.WriteFile(python, []byte(script), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if r := runIn(t, []string{"MOBULA_PYTHON=" + python}, "up", "--detach", "--dir", dir, "--cpus=1", "--gpus=0", "--dashboard-port=0"); r.code != 0 {
+		t.Fatalf("up: %+v", r)
+	}
+	if r := execute(t, "ray", "serve", "deploy", "shop:app", "--address", dir); !strings.Contains(r.stderr, "it has survived") {
+		t.Errorf("got %+v", r)
 	}
 }

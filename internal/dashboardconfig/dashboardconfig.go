@@ -5,6 +5,7 @@ package dashboardconfig
 import (
 	"io"
 	"log/slog"
+	"os/exec"
 
 	"google.golang.org/grpc"
 
@@ -50,6 +51,9 @@ type Node struct {
 	Control mobulav1.ControlPlaneServiceClient
 	// CreateLog creates a log in the node's log directory, where ReadLog finds it.
 	CreateLog func(name string) io.WriteCloser
+	// StartTool starts a child process. The caller must call wait once, in place of cmd.Wait. The node takes any other child for the orphan of
+	// a worker, and kills it.
+	StartTool func(cmd *exec.Cmd) (wait func() error, err error)
 }
 
 // Open starts a dashboard. The node closes it before it stops anything else, so that the final records can be written.

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"os/exec"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -388,6 +389,8 @@ func (p *procs) Preload(s workerpool.Spec) { p.preloads = append(p.preloads, s.P
 func (*procs) Lease(time.Duration) func() { return func() {} }
 
 // FlushOutput implements processes.
+func (*procs) StartTool(*exec.Cmd) (func() error, error) { return nil, exec.ErrNotFound }
+
 func (*procs) Output(context.Context, string, ...string) ([]byte, error) {
 	return nil, errors.ErrUnsupported
 }

@@ -3,6 +3,7 @@ package service
 import (
 	"context"
 	"net"
+	"os/exec"
 	"time"
 
 	"github.com/mobula-dev/mobula/internal/id"
@@ -30,6 +31,7 @@ type processes interface {
 	Forget(job id.Job)
 	Preload(spec workerpool.Spec)
 	Lease(d time.Duration) (renew func())
+	StartTool(cmd *exec.Cmd) (wait func() error, err error)
 	Output(ctx context.Context, path string, args ...string) ([]byte, error)
 	Close() error
 }

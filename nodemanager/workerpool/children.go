@@ -11,7 +11,7 @@ import (
 type children struct {
 	mu   sync.Mutex
 	pids map[int]bool // guarded by mu
-	// tools counts the runs of Pool.Output by their PIDs. Package exec reaps them, so a PID may be reused before its entry is removed.
+	// tools counts the programs of StartTool by their PIDs. Package exec reaps them, so a PID may be reused before its entry is removed.
 	tools map[int]int // guarded by mu
 }
 

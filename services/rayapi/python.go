@@ -30,6 +30,8 @@ type pythonLauncher struct {
 	python  string // the interpreter
 	nodeDir string
 	workDir string // applications are imported from here
+
+	startTool func(*exec.Cmd) (wait func() error, err error) // see dashboardconfig.Node
 }
 
 // program is a running Python program. Only one goroutine at a time may call ask.
@@ -69,15 +71,16 @@ func (l pythonLauncher) start(ctx context.Context, command string) (*program, er
 	input, inputErr := p.cmd.StdinPipe()
 	output, outputErr := p.cmd.StdoutPipe()
 	err := errors.Join(inputErr, outputErr)
+	var wait func() error
 	if err == nil {
-		err = p.cmd.Start()
+		wait, err = l.startTool(p.cmd)
 	}
 	if err != nil {
 		cancel()
 		return nil, errorf(http.StatusServiceUnavailable, "Serve needs Python: %v. %s", err, pythonAdvice)
 	}
 	p.input, p.answers = input, bufio.NewReader(output)
-	p.wait = sync.OnceFunc(func() { _ = p.cmd.Wait() }) // Its answers say whether it has succeeded.
+	p.wait = sync.OnceFunc(func() { _ = wait() }) // Its answers say whether it has succeeded.
 	return p, nil
 }
 

@@ -34,7 +34,7 @@ type serveAPI struct {
 // ServeOpener returns the function that starts the Serve routes. Applications without a working directory are imported from workDir.
 func ServeOpener(workDir string) httproute.Open {
 	return func(host httproute.Host) (httproute.Service, error) {
-		python := pythonLauncher{python: cmp.Or(os.Getenv("MOBULA_PYTHON"), "python3"), nodeDir: host.Dir, workDir: workDir}
+		python := pythonLauncher{python: cmp.Or(os.Getenv("MOBULA_PYTHON"), "python3"), nodeDir: host.Dir, workDir: workDir, startTool: host.StartTool}
 		return &serveAPI{
 			node: mobulav1.NewNodeServiceClient(host.Conn), control: mobulav1.NewControlPlaneServiceClient(host.Conn),
 			deployer: newDeployer(python, host.Logger), reader: newDetailsReader(python),

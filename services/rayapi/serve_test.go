@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -57,7 +58,8 @@ func (fakeNode) GetStatus(context.Context, *mobulav1.GetStatusRequest, ...grpc.C
 
 func openServe(t *testing.T, python string) *serveAPI {
 	t.Helper()
-	launcher := pythonLauncher{python: python, nodeDir: t.TempDir()}
+	start := func(cmd *exec.Cmd) (func() error, error) { return cmd.Wait, cmd.Start() }
+	launcher := pythonLauncher{python: python, nodeDir: t.TempDir(), startTool: start}
 	s := &serveAPI{node: fakeNode{}, control: withoutServe{}, deployer: newDeployer(launcher, slog.New(slog.DiscardHandler)), reader: newDetailsReader(launcher)}
 	t.Cleanup(func() { _ = s.Close() })
 	return s
