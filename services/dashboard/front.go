@@ -30,6 +30,7 @@ func (s *Server) attach(front httproute.Front, g *guard, listener net.Listener) 
 		return netutil.LimitListener(listener, connectionsMax), nil
 	}
 	listener = netutil.LimitListener(listener, sharedConnectionsMax)
+	s.api.sessions.about.Submissions = true
 	if front.TLS != nil {
 		listener = tls.NewListener(listener, front.TLS)
 	}

@@ -24,6 +24,7 @@ type sessionInfo struct {
 	Mode          string     `json:"mode"` // "live" or "records"
 	Version       string     `json:"version"`
 	History       bool       `json:"history"`
+	Submissions   bool       `json:"submissions,omitempty"` // whether the port has the Jobs API
 	Role          login.Role `json:"role"`
 	ExpiresUnixMs int64      `json:"expiresUnixMs,omitempty"` // 0 for a token
 }

@@ -20,6 +20,7 @@ import ObjectPage from "./pages/Object.svelte";
 import Overview from "./pages/Overview.svelte";
 import Profile from "./pages/Profile.svelte";
 import Records from "./pages/Records.svelte";
+import Submissions from "./pages/Submissions.svelte";
 import Task from "./pages/Task.svelte";
 import Tasks from "./pages/Tasks.svelte";
 import Worker from "./pages/Worker.svelte";
@@ -50,6 +51,7 @@ const sections = $derived(
       ["memory", "Memory", Memory, true],
       ["profile", "Profile", Profile, source.live],
       ["libraries", "Libraries", Libraries, true],
+      ["submissions", "Submissions", Submissions, source.live && Boolean(session?.submissions)],
       ["records", "Records", Records, Boolean(session && (session.history || record))],
     ] satisfies [path: string, name: string, page: Component, offered: boolean][]
   ).filter(([, , , offered]) => offered),

@@ -360,6 +360,12 @@ describe("the dashboard", () => {
     await report.close();
   });
 
+  test("lists the submissions, and shows their commands as text", async () => {
+    await assert.rejects(cluster.mobula("submit", "--submission-id", "nightly", "--", "sh", "-c", "exit 3", MARKUP), { code: 3 });
+    await tab.page.getByRole("navigation").getByRole("link", { name: "Submissions" }).click();
+    await tab.seesRow("submissions", /nightly \| .*failed \| 3 \| .*exit 3.*<img src=x/);
+  });
+
   test("drains a node, and reports a node that was killed", async () => {
     const [drained, killed] = await Promise.all([cluster.join("drained", "--cpus", "1"), cluster.join("killed", "--cpus", "1")]);
     await killed.node.kill();

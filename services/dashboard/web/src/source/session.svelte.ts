@@ -9,6 +9,8 @@ export interface Session {
   version: string;
   /** Whether the server has records of jobs. */
   history: boolean;
+  /** Whether the server has the Jobs API. */
+  submissions?: boolean;
 }
 
 export type Login =
