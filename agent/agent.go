@@ -160,7 +160,7 @@ type Agent struct {
 	dashboard     io.Closer              // nil unless the node serves the dashboard or records jobs
 	dashboardConn *grpc.ClientConn       // the dashboard's connection to the API
 
-	openedNode atomic.Pointer[service.Node] // node, for the dashboard, which is served before node is set
+	tools atomic.Pointer[service.Tools] // for the dashboard, which is served before the node manager opens
 }
 
 // closeTimeout limits each step of Close that waits for another party.
@@ -362,8 +362,8 @@ func (a *Agent) openNode(ctx context.Context, capacity capacity) error {
 		a.cluster.Configure(&cfg)
 	}
 	cfg.CollectHandles = true
+	cfg.OfferTools = func(tools service.Tools) { a.tools.Store(&tools) }
 	a.node, err = service.New(cfg)
-	a.openedNode.Store(a.node)
 	return err
 }
 

@@ -41,11 +41,11 @@ func (a *Agent) openDashboard() error {
 }
 
 func (a *Agent) startTool(cmd *exec.Cmd) (wait func() error, err error) {
-	node := a.openedNode.Load()
-	if node == nil {
+	tools := a.tools.Load()
+	if tools == nil {
 		return nil, errors.New("the node is still starting")
 	}
-	return node.StartTool(cmd)
+	return (*tools).StartTool(cmd)
 }
 
 // closeDashboard stops the dashboard, which needs the node's API until then.

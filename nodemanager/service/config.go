@@ -78,6 +78,8 @@ type Config struct {
 	Memory oom.Config
 	// OwnProcess says that this process starts no children but workers: see workerpool.Config.
 	OwnProcess bool
+	// OfferTools is called once by New, with the only way in which such a process may start other children. It may be nil.
+	OfferTools func(Tools)
 	// MinimalWorkerEnv makes workers inherit only workerpool.MinimalInheritEnv, instead of this process's whole environment.
 	MinimalWorkerEnv bool
 	// CollectHandles makes the node ask Go programs to collect garbage while work waits, so that the actors that they have dropped stop.

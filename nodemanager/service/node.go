@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"os/exec"
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -122,6 +121,9 @@ func (n *Node) start(open func(*Node) (processes, error)) error {
 	if err != nil {
 		return err
 	}
+	if n.cfg.OfferTools != nil {
+		n.cfg.OfferTools(pool)
+	}
 	if n.cfg.OwnProcess {
 		tuneCollector(n.ctx)
 	}
@@ -230,11 +232,6 @@ func (n *Node) ServeNode(nc net.Conn, from id.Node, protocol string) error {
 // Lease returns a function that grants or renews the workers' lease. The lease expires d after the call of Lease. The workers are then
 // killed, even if this process is suspended.
 func (n *Node) Lease(d time.Duration) (renew func()) { return n.workers.lease(d) }
-
-// StartTool starts a child process that is not a worker. See workerpool.Pool.StartTool.
-func (n *Node) StartTool(cmd *exec.Cmd) (wait func() error, err error) {
-	return n.workers.startTool(cmd)
-}
 
 // startBackoffMax limits the pool's pause after a worker has failed to start. The scheduler paces such attempts itself, and gives up after a few.
 // With the pool's full backoff of up to 30 s, tasks would learn only after minutes that they cannot run.

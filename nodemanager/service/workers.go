@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"iter"
 	"maps"
-	"os/exec"
 	"slices"
 	"strings"
 	"time"
@@ -207,9 +206,6 @@ func (wt *workerTable) closePool() error { return wt.pool.Close() }
 
 // lease implements Node.Lease.
 func (wt *workerTable) lease(d time.Duration) (renew func()) { return wt.pool.Lease(d) }
-
-// startTool implements Node.StartTool.
-func (wt *workerTable) startTool(cmd *exec.Cmd) (func() error, error) { return wt.pool.StartTool(cmd) }
 
 // startError returns the error of a task for which no worker could be started.
 func (wt *workerTable) startError(t *task) *mobulav1.ErrorValue {

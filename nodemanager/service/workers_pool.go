@@ -22,8 +22,15 @@ type process interface {
 	Signal()
 }
 
+// Tools starts child processes that are not workers.
+type Tools interface {
+	// StartTool is workerpool.Pool.StartTool.
+	StartTool(cmd *exec.Cmd) (wait func() error, err error)
+}
+
 // processes is the part of workerpool.Pool that the node uses. Tests replace it with a fake.
 type processes interface {
+	Tools
 	Start(ctx context.Context, spec workerpool.Spec) (process, error)
 	Stop(worker id.Worker, grace time.Duration, cause workerpool.Cause) error
 	Kill(worker id.Worker, cause workerpool.Cause) error
@@ -31,7 +38,6 @@ type processes interface {
 	Forget(job id.Job)
 	Preload(spec workerpool.Spec)
 	Lease(d time.Duration) (renew func())
-	StartTool(cmd *exec.Cmd) (wait func() error, err error)
 	Output(ctx context.Context, path string, args ...string) ([]byte, error)
 	Close() error
 }
