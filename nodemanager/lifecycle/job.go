@@ -1,6 +1,7 @@
 package lifecycle
 
 import (
+	"cmp"
 	"fmt"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -17,6 +18,8 @@ type Job struct {
 	Record fmt.Stringer
 	// MaxBytes is the budget for the job's specs and inline values.
 	MaxBytes uint64
+	// StopReason says who has stopped the job. It is empty if the driver has ended by itself.
+	StopReason string
 
 	items      items
 	sched      *scheduler.Job
@@ -133,7 +136,7 @@ func (l *Machine) detachedActorDied(a *Actor) {
 
 // endError returns the error for work that is stopped because its job has finished or lost its driver.
 func (j *Job) endError() *mobulav1.ErrorValue {
-	why := fmt.Sprintf("the driver of job %v has exited", j.Record)
+	why := cmp.Or(j.StopReason, fmt.Sprintf("the driver of job %v has exited", j.Record))
 	if j.driverless {
 		why = fmt.Sprintf("job %v finished when its last detached actor died", j.Record)
 	}

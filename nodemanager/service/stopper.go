@@ -60,7 +60,7 @@ func (st *stopper) stopJob(jid id.Job, requester string) (string, error) {
 		return "", status.Errorf(codes.NotFound, "no job %v is running", jid)
 	}
 	conn, why := j.driver.conn, &jobStoppedError{fmt.Sprintf("job %v was stopped by %s", jid, requester)}
-	j.driver.stopped = why
+	j.driver.stopped, j.StopReason = why, why.message
 	st.loop.send(j.driver, mobulav1.FrameKind_FRAME_KIND_GOODBYE, &mobulav1.Goodbye{Reason: why.message, Error: &mobulav1.ErrorValue{
 		Kind: mobulav1.ErrorKind_ERROR_KIND_SESSION_CLOSED, Message: why.message, Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
 	}})

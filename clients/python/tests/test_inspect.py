@@ -243,7 +243,11 @@ def test_the_driver_of_a_stopped_job_learns_who_stopped_it(cli: Commands, doing:
         assert driver.stdout is not None
         job_id = driver.stdout.readline().strip()
         eventually(lambda: job_id in [row["job_id"] for row in cli.json("list", "jobs", far=True)["jobs"]], "the record of the job")
+        if doing == "waiting":
+            eventually(lambda: cli.json("list", "tasks", "--job", job_id)["tasks"], "the task")
         cli.text("stop", job_id, far=True)
+        if doing == "waiting":
+            eventually(lambda: "was stopped by " in cli.text("summary", job_id, "--json").partition('"failures"')[2], "the task's error")
         eventually(lambda: [row["job_id"] for row in cli.json("list", "jobs", "--state", "stopped")["jobs"]].count(job_id) == 1)
         said, _ = driver.communicate("\n", timeout=60)
     assert f"job {job_id} was stopped by " in said and "(mobula stop)" in said
