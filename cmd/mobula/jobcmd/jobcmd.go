@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -132,6 +133,9 @@ func addVariables(env submission.RuntimeEnv, pairs []string) (submission.Runtime
 	return env.With("env_vars", vars), nil
 }
 
+// shellKeywords are the words that a shell takes for syntax at the start of a command.
+var shellKeywords = strings.Fields("case coproc do done elif else esac fi for function if in select then until while")
+
 // shellCommand returns the command with which a shell passes each word on unchanged. As in a shell, leading words of the form NAME=value set
 // variables if they need no quotes.
 func shellCommand(words []string) string {
@@ -140,7 +144,7 @@ func shellCommand(words []string) string {
 	}
 	quoted := make([]string, len(words))
 	for i, word := range words {
-		if quoted[i] = word; word == "" || strings.ContainsFunc(word, special) {
+		if quoted[i] = word; word == "" || strings.ContainsFunc(word, special) || i == 0 && slices.Contains(shellKeywords, word) {
 			quoted[i] = "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 		}
 	}

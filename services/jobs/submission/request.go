@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"unicode"
@@ -59,6 +60,9 @@ func (r Request) Check() error {
 		if q := quantities[name]; q != 0 && (q < quantityMin || q > quantityMax) {
 			return fmt.Errorf("%s is %v, but must be 0 or from %v to %v", name, q, quantityMin, quantityMax)
 		}
+	}
+	if r.GPUs > 1 && r.GPUs != math.Trunc(r.GPUs) {
+		return fmt.Errorf("entrypoint_num_gpus is %v, but must be a whole number if it is above 1", r.GPUs)
 	}
 	if _, err := r.RuntimeEnv.Parse(); err != nil {
 		return err

@@ -115,6 +115,7 @@ var requests = map[string]string{
 	`"submission_id":"a\nb"`:                              "submission id",
 	`"submission_id":"` + strings.Repeat("a", 201) + `"`:  "200 bytes",
 	`"entrypoint_num_cpus":-1`:                            "entrypoint_num_cpus",
+	`"entrypoint_num_gpus":1.5`:                           "whole number",
 	`"entrypoint_memory":1e30`:                            "entrypoint_memory",
 	`"entrypoint_resources":{"CPU":1}`:                    "entrypoint_num_cpus",
 	`"entrypoint_resources":{"disk":-1}`:                  "disk",
