@@ -8,6 +8,7 @@ import (
 )
 
 func TestAProgramMayHaveTheNameOfAShellKeyword(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "if"), []byte("#!/bin/sh\necho \"$@\"\n"), 0o700); err != nil {
 		t.Fatal(err)
