@@ -105,8 +105,11 @@ func (c *Conn) AcceptSecret(secret string) error {
 	if err := verifyClient(tc, secret); err != nil {
 		return err
 	}
+	if err := tc.SetDeadline(time.Time{}); err != nil { // The port has closed the connection.
+		return err
+	}
 	c.hasSecret = true
-	return tc.SetDeadline(time.Time{})
+	return nil
 }
 
 func verifyClient(tc *tls.Conn, secret string) error {
