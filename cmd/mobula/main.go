@@ -132,7 +132,7 @@ func newRoot() *cobra.Command {
 	add("submit", jobcmd.NewSubmit(), jobcmd.NewSubmission())
 	ray := raycmd.New(raycmd.Program{Version: buildVersion(), Detach: detach, Detached: takeReporter})
 	ray.AddCommand(jobcmd.NewRayJob())
-	root.AddCommand(ray, newTune(), newVersion())
+	root.AddCommand(ray, newTune(), newVersion(), newRelay())
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return &usageError{err: err, command: cmd.CommandPath()} })
 	markUsage(root)
 	return root

@@ -23,6 +23,8 @@ type Access struct {
 	Token string `json:"token"`
 	// Certificate is the port's certificate in DER, if the port serves HTTPS.
 	Certificate []byte `json:"certificate,omitempty"`
+	// DriverPort is the further port for remote drivers, or 0 if there is none.
+	DriverPort int `json:"driver_port,omitempty"`
 }
 
 // ReadAccess returns the access to the node in a directory. It fails with ErrNotServed if there is none.

@@ -6,12 +6,19 @@ package httproute
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"time"
 
 	"github.com/mobula-dev/mobula/internal/dashboardconfig"
 )
+
+// DriversPath begins the path of a remote driver's WebSocket. A head of "ray start" serves it on a second port too.
+const DriversPath = "/api/drivers/"
+
+// ErrStopping is the cause of a request's context if the request is canceled because the node stops.
+var ErrStopping = errors.New("the node is stopping")
 
 // Role says what a caller may do. Each role includes the roles before it. The zero value is no role.
 type Role int

@@ -30,6 +30,10 @@ type Config struct {
 	FixedPort bool
 	// CertFile and KeyFile are PEM files. If they are given, the port serves HTTPS.
 	CertFile, KeyFile string
+	// DriverAddress is the host:port of a further port for remote drivers. If it is empty, there is none.
+	DriverAddress string
+	// FixedDriverPort makes it an error if that port is taken. Otherwise, the node runs without it.
+	FixedDriverPort bool
 }
 
 // OpenPages is dashboard.OpenBehind.
@@ -52,6 +56,7 @@ type server struct {
 	node    dashboardconfig.Node
 	router  *router     // nil if the port is not served
 	pages   io.Closer   // the dashboard, which owns the port
+	drivers *driverPort // nil if there is no further port for remote drivers
 	closers []io.Closer // the health port and the services
 }
 
@@ -82,7 +87,7 @@ func (s *server) open(openPages OpenPages, services []httproute.Open, settings d
 		s.node.Logger.Warn(DisabledWarning)
 	}
 	front.Wrap = func(pages httproute.Pages) (http.Handler, error) {
-		err := s.mount(pages, services, access)
+		err := s.mount(pages, services, access, front.TLS)
 		return s.router, err
 	}
 	var err error
@@ -91,7 +96,7 @@ func (s *server) open(openPages OpenPages, services []httproute.Open, settings d
 }
 
 // mount starts the services, and publishes the access to them.
-func (s *server) mount(pages httproute.Pages, services []httproute.Open, access httproute.Access) error {
+func (s *server) mount(pages httproute.Pages, services []httproute.Open, access httproute.Access, config *tls.Config) error {
 	tokens, err := openTokens(filepath.Join(s.node.Dir, tokensFile))
 	if err != nil {
 		return err
@@ -115,6 +120,16 @@ func (s *server) mount(pages httproute.Pages, services []httproute.Open, access 
 	if err := s.router.add(routes); err != nil {
 		return err
 	}
+	if s.cfg.DriverAddress != "" {
+		switch s.drivers, err = serveDrivers(s.cfg.DriverAddress, config, s.router, s.node.Logger); {
+		case err == nil:
+			access.DriverPort = s.drivers.port()
+		case s.cfg.FixedDriverPort:
+			return fmt.Errorf("serve remote drivers: %w; choose another port with --ray-client-server-port", err)
+		default: // An error would keep two heads from sharing a machine.
+			s.node.Logger.Warn("the port for ray:// addresses is off", "error", err)
+		}
+	}
 	return writePrivate(filepath.Join(s.node.Dir, httproute.AccessFile), access, 0)
 }
 
@@ -130,6 +145,9 @@ func (s *server) Close() error {
 	errs := []error{s.removeAccess()}
 	if s.router != nil {
 		s.router.cancel()
+	}
+	if s.drivers != nil {
+		errs = append(errs, s.drivers.Close())
 	}
 	if s.pages != nil {
 		errs = append(errs, s.pages.Close())

@@ -97,11 +97,11 @@ func (rt *router) serveRoute(w http.ResponseWriter, r *http.Request, route httpr
 		refused.write(w)
 		return
 	}
-	ctx, cancel := context.WithCancel(httproute.WithCaller(r.Context(), who.Caller))
-	defer cancel()
-	defer context.AfterFunc(rt.open, cancel)()
+	ctx, cancel := context.WithCancelCause(httproute.WithCaller(r.Context(), who.Caller))
+	defer cancel(nil)
+	defer context.AfterFunc(rt.open, func() { cancel(httproute.ErrStopping) })()
 	if who.token != nil {
-		defer context.AfterFunc(who.token.valid, cancel)()
+		defer context.AfterFunc(who.token.valid, func() { cancel(nil) })()
 	}
 	if !who.Expires.IsZero() {
 		var stop context.CancelFunc

@@ -11,6 +11,7 @@ import (
 	"github.com/mobula-dev/mobula/internal/dashboardconfig"
 	"github.com/mobula-dev/mobula/internal/httproute"
 	"github.com/mobula-dev/mobula/services/dashboard"
+	"github.com/mobula-dev/mobula/services/gateway"
 	"github.com/mobula-dev/mobula/services/httpapi"
 	"github.com/mobula-dev/mobula/services/jobs"
 	"github.com/mobula-dev/mobula/services/rayapi"
@@ -24,6 +25,7 @@ func Opener(cfg *httpapi.Config) dashboardconfig.Open {
 		rayapi.OpenState,
 		rayapi.ServeOpener(workDir),
 		jobs.Opener(workDir),
+		gateway.Config{WorkDir: workDir}.Open,
 	}
 	return cfg.Opener(dashboard.OpenBehind, services)
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/mobula-dev/mobula/agent"
 	"github.com/mobula-dev/mobula/agent/raynode"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/httproute"
 	"github.com/mobula-dev/mobula/internal/raytoken"
 	"github.com/mobula-dev/mobula/services/dashboard"
 	"github.com/mobula-dev/mobula/services/httpapi"
@@ -245,6 +246,14 @@ func (l *launch) banner(ctx context.Context, node *agent.Agent) (string, error) 
 	if access, err := dashboard.ReadAccess(l.cfg.Node.Dir); err == nil {
 		lines := []string{"To log in to the dashboard at " + access.URL + ", run", "  mobula dashboard --address auto"}
 		text += strings.Join(append(lines, access.Notes...), "\n") + "\n"
+	}
+	if access, err := httproute.ReadAccess(l.cfg.Node.Dir); err == nil {
+		text += "To connect a program to this cluster through its HTTP port, use the address\n  mobula" + strings.TrimPrefix(access.URL, "http") + "\n"
+		if access.DriverPort != 0 {
+			text += fmt.Sprintf("Port %d serves such programs too.\n", access.DriverPort)
+		} else {
+			text += "The port for ray:// addresses is taken: choose another with --" + driverPortFlag + ".\n"
+		}
 	}
 	return text + "To stop this machine's nodes, run\n  ray stop\n", nil
 }

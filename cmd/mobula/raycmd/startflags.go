@@ -63,7 +63,6 @@ func ignoredFlags() []ignoredFlag {
 	add("Mobula uses no Redis", "redis-username", "redis-port", "redis-shard-ports", "redis-max-memory")
 	add("Mobula has no autoscaler", "autoscaling-config")
 	add("Mobula does not have Ray's internal settings", "system-config", "proxy-server-url")
-	add("Mobula has no server for Ray Client", "ray-client-server-port")
 	return flags
 }
 

@@ -1,6 +1,7 @@
 package raycmd
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -14,12 +15,15 @@ import (
 	"github.com/mobula-dev/mobula/services/httpapi"
 )
 
+const driverPortFlag = "ray-client-server-port"
+
 // httpFlags are the flags for a node's HTTP ports. Only a head serves the dashboard's port, and every node serves the health port.
 type httpFlags struct {
 	dashboard    boolValue
 	host         string
 	port         uint16
 	healthPort   uint16
+	driverPort   uint16
 	allowedHosts []string
 	api          httpapi.Config
 }
@@ -32,6 +36,7 @@ func (h *httpFlags) register(cmd *cobra.Command) {
 	f.Uint16Var(&h.port, "dashboard-port", dashboardconfig.DefaultPort, "`port` of the dashboard and the HTTP API; 0 picks a free port")
 	f.StringArrayVar(&h.allowedHosts, "dashboard-allow-host", nil, "further host `name` by which browsers reach the dashboard; may be repeated")
 	f.Uint16Var(&h.healthPort, "dashboard-agent-listen-port", httpapi.DefaultHealthPort, "`port` for health probes; if it is taken, the node runs without it")
+	f.Uint16Var(&h.driverPort, driverPortFlag, httpapi.DefaultDriverPort, "`port` for ray:// addresses, at --dashboard-host; 0 picks a free port, which is the default with --dashboard-port 0")
 	httpport.TLSFlags(cmd, &h.api)
 }
 
@@ -43,6 +48,7 @@ func (h *httpFlags) apply(l *launch) error {
 		api = h.api
 		api.ClusterToken, api.Disabled, api.FixedPort = l.secret.Value, l.secret.Disabled, true
 		settings.Serve, settings.Host, settings.Port, settings.AllowedHosts = bool(h.dashboard), h.host, int(h.port), h.allowedHosts
+		h.applyDriverPort(l, &api)
 		if service := os.Getenv("FQ_RAY_IP"); service != "" { // KubeRay's clients call the head by the name of its service.
 			settings.AllowedHosts = append(settings.AllowedHosts, service)
 		}
@@ -57,6 +63,25 @@ func (h *httpFlags) apply(l *launch) error {
 	}
 	l.cfg.Node.Dashboard, l.cfg.Node.OpenDashboard = settings, httpport.Opener(&api)
 	return nil
+}
+
+// applyDriverPort adds a head's port for remote drivers. A taken port is an error only if the user has asked for it.
+func (h *httpFlags) applyDriverPort(l *launch, api *httpapi.Config) {
+	port, given := h.driverPort, l.cmd.Flags().Changed(driverPortFlag)
+	if !given && h.port == 0 {
+		port = 0
+	}
+	if !h.dashboard {
+		if given {
+			l.note("--" + driverPortFlag + " does nothing: remote drivers need the dashboard.")
+		}
+		return
+	}
+	host := cmp.Or(strings.Trim(h.host, "[]"), "127.0.0.1")
+	if strings.Contains(host, ":") {
+		host = "[" + host + "]"
+	}
+	api.DriverAddress, api.FixedDriverPort = host+":"+strconv.Itoa(int(port)), given
 }
 
 // boolValue is a boolean flag that needs a value, so that "--flag False" works as it does in Ray. It implements pflag.Value.
