@@ -971,9 +971,11 @@ type Cause struct {
 	// One sentence for a person; at most 4 KiB.
 	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
 	// The epoch of the node that died, when that is the cause.
-	Node          *NodeRef `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Node *NodeRef `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`
+	// For a job with JOB_STATUS_SUCCEEDED: its driver exited early, with a status that the client could not see. The job may have failed.
+	ExitStatusUnknown bool `protobuf:"varint,4,opt,name=exit_status_unknown,json=exitStatusUnknown,proto3" json:"exit_status_unknown,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Cause) Reset() {
@@ -1025,6 +1027,13 @@ func (x *Cause) GetNode() *NodeRef {
 		return x.Node
 	}
 	return nil
+}
+
+func (x *Cause) GetExitStatusUnknown() bool {
+	if x != nil {
+		return x.ExitStatusUnknown
+	}
+	return false
 }
 
 // Quantity is an amount of a resource.
@@ -7235,11 +7244,12 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\x04kind\"8\n" +
 	"\aNodeRef\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\fR\x06nodeId\x12\x14\n" +
-	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\"s\n" +
+	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\"\xa3\x01\n" +
 	"\x05Cause\x12(\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x14.mobula.v1.CauseKindR\x04kind\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12&\n" +
-	"\x04node\x18\x03 \x01(\v2\x12.mobula.v1.NodeRefR\x04node\"4\n" +
+	"\x04node\x18\x03 \x01(\v2\x12.mobula.v1.NodeRefR\x04node\x12.\n" +
+	"\x13exit_status_unknown\x18\x04 \x01(\bR\x11exitStatusUnknown\"4\n" +
 	"\bQuantity\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05units\x18\x02 \x01(\x03R\x05units\"5\n" +

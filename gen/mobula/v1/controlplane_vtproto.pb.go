@@ -310,6 +310,16 @@ func (m *Cause) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.ExitStatusUnknown {
+		i--
+		if m.ExitStatusUnknown {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x20
+	}
 	if m.Node != nil {
 		size, err := m.Node.MarshalToSizedBufferVT(dAtA[:i])
 		if err != nil {
@@ -5314,6 +5324,9 @@ func (m *Cause) SizeVT() (n int) {
 		l = m.Node.SizeVT()
 		n += 1 + l + varintSize(uint64(l))
 	}
+	if m.ExitStatusUnknown {
+		n += 2
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -8075,6 +8088,18 @@ func (m *Cause) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 4:
+			if wireType != 0 {
+				return wrongWireType("ExitStatusUnknown", wireType)
+			}
+			var v int
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
+			}
+			m.ExitStatusUnknown = bool(v != 0)
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {

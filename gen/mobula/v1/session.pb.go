@@ -1382,9 +1382,11 @@ type Goodbye struct {
 	Reason string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
 	// To a driver whose job was stopped: the error of everything that the driver waits for or asks for afterwards.
 	// From a driver: the unhandled error that makes the program close its session. The job then fails with that error's message.
-	Error         *ErrorValue `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Error *ErrorValue `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
+	// From a driver without an error: the program exits before its end, with a status that the client cannot see.
+	ExitStatusUnknown bool `protobuf:"varint,3,opt,name=exit_status_unknown,json=exitStatusUnknown,proto3" json:"exit_status_unknown,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Goodbye) Reset() {
@@ -1429,6 +1431,13 @@ func (x *Goodbye) GetError() *ErrorValue {
 		return x.Error
 	}
 	return nil
+}
+
+func (x *Goodbye) GetExitStatusUnknown() bool {
+	if x != nil {
+		return x.ExitStatusUnknown
+	}
+	return false
 }
 
 // CallSite numbers a place in the source from which calls are submitted.
@@ -5319,10 +5328,11 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\alocates\x18\x0f \x01(\bR\alocates\x12\x16\n" +
 	"\x06fences\x18\x10 \x01(\bR\x06fences\"6\n" +
 	"\aRefused\x12+\n" +
-	"\x05error\x18\x01 \x01(\v2\x15.mobula.v1.ErrorValueR\x05error\"N\n" +
+	"\x05error\x18\x01 \x01(\v2\x15.mobula.v1.ErrorValueR\x05error\"~\n" +
 	"\aGoodbye\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12+\n" +
-	"\x05error\x18\x02 \x01(\v2\x15.mobula.v1.ErrorValueR\x05error\"6\n" +
+	"\x05error\x18\x02 \x01(\v2\x15.mobula.v1.ErrorValueR\x05error\x12.\n" +
+	"\x13exit_status_unknown\x18\x03 \x01(\bR\x11exitStatusUnknown\"6\n" +
 	"\bCallSite\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x1a\n" +
 	"\blocation\x18\x02 \x01(\tR\blocation\"\xba\x03\n" +

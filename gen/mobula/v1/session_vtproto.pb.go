@@ -582,6 +582,16 @@ func (m *Goodbye) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.ExitStatusUnknown {
+		i--
+		if m.ExitStatusUnknown {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x18
+	}
 	if m.Error != nil {
 		size, err := m.Error.MarshalToSizedBufferVT(dAtA[:i])
 		if err != nil {
@@ -3829,6 +3839,9 @@ func (m *Goodbye) SizeVT() (n int) {
 		l = m.Error.SizeVT()
 		n += 1 + l + varintSize(uint64(l))
 	}
+	if m.ExitStatusUnknown {
+		n += 2
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -6226,6 +6239,18 @@ func (m *Goodbye) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 3:
+			if wireType != 0 {
+				return wrongWireType("ExitStatusUnknown", wireType)
+			}
+			var v int
+			if varint, next, err := readVarint(dAtA, iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+				iNdEx = next
+			}
+			m.ExitStatusUnknown = bool(v != 0)
 		default:
 			next, err := keepUnknown(&m.unknownFields, dAtA, preIndex)
 			if err != nil {

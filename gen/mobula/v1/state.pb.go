@@ -407,6 +407,8 @@ const (
 	EventSource_EVENT_SOURCE_WORKER EventSource = 3
 	// An actor ended.
 	EventSource_EVENT_SOURCE_ACTOR EventSource = 4
+	// A task failed. One event stands for all tasks of a FailureGroup, and has the id and the time of the first.
+	EventSource_EVENT_SOURCE_TASK EventSource = 5
 )
 
 // Enum value maps for EventSource.
@@ -417,6 +419,7 @@ var (
 		2: "EVENT_SOURCE_JOB",
 		3: "EVENT_SOURCE_WORKER",
 		4: "EVENT_SOURCE_ACTOR",
+		5: "EVENT_SOURCE_TASK",
 	}
 	EventSource_value = map[string]int32{
 		"EVENT_SOURCE_UNSPECIFIED": 0,
@@ -424,6 +427,7 @@ var (
 		"EVENT_SOURCE_JOB":         2,
 		"EVENT_SOURCE_WORKER":      3,
 		"EVENT_SOURCE_ACTOR":       4,
+		"EVENT_SOURCE_TASK":        5,
 	}
 )
 
@@ -1548,7 +1552,9 @@ type TaskInfo struct {
 	// When its arguments were ready, in nanoseconds since 1970; 0 when that is not known.
 	ArgsReadyUnixNs int64 `protobuf:"varint,24,opt,name=args_ready_unix_ns,json=argsReadyUnixNs,proto3" json:"args_ready_unix_ns,omitempty"`
 	// The node that has it, or had it last, 16 bytes; empty when none has.
-	NodeId        []byte `protobuf:"bytes,25,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	NodeId []byte `protobuf:"bytes,25,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// Whether it is queued, and no live node has the resources or the labels that it needs.
+	Infeasible    bool `protobuf:"varint,26,opt,name=infeasible,proto3" json:"infeasible,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1756,6 +1762,13 @@ func (x *TaskInfo) GetNodeId() []byte {
 		return x.NodeId
 	}
 	return nil
+}
+
+func (x *TaskInfo) GetInfeasible() bool {
+	if x != nil {
+		return x.Infeasible
+	}
+	return false
 }
 
 // ListTasksRequest asks for tasks. Filters that are set must all match.
@@ -4052,7 +4065,7 @@ type EventInfo struct {
 	Source EventSource `protobuf:"varint,2,opt,name=source,proto3,enum=mobula.v1.EventSource" json:"source,omitempty"`
 	// Its severity.
 	Severity EventSeverity `protobuf:"varint,3,opt,name=severity,proto3,enum=mobula.v1.EventSeverity" json:"severity,omitempty"`
-	// The node, job, worker or actor, 16 bytes.
+	// The node, job, worker, actor or task, 16 bytes.
 	Id []byte `protobuf:"bytes,4,opt,name=id,proto3" json:"id,omitempty"`
 	// What happened, in words; at most 1,000 characters.
 	Message string `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"`
@@ -5250,7 +5263,7 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	" \x01(\fR\tclusterId\"\x11\n" +
 	"\x0fGetClockRequest\"+\n" +
 	"\x10GetClockResponse\x12\x17\n" +
-	"\aunix_ns\x18\x01 \x01(\x03R\x06unixNs\"\x86\b\n" +
+	"\aunix_ns\x18\x01 \x01(\x03R\x06unixNs\"\xa6\b\n" +
 	"\bTaskInfo\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\fR\x06taskId\x12\x15\n" +
 	"\x06job_id\x18\x02 \x01(\fR\x05jobId\x12\x1a\n" +
@@ -5279,7 +5292,10 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	"\vruntime_env\x18\x17 \x01(\tR\n" +
 	"runtimeEnv\x12+\n" +
 	"\x12args_ready_unix_ns\x18\x18 \x01(\x03R\x0fargsReadyUnixNs\x12\x17\n" +
-	"\anode_id\x18\x19 \x01(\fR\x06nodeId\x1a9\n" +
+	"\anode_id\x18\x19 \x01(\fR\x06nodeId\x12\x1e\n" +
+	"\n" +
+	"infeasible\x18\x1a \x01(\bR\n" +
+	"infeasible\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a<\n" +
@@ -5601,13 +5617,14 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	"\x16RUNTIME_ENV_STATE_IDLE\x10\x01\x12\x1e\n" +
 	"\x1aRUNTIME_ENV_STATE_BUILDING\x10\x02\x12\x1b\n" +
 	"\x17RUNTIME_ENV_STATE_READY\x10\x03\x12\x1c\n" +
-	"\x18RUNTIME_ENV_STATE_FAILED\x10\x04*\x89\x01\n" +
+	"\x18RUNTIME_ENV_STATE_FAILED\x10\x04*\xa0\x01\n" +
 	"\vEventSource\x12\x1c\n" +
 	"\x18EVENT_SOURCE_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11EVENT_SOURCE_NODE\x10\x01\x12\x14\n" +
 	"\x10EVENT_SOURCE_JOB\x10\x02\x12\x17\n" +
 	"\x13EVENT_SOURCE_WORKER\x10\x03\x12\x16\n" +
-	"\x12EVENT_SOURCE_ACTOR\x10\x04*~\n" +
+	"\x12EVENT_SOURCE_ACTOR\x10\x04\x12\x15\n" +
+	"\x11EVENT_SOURCE_TASK\x10\x05*~\n" +
 	"\rEventSeverity\x12\x1e\n" +
 	"\x1aEVENT_SEVERITY_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13EVENT_SEVERITY_INFO\x10\x01\x12\x18\n" +

@@ -184,14 +184,16 @@ class NodeRef(_message.Message):
     def __init__(self, node_id: _Optional[bytes] = ..., epoch: _Optional[int] = ...) -> None: ...
 
 class Cause(_message.Message):
-    __slots__ = ("kind", "message", "node")
+    __slots__ = ("kind", "message", "node", "exit_status_unknown")
     KIND_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
+    EXIT_STATUS_UNKNOWN_FIELD_NUMBER: _ClassVar[int]
     kind: CauseKind
     message: str
     node: NodeRef
-    def __init__(self, kind: _Optional[_Union[CauseKind, str]] = ..., message: _Optional[str] = ..., node: _Optional[_Union[NodeRef, _Mapping]] = ...) -> None: ...
+    exit_status_unknown: bool
+    def __init__(self, kind: _Optional[_Union[CauseKind, str]] = ..., message: _Optional[str] = ..., node: _Optional[_Union[NodeRef, _Mapping]] = ..., exit_status_unknown: _Optional[bool] = ...) -> None: ...
 
 class Quantity(_message.Message):
     __slots__ = ("name", "units")

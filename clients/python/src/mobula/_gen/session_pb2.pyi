@@ -274,12 +274,14 @@ class Refused(_message.Message):
     def __init__(self, error: _Optional[_Union[_value_pb2.ErrorValue, _Mapping]] = ...) -> None: ...
 
 class Goodbye(_message.Message):
-    __slots__ = ("reason", "error")
+    __slots__ = ("reason", "error", "exit_status_unknown")
     REASON_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
+    EXIT_STATUS_UNKNOWN_FIELD_NUMBER: _ClassVar[int]
     reason: str
     error: _value_pb2.ErrorValue
-    def __init__(self, reason: _Optional[str] = ..., error: _Optional[_Union[_value_pb2.ErrorValue, _Mapping]] = ...) -> None: ...
+    exit_status_unknown: bool
+    def __init__(self, reason: _Optional[str] = ..., error: _Optional[_Union[_value_pb2.ErrorValue, _Mapping]] = ..., exit_status_unknown: _Optional[bool] = ...) -> None: ...
 
 class CallSite(_message.Message):
     __slots__ = ("id", "location")

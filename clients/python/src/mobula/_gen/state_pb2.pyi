@@ -68,6 +68,7 @@ class EventSource(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     EVENT_SOURCE_JOB: _ClassVar[EventSource]
     EVENT_SOURCE_WORKER: _ClassVar[EventSource]
     EVENT_SOURCE_ACTOR: _ClassVar[EventSource]
+    EVENT_SOURCE_TASK: _ClassVar[EventSource]
 
 class EventSeverity(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -139,6 +140,7 @@ EVENT_SOURCE_NODE: EventSource
 EVENT_SOURCE_JOB: EventSource
 EVENT_SOURCE_WORKER: EventSource
 EVENT_SOURCE_ACTOR: EventSource
+EVENT_SOURCE_TASK: EventSource
 EVENT_SEVERITY_UNSPECIFIED: EventSeverity
 EVENT_SEVERITY_INFO: EventSeverity
 EVENT_SEVERITY_ERROR: EventSeverity
@@ -292,7 +294,7 @@ class GetClockResponse(_message.Message):
     def __init__(self, unix_ns: _Optional[int] = ...) -> None: ...
 
 class TaskInfo(_message.Message):
-    __slots__ = ("task_id", "job_id", "function", "kind", "state", "attempt", "actor_id", "worker_id", "pid", "submitted_unix_ns", "missing_args", "call_site", "error", "name", "labels", "begun_unix_ns", "ended_unix_ns", "parent_task_id", "error_kind", "language", "resources", "placement_group_id", "runtime_env", "args_ready_unix_ns", "node_id")
+    __slots__ = ("task_id", "job_id", "function", "kind", "state", "attempt", "actor_id", "worker_id", "pid", "submitted_unix_ns", "missing_args", "call_site", "error", "name", "labels", "begun_unix_ns", "ended_unix_ns", "parent_task_id", "error_kind", "language", "resources", "placement_group_id", "runtime_env", "args_ready_unix_ns", "node_id", "infeasible")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -332,6 +334,7 @@ class TaskInfo(_message.Message):
     RUNTIME_ENV_FIELD_NUMBER: _ClassVar[int]
     ARGS_READY_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    INFEASIBLE_FIELD_NUMBER: _ClassVar[int]
     task_id: bytes
     job_id: bytes
     function: str
@@ -357,7 +360,8 @@ class TaskInfo(_message.Message):
     runtime_env: str
     args_ready_unix_ns: int
     node_id: bytes
-    def __init__(self, task_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., function: _Optional[str] = ..., kind: _Optional[_Union[_task_pb2.TemplateKind, str]] = ..., state: _Optional[_Union[TaskState, str]] = ..., attempt: _Optional[int] = ..., actor_id: _Optional[bytes] = ..., worker_id: _Optional[bytes] = ..., pid: _Optional[int] = ..., submitted_unix_ns: _Optional[int] = ..., missing_args: _Optional[int] = ..., call_site: _Optional[str] = ..., error: _Optional[str] = ..., name: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., begun_unix_ns: _Optional[int] = ..., ended_unix_ns: _Optional[int] = ..., parent_task_id: _Optional[bytes] = ..., error_kind: _Optional[_Union[_value_pb2.ErrorKind, str]] = ..., language: _Optional[_Union[_task_pb2.Language, str]] = ..., resources: _Optional[_Mapping[str, int]] = ..., placement_group_id: _Optional[bytes] = ..., runtime_env: _Optional[str] = ..., args_ready_unix_ns: _Optional[int] = ..., node_id: _Optional[bytes] = ...) -> None: ...
+    infeasible: bool
+    def __init__(self, task_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., function: _Optional[str] = ..., kind: _Optional[_Union[_task_pb2.TemplateKind, str]] = ..., state: _Optional[_Union[TaskState, str]] = ..., attempt: _Optional[int] = ..., actor_id: _Optional[bytes] = ..., worker_id: _Optional[bytes] = ..., pid: _Optional[int] = ..., submitted_unix_ns: _Optional[int] = ..., missing_args: _Optional[int] = ..., call_site: _Optional[str] = ..., error: _Optional[str] = ..., name: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., begun_unix_ns: _Optional[int] = ..., ended_unix_ns: _Optional[int] = ..., parent_task_id: _Optional[bytes] = ..., error_kind: _Optional[_Union[_value_pb2.ErrorKind, str]] = ..., language: _Optional[_Union[_task_pb2.Language, str]] = ..., resources: _Optional[_Mapping[str, int]] = ..., placement_group_id: _Optional[bytes] = ..., runtime_env: _Optional[str] = ..., args_ready_unix_ns: _Optional[int] = ..., node_id: _Optional[bytes] = ..., infeasible: _Optional[bool] = ...) -> None: ...
 
 class ListTasksRequest(_message.Message):
     __slots__ = ("limit", "state", "job_id", "function", "task_id", "page_token", "scope", "task_ids", "newest_first", "actor_id", "parent_task_id", "node_id", "worker_id", "submitted_after_unix_ns")

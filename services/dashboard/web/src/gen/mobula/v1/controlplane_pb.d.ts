@@ -89,6 +89,13 @@ export declare type Cause = Message<"mobula.v1.Cause"> & {
    * @generated from field: mobula.v1.NodeRef node = 3;
    */
   node?: NodeRef | undefined;
+
+  /**
+   * For a job with JOB_STATUS_SUCCEEDED: its driver exited early, with a status that the client could not see. The job may have failed.
+   *
+   * @generated from field: bool exit_status_unknown = 4;
+   */
+  exitStatusUnknown: boolean;
 };
 
 /**
@@ -117,6 +124,13 @@ export declare type CauseJson = {
    * @generated from field: mobula.v1.NodeRef node = 3;
    */
   node?: NodeRefJson;
+
+  /**
+   * For a job with JOB_STATUS_SUCCEEDED: its driver exited early, with a status that the client could not see. The job may have failed.
+   *
+   * @generated from field: bool exit_status_unknown = 4;
+   */
+  exitStatusUnknown?: boolean;
 };
 
 /**

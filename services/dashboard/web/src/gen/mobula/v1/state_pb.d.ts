@@ -1009,6 +1009,13 @@ export declare type TaskInfo = Message<"mobula.v1.TaskInfo"> & {
    * @generated from field: bytes node_id = 25;
    */
   nodeId: Uint8Array;
+
+  /**
+   * Whether it is queued, and no live node has the resources or the labels that it needs.
+   *
+   * @generated from field: bool infeasible = 26;
+   */
+  infeasible: boolean;
 };
 
 /**
@@ -1192,6 +1199,13 @@ export declare type TaskInfoJson = {
    * @generated from field: bytes node_id = 25;
    */
   nodeId?: string;
+
+  /**
+   * Whether it is queued, and no live node has the resources or the labels that it needs.
+   *
+   * @generated from field: bool infeasible = 26;
+   */
+  infeasible?: boolean;
 };
 
 /**
@@ -3806,7 +3820,7 @@ export declare type EventInfo = Message<"mobula.v1.EventInfo"> & {
   severity: EventSeverity;
 
   /**
-   * The node, job, worker or actor, 16 bytes.
+   * The node, job, worker, actor or task, 16 bytes.
    *
    * @generated from field: bytes id = 4;
    */
@@ -3876,7 +3890,7 @@ export declare type EventInfoJson = {
   severity?: EventSeverityJson;
 
   /**
-   * The node, job, worker or actor, 16 bytes.
+   * The node, job, worker, actor or task, 16 bytes.
    *
    * @generated from field: bytes id = 4;
    */
@@ -5363,6 +5377,13 @@ export enum EventSource {
    * @generated from enum value: EVENT_SOURCE_ACTOR = 4;
    */
   ACTOR = 4,
+
+  /**
+   * A task failed. One event stands for all tasks of a FailureGroup, and has the id and the time of the first.
+   *
+   * @generated from enum value: EVENT_SOURCE_TASK = 5;
+   */
+  TASK = 5,
 }
 
 /**
@@ -5370,7 +5391,7 @@ export enum EventSource {
  *
  * @generated from enum mobula.v1.EventSource
  */
-export declare type EventSourceJson = "EVENT_SOURCE_UNSPECIFIED" | "EVENT_SOURCE_NODE" | "EVENT_SOURCE_JOB" | "EVENT_SOURCE_WORKER" | "EVENT_SOURCE_ACTOR";
+export declare type EventSourceJson = "EVENT_SOURCE_UNSPECIFIED" | "EVENT_SOURCE_NODE" | "EVENT_SOURCE_JOB" | "EVENT_SOURCE_WORKER" | "EVENT_SOURCE_ACTOR" | "EVENT_SOURCE_TASK";
 
 /**
  * Describes the enum mobula.v1.EventSource.
