@@ -204,8 +204,8 @@ func lackMain(t *testing.T, m *module.Module) {
 	if r.Err != nil || !strings.Contains(r.Stdout, ", Ada; elsewhere: true") || !strings.Contains(r.Stderr, "lacks the generated file") {
 		t.Errorf("go run: %v; it printed\n%s%s\nwant a greeting and a warning", r.Err, r.Stdout, r.Stderr)
 	}
-	if got := lines(t, m, "main.log") - before; got < 3 || got > 5 {
-		t.Errorf("main ran in %d processes, want 3: the program, its node and a worker", got)
+	if got := lines(t, m, "main.log") - before; got < 3 || got > 6 {
+		t.Errorf("main ran in %d processes, want the program, its node and one to four workers", got)
 	}
 	m.Go(t, "generate", "./...")
 }

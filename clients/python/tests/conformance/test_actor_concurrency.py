@@ -13,6 +13,36 @@ from ray.exceptions import PendingCallsLimitExceeded
 pytestmark = pytest.mark.usefixtures("cluster")
 
 
+@ray.remote(num_cpus=0)
+class Turnstile:
+    """Holds the calls that have begun, and lets them finish one by one."""
+
+    def __init__(self):
+        self.held, self.changed = [], asyncio.Condition()
+
+    async def hold(self):
+        release = asyncio.Event()
+        async with self.changed:
+            self.held.append(release)
+            self.changed.notify_all()
+        await release.wait()
+
+    async def release_one_of(self, count):
+        async with self.changed:
+            await self.changed.wait_for(lambda: len(self.held) >= count)
+            self.held.pop(0).set()
+
+
+def peak_of(actor, calls, limit):
+    """Returns how many calls of ``work`` the actor has run at once. No call finishes until ``limit`` calls run and all others wait for a place."""
+    turnstile = Turnstile.remote()
+    refs = [actor.work.remote(turnstile) for _ in range(calls)]
+    for left in range(calls, 0, -1):
+        ray.get(turnstile.release_one_of.remote(min(left, limit)), timeout=60)
+    ray.get(refs, timeout=60)
+    return ray.get(actor.peak.remote(), timeout=60)
+
+
 def test_async_methods_interleave():
     @ray.remote
     class Meeting:
@@ -55,20 +85,16 @@ def test_async_actor_with_a_limit():
         def __init__(self):
             self.now = self.most = 0
 
-        async def work(self):
+        async def work(self, turnstile):
             self.now += 1
             self.most = max(self.most, self.now)
-            while self.most < 3:
-                await asyncio.sleep(0.001)
-            await asyncio.sleep(0.02)  # A fourth call would begin meanwhile.
+            await turnstile.hold.remote()
             self.now -= 1
 
         async def peak(self):
             return self.most
 
-    limited = Limited.remote()
-    ray.get([limited.work.remote() for _ in range(12)], timeout=60)
-    assert ray.get(limited.peak.remote()) == 3
+    assert peak_of(Limited.remote(), calls=12, limit=3) == 3
 
 
 def test_sync_methods_of_an_async_actor_run_on_its_loop():
@@ -160,22 +186,18 @@ def test_threaded_actor_has_a_limit():
             self.lock = threading.Lock()
             self.now = self.most = 0
 
-        def work(self):
+        def work(self, turnstile):
             with self.lock:
                 self.now += 1
                 self.most = max(self.most, self.now)
-            while self.most < 2:
-                time.sleep(0.001)
-            time.sleep(0.02)  # A third call would begin meanwhile.
+            ray.get(turnstile.hold.remote(), timeout=60)
             with self.lock:
                 self.now -= 1
 
         def peak(self):
             return self.most
 
-    pool = Pool.remote()
-    ray.get([pool.work.remote() for _ in range(8)], timeout=60)
-    assert ray.get(pool.peak.remote()) == 2
+    assert peak_of(Pool.remote(), calls=8, limit=2) == 2
 
 
 def test_threads_of_an_actor_may_get_and_submit():
@@ -196,12 +218,11 @@ def test_concurrency_groups_have_limits_of_their_own():
     @ray.remote(concurrency_groups={"io": 2, "compute": 1})
     class Actor:
         def __init__(self):
-            self.opened = False
+            self.opened = threading.Event()  # Each group may have its own event loop.
 
         @ray.method(concurrency_group="io")
         async def wait(self):
-            while not self.opened:
-                await asyncio.sleep(0.01)
+            assert await asyncio.to_thread(self.opened.wait, 60)
             return "io"
 
         @ray.method(concurrency_group="compute")
@@ -209,7 +230,7 @@ def test_concurrency_groups_have_limits_of_their_own():
             return "computed"
 
         async def open(self):
-            self.opened = True
+            self.opened.set()
 
     actor = Actor.remote()
     waiting = [actor.wait.remote() for _ in range(2)]
@@ -242,15 +263,14 @@ def test_concurrency_group_of_one_call():
     @ray.remote(concurrency_groups={"io": 1})
     class Actor:
         def __init__(self):
-            self.opened = False
+            self.opened = threading.Event()  # Each group may have its own event loop.
 
         async def wait(self):
-            while not self.opened:
-                await asyncio.sleep(0.01)
+            assert await asyncio.to_thread(self.opened.wait, 60)
             return "done"
 
         async def open(self):
-            self.opened = True
+            self.opened.set()
 
     actor = Actor.remote()
     waiting = actor.wait.options(concurrency_group="io").remote()

@@ -3,6 +3,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"log"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"strings"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
@@ -74,7 +76,15 @@ func run() error {
 
 // note adds a line to a log, which shows how many processes have come this far. It stops processes that start each other without end.
 func note(what string) error {
-	f, err := os.OpenFile(what+".log", os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
+	const variable = "APP_LOG" // A node starts in another directory, so it gets the path from the first process.
+	path, err := filepath.Abs(cmp.Or(os.Getenv(variable), what+".log"))
+	if err == nil {
+		err = os.Setenv(variable, path)
+	}
+	if err != nil {
+		return err
+	}
+	f, err := os.OpenFile(path, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
