@@ -15,6 +15,8 @@ import (
 	"path/filepath"
 	"strings"
 	"unicode"
+
+	"github.com/mobula-dev/mobula/internal/textfile"
 )
 
 // The environment variables that this package reads.
@@ -30,6 +32,8 @@ const (
 	MinLength = 22
 	// maxLength bounds a token, which travels in an HTTP header.
 	maxLength = 4096
+	// fileBytesMax is how much of a file is read: twice the longest token in UTF-16.
+	fileBytesMax = 4 * maxLength
 )
 
 // ErrNotFound says that none of the three places has a token.
@@ -141,11 +145,11 @@ func read(path string) (Token, error) {
 		return Token{}, err
 	}
 	defer f.Close() //nolint:errcheck // it was only read
-	text, err := io.ReadAll(io.LimitReader(f, 2*maxLength))
+	text, err := io.ReadAll(io.LimitReader(f, fileBytesMax))
 	if err != nil {
 		return Token{}, err
 	}
-	return validate(Token{Value: strings.TrimSpace(string(text)), Source: path})
+	return validate(Token{Value: strings.TrimSpace(textfile.Decode(text)), Source: path})
 }
 
 // validate rejects what cannot be sent in an HTTP header. Its errors do not contain the token.

@@ -27,7 +27,7 @@ func TestVariableComesBeforeTheNamedFileAndThatBeforeTheHome(t *testing.T) { //n
 		t.Fatalf("got %v", err)
 	}
 	created, _, err := FindOrCreate()
-	if err := errors.Join(err, os.WriteFile(named, []byte(" from the file\n"), 0o600)); err != nil {
+	if err := errors.Join(err, os.WriteFile(named, []byte("\ufeff from the file\r\n"), 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	for _, step := range []struct{ variable, value, want string }{
@@ -44,7 +44,7 @@ func TestVariableComesBeforeTheNamedFileAndThatBeforeTheHome(t *testing.T) { //n
 func TestUnusableFileIsAnErrorThatDoesNotShowTheToken(t *testing.T) {
 	named := filepath.Join(emptyHome(t), "named")
 	t.Setenv(PathVariable, named)
-	for _, content := range []string{"\n", "hush\nhush", strings.Repeat("hush", maxLength)} {
+	for _, content := range []string{"\n", "hush\nhush", strings.Repeat("hush", 2*maxLength)} {
 		if err := os.WriteFile(named, []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}

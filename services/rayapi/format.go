@@ -95,31 +95,6 @@ func yamlNode(d *json.Decoder) (*yaml.Node, error) {
 	return node, err
 }
 
-// ParseYAML returns the mapping in a YAML text.
-func ParseYAML(text []byte) (Row, error) {
-	var document yaml.Node
-	if err := yaml.Unmarshal(text, &document); err != nil {
-		return nil, err
-	}
-	keepText(&document)
-	var mapping Row
-	if err := document.Decode(&mapping); err != nil || mapping == nil {
-		return nil, errors.Join(errors.New("a mapping of keys to values is needed"), err)
-	}
-	return mapping, nil
-}
-
-// keepText makes dates and keys strings, because JSON has no other form for them.
-func keepText(n *yaml.Node) {
-	for i, child := range n.Content {
-		isKey := n.Kind == yaml.MappingNode && i%2 == 0
-		if child.Kind == yaml.ScalarNode && (child.Tag == "!!timestamp" || isKey && child.Tag != "!!merge") {
-			child.Tag = "!!str"
-		}
-		keepText(child)
-	}
-}
-
 // writeTable writes numbered rows below their columns' names, one row on each line.
 func writeTable(w io.Writer, columns []string, rows []Row) error {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)

@@ -225,16 +225,11 @@ func TestATableKeepsUsersTextFromControllingTheTerminal(t *testing.T) {
 
 func TestYAMLKeepsStringsNumbersAndOrder(t *testing.T) {
 	t.Parallel()
-	parsed, err := ParseYAML([]byte("base: &b {1: 2026-12-01}\nuse: {<<: *b, id: '0123', at: 1798283000123}"))
+	row := Row{"1": "2026-12-01", "id": "0123", "at": 1798283000123}
 	var text strings.Builder
-	err = errors.Join(err, WriteYAML(&text, Ordered{{"z", parsed["use"]}, {"a", []any{nil, "true", "1e5"}}, {"empty", Row{}}}))
+	err := WriteYAML(&text, Ordered{{"z", row}, {"a", []any{nil, "true", "1e5"}}, {"empty", Row{}}})
 	const expected = "z:\n  \"1\": \"2026-12-01\"\n  at: 1798283000123\n  id: \"0123\"\na:\n  - null\n  - \"true\"\n  - \"1e5\"\nempty: {}\n"
 	if err != nil || text.String() != expected {
 		t.Errorf("got %q and %v", text.String(), err)
-	}
-	for _, bad := range []string{"", "- a list", "a: [", "word"} {
-		if _, err := ParseYAML([]byte(bad)); err == nil {
-			t.Errorf("%q is accepted", bad)
-		}
 	}
 }

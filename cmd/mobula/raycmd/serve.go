@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mobula-dev/mobula/cmd/mobula/httpport"
+	"github.com/mobula-dev/mobula/internal/yamlfile"
 	"github.com/mobula-dev/mobula/services/rayapi"
 )
 
@@ -87,25 +88,13 @@ func newServeDeploy() *cobra.Command {
 	})
 }
 
-func readYAML(path string) (rayapi.Row, error) {
-	text, err := os.ReadFile(path)
-	if err != nil {
-		return nil, err
-	}
-	mapping, err := rayapi.ParseYAML(text)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
-	}
-	return mapping, nil
-}
-
 // config returns the content of the file that target names, or of a file with the one application that target names.
 func (f deployFlags) config(target string, arguments []string) (rayapi.Row, error) {
 	if info, err := os.Stat(target); err == nil && !info.IsDir() || strings.HasSuffix(target, ".yaml") || strings.HasSuffix(target, ".yml") {
 		if f != (deployFlags{}) || len(arguments) > 0 {
 			return nil, errors.New("with a file, the names, arguments and runtime environments must be in the file")
 		}
-		return readYAML(target)
+		return yamlfile.Read(target)
 	}
 	env, err := f.runtimeEnv()
 	args := rayapi.Row{}
@@ -128,7 +117,7 @@ func (f deployFlags) runtimeEnv() (env rayapi.Row, err error) {
 	case f.envFile != "" && f.envJSON != "":
 		err = errors.New("--runtime-env and --runtime-env-json cannot be combined")
 	case f.envFile != "":
-		env, err = readYAML(f.envFile)
+		env, err = yamlfile.Read(f.envFile)
 	case f.envJSON != "":
 		if json.Unmarshal([]byte(f.envJSON), &env) != nil || env == nil {
 			err = errors.New("--runtime-env-json: want a JSON object")

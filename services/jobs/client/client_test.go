@@ -71,7 +71,7 @@ func TestAPackageHasTheFilesThatAreNotIgnored(t *testing.T) {
 func TestARequirementsFileIsSentAsItsLines(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "requirements.txt")
-	if err := os.WriteFile(path, []byte("a\nb==1\n"), 0o600); err != nil {
+	if err := os.WriteFile(path, []byte("\ufeffa \r\n\r\nb==1\r\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for _, value := range []any{path, map[string]string{"packages": path}} {

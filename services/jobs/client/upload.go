@@ -14,8 +14,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	"go.yaml.in/yaml/v3"
-
+	"github.com/mobula-dev/mobula/internal/textfile"
+	"github.com/mobula-dev/mobula/internal/yamlfile"
 	"github.com/mobula-dev/mobula/services/jobs/submission"
 )
 
@@ -26,20 +26,15 @@ var errTooLarge = fmt.Errorf("its archive is larger than %d MiB: leave files out
 
 // ReadRuntimeEnv reads a runtime environment from a YAML file.
 func ReadRuntimeEnv(path string) (submission.RuntimeEnv, error) {
-	text, err := os.ReadFile(path)
+	fields, err := yamlfile.Read(path)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("read the runtime environment: %w", err)
 	}
-	var fields map[string]any
-	var env submission.RuntimeEnv
-	if err = yaml.Unmarshal(text, &fields); err == nil {
-		text, err = json.Marshal(fields)
-	}
-	if err == nil {
-		err = json.Unmarshal(text, &env)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("read the runtime environment in %s: %w", path, err)
+	env := make(submission.RuntimeEnv, len(fields))
+	for name, value := range fields {
+		if env[name], err = json.Marshal(value); err != nil {
+			return nil, fmt.Errorf("read the runtime environment: %s: %s: %w", path, name, err)
+		}
 	}
 	return env, nil
 }
@@ -88,7 +83,13 @@ func inlineRequirements(env submission.RuntimeEnv) (submission.RuntimeEnv, error
 		if err != nil {
 			return nil, fmt.Errorf("read the requirements of runtime_env.%s: %w", tool, err)
 		}
-		env = env.With(tool, options.With("packages", strings.Split(strings.TrimSpace(string(text)), "\n")))
+		packages := []string{}
+		for line := range strings.Lines(textfile.Decode(text)) {
+			if line = strings.TrimSpace(line); line != "" {
+				packages = append(packages, line)
+			}
+		}
+		env = env.With(tool, options.With("packages", packages))
 	}
 	return env, nil
 }

@@ -173,8 +173,15 @@ def _packages(tool: str, value: Any) -> dict[str, Any] | None:
 def _read_requirements(path: str) -> list[str]:
     if not os.path.isfile(path):
         raise ValueError(f"{path} is not a valid file")
-    with open(path, encoding="utf-8") as f:
-        return f.read().strip().split("\n")
+    return read_text(path).strip().split("\n")
+
+
+def read_text(path: str) -> str:
+    """Returns the text of a file that a user has written. It is in UTF-8, or in the encoding that its byte order mark names."""
+    with open(path, "rb") as file:
+        content = file.read()
+    text = content.decode("utf-16" if content.startswith((b"\xff\xfe", b"\xfe\xff")) else "utf-8-sig")
+    return text.replace("\r\n", "\n").replace("\r", "\n")
 
 
 def _hook(value: Any) -> Any:

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from mobula._program import lookup
+from mobula._runtime_env.fields import read_text
 
 _TIMEOUT_S = 120.0
 _ADVICE = 'name the dashboard of the cluster, as in JobSubmissionClient("http://HOST:8265")'
@@ -91,7 +92,7 @@ def _ray_token() -> str:
         return token
     path = os.environ.get("RAY_AUTH_TOKEN_PATH")
     default = os.path.expanduser("~/.ray/auth_token")
-    return Path(path or default).read_text(encoding="utf-8").strip() if path or os.path.exists(default) else ""
+    return read_text(path or default).strip() if path or os.path.exists(default) else ""
 
 
 def _trusting(verify: str | bool) -> ssl.SSLContext:

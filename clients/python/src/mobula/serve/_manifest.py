@@ -245,7 +245,7 @@ def _yaml() -> Any:
 def read_yaml(path: str) -> Any:
     """Returns the content of a YAML file."""
     yaml = _yaml()
-    with _blaming(path), open(path, encoding="utf-8") as file:
+    with _blaming(path), open(path, "rb") as file:  # PyYAML detects UTF-16
         try:
             return yaml.safe_load(file)
         except yaml.YAMLError as e:
