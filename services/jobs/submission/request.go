@@ -9,6 +9,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/mobula-dev/mobula/internal/labels"
 )
 
 const (
@@ -64,7 +66,10 @@ func (r Request) Check() error {
 	if r.GPUs > 1 && r.GPUs != math.Trunc(r.GPUs) {
 		return fmt.Errorf("entrypoint_num_gpus is %v, but must be a whole number if it is above 1", r.GPUs)
 	}
-	if _, err := r.RuntimeEnv.Parse(); err != nil {
+	if err := labels.Check(r.LabelSelector); err != nil {
+		return fmt.Errorf("entrypoint_label_selector: %w", err)
+	}
+	if err := r.RuntimeEnv.Check(); err != nil {
 		return err
 	}
 	return CheckID(r.SubmissionID)

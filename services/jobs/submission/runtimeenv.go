@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/mobula-dev/mobula/internal/spelling"
 )
 
 // PackageScheme begins the URI of an uploaded package. The package's name follows it.
@@ -30,6 +32,36 @@ type Environment struct {
 	Installs bool
 	// SetupSeconds limits the setup. 0 means the default, and a negative number means no limit.
 	SetupSeconds float64
+}
+
+// knownFields are the fields that Mobula honours. Ray's own client may add those of rayFields, which say which Ray to install.
+var (
+	knownFields = []string{"config", "env_vars", "excludes", "pip", "py_executable", "py_modules", "uv", "worker_process_setup_hook", "working_dir"}
+	rayFields   = []string{"_inject_current_ray", "_ray_commit", "_ray_release"}
+)
+
+// Check is Parse for a new submission, which must not have an unknown field. Ray passes such a field to its plugins, but Mobula has none.
+func (e RuntimeEnv) Check() error {
+	if _, err := e.Parse(); err != nil {
+		return err
+	}
+	var values map[string]*string
+	_ = json.Unmarshal(e["env_vars"], &values) // Parse has checked the type, but takes null for an empty string.
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		if values[name] == nil {
+			return fmt.Errorf(`the variable %.100q in runtime_env.env_vars has no value: write "" for an empty one`, name)
+		}
+	}
+	for _, field := range slices.Sorted(maps.Keys(e)) {
+		if !e.Has(field) || slices.Contains(knownFields, field) || slices.Contains(rayFields, field) {
+			continue
+		}
+		if near := spelling.Nearest(field[:min(len(field), 100)], knownFields); near != "" {
+			return fmt.Errorf("runtime_env has the unknown field %.100q: did you mean %s?", field, near)
+		}
+		return fmt.Errorf("runtime_env has the unknown field %.100q: its fields are %s", field, strings.Join(knownFields, ", "))
+	}
+	return nil
 }
 
 // Has reports whether a field is set to something other than null.
