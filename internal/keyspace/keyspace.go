@@ -23,6 +23,9 @@ const (
 	Submissions = "mobula.dev/submissions"
 )
 
+// Supervisors begins the namespace of the job that supervises a submission. The submission's id follows it.
+const Supervisors = Submissions + "/"
+
 // IsReserved reports whether a namespace belongs to the nodes or to a library.
 func IsReserved(namespace string) bool { return strings.HasPrefix(namespace, Prefix) }
 

@@ -1,6 +1,7 @@
 package activity
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/hex"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
 )
 
 const (
@@ -18,6 +20,8 @@ const (
 	stackMax, messageMax, linkMax = 8 << 10, 2 << 10, 256
 	// chainMax is how many links of an error's chain are kept.
 	chainMax = 8
+	// eventTextMax limits the message of an event, in bytes.
+	eventTextMax = 900
 )
 
 // failureGroups groups the failed tasks of a job.
@@ -79,6 +83,34 @@ func (fg *failureGroups) add(function string, e *mobulav1.ErrorValue, now int64)
 	}
 	fg.byKey[keyOf(g)], fg.groups, fg.bytes = g, append(fg.groups, g), fg.bytes+proto.Size(g)
 	return true
+}
+
+// FailureEvents calls visit with one event for each group of failures that is no consequence of another event. node has recorded the
+// failures. An event has the id and the time of its group's first task, so that they stay the same while the group grows.
+func (j *Job) FailureEvents(node id.Node, visit func(*mobulav1.EventInfo)) {
+	for _, g := range j.failures.groups {
+		if keyOf(g).isConsequence() {
+			continue
+		}
+		e := &mobulav1.EventInfo{
+			UnixNs: g.GetFirstUnixNs(), Source: mobulav1.EventSource_EVENT_SOURCE_TASK, Severity: mobulav1.EventSeverity_EVENT_SEVERITY_ERROR,
+			Id: bytes.Clone(g.GetError().GetTaskId()), JobId: bytes.Clone(j.id[:]), Pid: g.GetError().GetPid(), NodeId: bytes.Clone(node[:]), Message: describe(g),
+		}
+		if len(g.GetNodeId()) > 0 {
+			e.NodeId = bytes.Clone(g.GetNodeId())
+		}
+		visit(e)
+	}
+}
+
+// describe returns one line about a group of failures.
+func describe(g *mobulav1.FailureGroup) string {
+	tasks := fmt.Sprintf("%d tasks", g.GetCount())
+	if g.GetCount() == 1 {
+		tasks = "1 task"
+	}
+	headline, _, _ := strings.Cut(g.GetError().GetMessage(), "\n")
+	return Shorten(fmt.Sprintf("%s of %s failed: %s", tasks, g.GetFunction(), headline), eventTextMax)
 }
 
 // knownKind returns the kind of an error. A kind that this version does not know counts as INTERNAL.

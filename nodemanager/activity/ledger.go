@@ -89,6 +89,9 @@ func (l *Ledger) Close(job id.Job) {
 	}
 }
 
+// Forget deletes the record of a job that was not closed.
+func (l *Ledger) Forget(job id.Job) { delete(l.jobs, job) }
+
 // Job returns the record of a job, or nil.
 func (l *Ledger) Job(job id.Job) *Job { return l.jobs[job] }
 

@@ -2,6 +2,7 @@ package activity
 
 import (
 	"bytes"
+	"fmt"
 	"slices"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -48,19 +49,34 @@ func (g *WaitGraph) Questions() map[id.Node][]id.Task {
 func (g *WaitGraph) Cycles(roots []id.Task) map[id.Task][]*mobulav1.ExplanationStep {
 	stuck, cycles := g.stuck(), make(map[id.Task][]*mobulav1.ExplanationStep)
 	for _, root := range roots {
-		var path []*mobulav1.ExplanationStep
-		visited, at := make(map[string]bool), string(root[:])
-		for ; stuck[at] && !visited[at]; at = g.successor(at, stuck) {
-			visited[at], path = true, append(path, g.tasks[at].GetStep())
-		}
+		cycle, onIt := g.follow(root, stuck)
 		lower := func(s *mobulav1.ExplanationStep) bool {
 			return s.GetReason() == mobulav1.WaitReason_WAIT_REASON_GET && bytes.Compare(s.GetTaskId(), root[:]) < 0
 		}
-		if len(path) > 0 && at == string(root[:]) && !slices.ContainsFunc(path, lower) {
-			cycles[root] = path
+		if onIt && !slices.ContainsFunc(cycle, lower) {
+			cycles[root] = cycle
 		}
 	}
 	return cycles
+}
+
+// Deadlock returns the cycle that a task is on or waits for. It returns nil if the task can proceed.
+func (g *WaitGraph) Deadlock(task id.Task) []*mobulav1.ExplanationStep {
+	cycle, _ := g.follow(task, g.stuck())
+	return cycle
+}
+
+// follow returns the cycle that the waits of a task lead to, or nil. If the task is on the cycle, it comes first.
+func (g *WaitGraph) follow(task id.Task, stuck map[string]bool) (cycle []*mobulav1.ExplanationStep, onIt bool) {
+	var path []*mobulav1.ExplanationStep
+	index := make(map[string]int)
+	for at := string(task[:]); stuck[at]; at = g.successor(at, stuck) {
+		if i, visited := index[at]; visited {
+			return path[i:], i == 0
+		}
+		index[at], path = len(path), append(path, g.tasks[at].GetStep())
+	}
+	return nil, false
 }
 
 // stuck returns the tasks that can never proceed.
@@ -115,4 +131,30 @@ func (g *WaitGraph) successor(task string, stuck map[string]bool) (next string) 
 // SpansNodes reports whether the tasks of a cycle are on more than one node.
 func SpansNodes(cycle []*mobulav1.ExplanationStep) bool {
 	return slices.ContainsFunc(cycle, func(s *mobulav1.ExplanationStep) bool { return !bytes.Equal(s.GetNodeId(), cycle[0].GetNodeId()) })
+}
+
+// DescribeCycle returns a heading, and then one line for each task of a deadlock. cycle has the descriptions of the tasks.
+func DescribeCycle(cycle []string) []string {
+	lines := make([]string, 0, len(cycle)+1)
+	lines = append(lines, fmt.Sprintf("deadlock: %d calls wait for each other, and none of them can continue:", len(cycle)))
+	if len(cycle) == 1 {
+		lines[0] = "deadlock: a call waits for itself, and cannot continue:"
+	}
+	for i, text := range cycle {
+		next := "for the next call"
+		if i == len(cycle)-1 {
+			next = "for the first call"
+		}
+		lines = append(lines, fmt.Sprintf("  %s, %s", text, next))
+	}
+	return lines
+}
+
+// DescribeSteps is DescribeCycle for a cycle of a WaitGraph.
+func DescribeSteps(cycle []*mobulav1.ExplanationStep) []string {
+	texts := make([]string, len(cycle))
+	for i, step := range cycle {
+		texts[i] = step.GetText()
+	}
+	return DescribeCycle(texts)
 }

@@ -30,6 +30,8 @@ type Explanation struct {
 	// Unplaceable means that this node can never run the task. If a node constraint is the reason, UnmetConstraint describes it.
 	Unplaceable     bool
 	UnmetConstraint string
+	// Elsewhere means that another node may be able to run an unplaceable task. The scheduler cannot know that, so the caller sets it.
+	Elsewhere bool
 	// Closed means that the task's pool has not acquired its resources yet.
 	Closed bool
 	// Contested means that lanes of the task's class are being closed because it is another class's turn.
@@ -164,8 +166,11 @@ func (e Explanation) String() string {
 	if e.MissingArgs > 0 {
 		fmt.Fprintf(&b, "; %d arguments are missing", e.MissingArgs)
 	}
-	if e.Unplaceable {
-		b.WriteString("; no node can run it, so it waits for a node that can")
+	switch {
+	case e.Unplaceable && e.Elsewhere:
+		b.WriteString("; this node cannot run it, so it waits for another node")
+	case e.Unplaceable:
+		b.WriteString("; infeasible: no node can run it, so it waits for a node that can")
 	}
 	if e.UnmetConstraint != "" {
 		fmt.Fprintf(&b, "; %s", e.UnmetConstraint)

@@ -80,7 +80,13 @@ func (ar *activityRecorder) onDriver(j *job, pid int32) {
 }
 
 // onJobEnded closes the record of a job.
-func (ar *activityRecorder) onJobEnded(j *job) { ar.ledger.Close(j.id) }
+func (ar *activityRecorder) onJobEnded(j *job) {
+	if j.transient() {
+		ar.ledger.Forget(j.id)
+	} else {
+		ar.ledger.Close(j.id)
+	}
+}
 
 // onEntered counts a new task.
 func (ar *activityRecorder) onEntered(t *task) {
@@ -100,7 +106,7 @@ func (ar *activityRecorder) function(t *template) *activity.Function {
 func (ar *activityRecorder) attach(t *template) {
 	t.progress = ar.ledger.Open(t.job.id, t.job.started).Function(activity.Shorten(t.name, ar.limits.name), t.kind)
 	if t.job.Ended() {
-		ar.ledger.Close(t.job.id)
+		ar.onJobEnded(t.job)
 	}
 }
 

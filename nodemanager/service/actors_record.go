@@ -28,7 +28,7 @@ func (ab *actorTable) reportDeath(a *actor, death *mobulav1.ErrorValue) {
 	if a.deathRecordedByPeer {
 		return
 	}
-	if !a.LivesRemotely() {
+	if !a.LivesRemotely() && !a.job.transient() {
 		ab.dead = appendBounded(ab.dead, a)
 	}
 	record := func() {
@@ -75,7 +75,7 @@ func (ab *actorTable) recordCreation(a *actor, done func(*mobulav1.CommandResult
 	}
 	c := &mobulav1.Command{Kind: &mobulav1.Command_CreateActor{CreateActor: m}}
 	if done == nil {
-		ab.recorder.Note(c)
+		ab.note(a, c)
 		return
 	}
 	ab.recorder.Record(c, done)
@@ -87,7 +87,7 @@ func (ab *actorTable) recordAlive(a *actor) {
 		ActorId: a.id[:], Incarnation: a.Incarnation(), Node: ab.nodeRef(), WorkerId: a.lastWorker.id[:], Pid: a.lastWorker.pid(),
 	}}}
 	if !ab.isDurable(a) {
-		ab.recorder.Note(c)
+		ab.note(a, c)
 		return
 	}
 	ab.recorder.Record(c, func(r *mobulav1.CommandResult, _ *mobulav1.ErrorValue) { ab.fenceDurable(a, r) })
@@ -111,8 +111,15 @@ func (ab *actorTable) recordDeath(a *actor, cause *mobulav1.ErrorValue, final bo
 		Cause: &mobulav1.Cause{Kind: kind, Message: cause.GetMessage(), Node: ab.nodeRef()},
 	}}}
 	if a.name == "" && !a.OutlivesDriver() {
-		ab.recorder.Note(c)
+		ab.note(a, c)
 		return
 	}
 	ab.recorder.Record(c, nil) // This record must not be dropped: it frees a name, or ends an actor that outlives its job.
+}
+
+// note sends a record of an actor that only listings need. The control plane would keep it long after a transient job.
+func (ab *actorTable) note(a *actor, c *mobulav1.Command) {
+	if !a.job.transient() {
+		ab.recorder.Note(c)
+	}
 }

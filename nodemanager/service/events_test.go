@@ -28,7 +28,9 @@ func TestKillsSpillingAndDrainsAreEvents(t *testing.T) {
 			kinds = append(kinds, e.GetKind())
 		}
 		slices.Sort(kinds)
-		want := []mobulav1.EventKind{mobulav1.EventKind_EVENT_KIND_OUT_OF_MEMORY, mobulav1.EventKind_EVENT_KIND_SPILLING, mobulav1.EventKind_EVENT_KIND_DRAINING}
+		want := []mobulav1.EventKind{ // The first is that of the failed task.
+			mobulav1.EventKind_EVENT_KIND_UNSPECIFIED, mobulav1.EventKind_EVENT_KIND_OUT_OF_MEMORY, mobulav1.EventKind_EVENT_KIND_SPILLING, mobulav1.EventKind_EVENT_KIND_DRAINING,
+		}
 		if err != nil || !slices.Equal(kinds, want) {
 			return fmt.Sprintf("the events are %v, %v", r, err)
 		}

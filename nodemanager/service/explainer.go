@@ -68,8 +68,15 @@ func (ex *explainer) explainObject(o *ownership.Object) string {
 	case t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD:
 		return fmt.Sprintf("%s: waits for actor %s, which is %v, with %d calls waiting and %d at its process", where, t.actor(), t.actor().State(), t.actor().Waiting(), len(t.actor().InFlight()))
 	default:
-		return fmt.Sprintf("%s: %v", where, ex.sched.Explain(&t.Sched, ex.loop.now()))
+		return fmt.Sprintf("%s: %v", where, ex.explainQueued(t))
 	}
+}
+
+// explainQueued returns the scheduler's explanation of a task, with what the node knows of other nodes.
+func (ex *explainer) explainQueued(t *task) scheduler.Explanation {
+	e := ex.sched.Explain(&t.Sched, ex.loop.now())
+	e.Elsewhere = t.tmpl.mayRunElsewhere(ex.shared)
+	return e
 }
 
 // waitsForEnv reports whether a task waits for its runtime environment.

@@ -2,7 +2,6 @@ package service
 
 import (
 	"bytes"
-	"context"
 	"slices"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -43,10 +42,8 @@ func (ex *explainer) searchCluster(due []*task) {
 
 // runSearch searches from some blocked tasks, whose ids are roots, and reports what it finds. The caller must not hold the lock.
 func (ex *explainer) runSearch(blocked []*task, roots []id.Task) {
-	ctx, cancel := context.WithTimeout(ex.ctx, longWaitTick)
-	defer cancel()
-	graph := ex.fanout.CollectWaits(ctx, roots, ex.waitGraph)
-	inTime, cycles := ctx.Err() == nil, graph.Cycles(roots)
+	graph, inTime := ex.fanout.CollectWaits(ex.ctx, roots, ex.waitGraph)
+	cycles := graph.Cycles(roots)
 	ex.loop.locked(func() {
 		ex.searching = false
 		for i, t := range blocked {
@@ -65,11 +62,7 @@ func (ex *explainer) noteClusterDeadlock(t *task, cycle []*mobulav1.ExplanationS
 		return
 	}
 	if x.clusterDeadlock == nil {
-		texts := make([]string, len(cycle))
-		for i, step := range cycle {
-			texts[i] = step.GetText()
-		}
-		ex.jobs.warn(t.tmpl.job, describeCycle(texts)...)
+		ex.jobs.warn(t.tmpl.job, activity.DescribeSteps(cycle)...)
 	}
 	x.clusterDeadlock = &mobulav1.Deadlock{JobId: bytes.Clone(t.tmpl.job.id[:]), Cycle: cycle}
 }

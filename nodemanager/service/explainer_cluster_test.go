@@ -53,6 +53,40 @@ func TestADeadlockThroughTwoNodesIsReportedWhileItLasts(t *testing.T) {
 	if text := d.warning(); !strings.Contains(text, "deadlock: 2 calls wait for each other") {
 		t.Errorf("the warning is %q", text)
 	}
+	for _, w := range []*world{here, there} {
+		await(t, func() string {
+			awaitDeadlocks(1, here, there) // This makes the waits long on both nodes.
+			r, err := w.state().Explain(t.Context(), &mobulav1.ExplainRequest{Id: second.TaskId, Scope: wholeCluster})
+			if text := r.GetText(); !strings.HasPrefix(text, fmt.Sprintf("task %x: ", second.TaskId)) || strings.Count(text, "deadlock: 2 calls wait for each other") != 1 {
+				return fmt.Sprintf("the explanation is %q, %v", text, err)
+			}
+			return ""
+		})
+	}
 	far.send(&mobulav1.Unblocked{Handle: farRun.GetHandle()}) // The first task, whose node reports the deadlock, still waits.
 	awaitDeadlocks(0, here, there)
+}
+
+func TestATaskIsInfeasibleInEveryViewOnlyIfNoNodeCanRunIt(t *testing.T) {
+	t.Parallel()
+	here, there := openBoth(t)
+	here.state()
+	there.state()
+	d := here.driver()
+	task := d.submit(d.template(aFunction, only("nowhere")))
+	if text := d.warning(); !strings.Contains(text, "infeasible") {
+		t.Errorf("the warning is %q", text)
+	}
+	explained, err := here.state().Explain(t.Context(), &mobulav1.ExplainRequest{Id: task.TaskId, Scope: wholeCluster})
+	if err != nil || !strings.Contains(explained.GetText(), "infeasible") || explained.GetSteps()[0].GetReason() != mobulav1.WaitReason_WAIT_REASON_INFEASIBLE {
+		t.Errorf("the explanation is %v, %v", explained, err)
+	}
+	d.submit(d.template(aFunction, only("far")))
+	await(t, func() string {
+		r, err := here.state().ListTasks(t.Context(), &mobulav1.ListTasksRequest{Scope: wholeCluster})
+		if tasks := r.GetTasks(); len(tasks) != 2 || !tasks[0].GetInfeasible() || tasks[1].GetInfeasible() {
+			return fmt.Sprintf("the tasks are %v, %v", tasks, err)
+		}
+		return ""
+	})
 }

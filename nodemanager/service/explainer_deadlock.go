@@ -1,15 +1,16 @@
 package service
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/activity"
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
+	"github.com/mobula-dev/mobula/nodemanager/stateapi"
 )
 
 // Deadlocked tasks would wait forever without a message. The node therefore searches for deadlocks from each get that has waited for some
@@ -20,7 +21,7 @@ import (
 
 const (
 	// longWaitTick is the interval between two checks of the blocked tasks. A search starts from a task after 2, 4, 8, … ticks.
-	longWaitTick = 2 * time.Second
+	longWaitTick = stateapi.WaitTick
 	// longWaitTicks is the count from which a wait is long. Such a wait has lasted for at least one whole tick.
 	longWaitTicks = 2
 	// deadlockTasksMax is how many tasks one search visits. It assumes that all further tasks can proceed.
@@ -111,24 +112,7 @@ func (ex *explainer) describeDeadlock(cycle []*task) []string {
 	for i, t := range cycle {
 		texts[i] = ex.explainObject(t.object())
 	}
-	return describeCycle(texts)
-}
-
-// describeCycle is describeDeadlock for the descriptions of the tasks.
-func describeCycle(cycle []string) []string {
-	lines := make([]string, 0, len(cycle)+1)
-	lines = append(lines, fmt.Sprintf("deadlock: %d calls wait for each other, and none of them can continue:", len(cycle)))
-	if len(cycle) == 1 {
-		lines[0] = "deadlock: a call waits for itself, and cannot continue:"
-	}
-	for i, text := range cycle {
-		next := "for the next call"
-		if i == len(cycle)-1 {
-			next = "for the first call"
-		}
-		lines = append(lines, fmt.Sprintf("  %s, %s", text, next))
-	}
-	return lines
+	return activity.DescribeCycle(texts)
 }
 
 // findDeadlock returns the cycle of tasks that t is on or waits for, in order. If t is on the cycle, it comes first. The result is nil if t can

@@ -19,10 +19,21 @@ func (ex *explainer) stepOf(t *task) *mobulav1.ExplanationStep {
 	if a := t.actor(); a != nil {
 		step.ActorId = bytes.Clone(a.id[:])
 	}
-	if step.Reason == mobulav1.WaitReason_WAIT_REASON_INFEASIBLE && ex.cfg.Network != nil && !t.tmpl.routing.localOnly {
-		step.Reason = mobulav1.WaitReason_WAIT_REASON_RESOURCES // An explanation does not know what the other nodes have.
+	if step.Reason == mobulav1.WaitReason_WAIT_REASON_INFEASIBLE && t.tmpl.mayRunElsewhere(ex.shared) {
+		step.Reason = mobulav1.WaitReason_WAIT_REASON_RESOURCES
 	}
 	return step
+}
+
+// mayRunElsewhere reports whether another node may be able to run the template's tasks, as far as this node has learned.
+func (t *template) mayRunElsewhere(sh *shared) bool {
+	return sh.cfg.Network != nil && !t.routing.localOnly && !t.routing.selection.noneCan
+}
+
+// infeasible reports whether a task is queued, and no live node can run it. A task that waits for its placement group is not infeasible.
+func (t *task) infeasible(sh *shared) bool {
+	return !t.Done() && t.Sched.State() == scheduler.Queued && t.Sched.Class.Infeasible() && !t.tmpl.routing.undecided &&
+		t.tmpl.options.GetSchedulingStrategy().GetPlacementGroup() == nil && !t.tmpl.mayRunElsewhere(sh)
 }
 
 // reasonOf returns why a task has not finished, as far as this node knows.

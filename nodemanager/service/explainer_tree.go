@@ -40,7 +40,7 @@ func (ex *explainer) explain(subject []byte, ownedOnly bool) stateapi.Explanatio
 	if a := ex.actors.get(oid.Task()); a != nil && len(subject) == id.TaskSize {
 		e.actor(a)
 	} else if o != nil {
-		e.root(o)
+		e.root(o, len(subject) == id.TaskSize)
 	}
 	return e.Explanation
 }
@@ -49,7 +49,8 @@ func (ex *explainer) explain(subject []byte, ownedOnly bool) stateapi.Explanatio
 type explanation struct {
 	stateapi.Explanation
 	explainer *explainer
-	now       int64 // the time on the node's clock
+	now       int64             // the time on the node's clock
+	task      *ownership.Object // the first result of the task that was asked about, or nil
 	seen      map[*ownership.Object]bool
 	ancestors map[*ownership.Object]bool // the objects on the path from the first line to the current one
 }
@@ -95,32 +96,45 @@ func (e *explanation) actor(a *actor) {
 	case a.State() == lifecycle.Creating:
 		e.object(a.handle, 1)
 	case a.State() == lifecycle.Restarting:
-		e.line(1, "its constructor runs again: %v", e.explainer.sched.Explain(&a.CreationTask().Sched, e.now))
+		e.line(1, "its constructor runs again: %v", e.explainer.explainQueued(taskBehind(a.CreationTask())))
 		e.about(e.explainer.stepOf(taskBehind(a.CreationTask())))
 	}
 }
 
-// root explains the object that was asked about, and adds the deadlock that it waits for, if there is one.
-func (e *explanation) root(o *ownership.Object) {
+// root explains the object that was asked about, and adds the deadlock that it waits for, if there is one. ofTask means that the question
+// was about the task that returns the object.
+func (e *explanation) root(o *ownership.Object, ofTask bool) {
+	if ofTask {
+		e.task = o
+	}
 	e.object(o, 0)
 	if cycle := e.explainer.deadlockOf(o); len(cycle) > 0 {
 		e.Lines = append(e.Lines, e.explainer.describeDeadlock(cycle)...)
 	}
 }
 
+// subject returns the name under which an object appears, and the id by which a peer is asked about it.
+func (e *explanation) subject(o *ownership.Object) (name string, key []byte) {
+	if o == e.task {
+		return "task " + o.ID.Task().String(), o.ID[:id.TaskSize]
+	}
+	return "object " + o.ID.String(), o.ID[:]
+}
+
 // object explains an object, and then everything that it waits for.
 func (e *explanation) object(o *ownership.Object, depth int) {
+	name, key := e.subject(o)
 	if e.ancestors[o] {
-		e.line(depth, "object %v: see above; this is a deadlock, unless one of the gets in this cycle can return for another reason", o.ID)
+		e.line(depth, "%s: see above; this is a deadlock, unless one of the gets in this cycle can return for another reason", name)
 		return
 	}
 	if e.seen[o] {
-		e.line(depth, "object %v: see above", o.ID)
+		e.line(depth, "%s: see above", name)
 		return
 	}
 	e.seen[o], e.ancestors[o] = true, true
 	defer delete(e.ancestors, o)
-	if !e.line(depth, "object %v: %s", o.ID, e.explainer.explainObject(o)) {
+	if !e.line(depth, "%s: %s", name, e.explainer.explainObject(o)) {
 		return
 	}
 	t, ok := o.Producer.(*task)
@@ -131,7 +145,7 @@ func (e *explanation) object(o *ownership.Object, depth int) {
 		return
 	}
 	if l := e.explainer.producingPeer(o); l != nil {
-		e.referTo(depth, l.node, o.ID[:])
+		e.referTo(depth, l.node, key)
 	}
 	if !ok || t.Done() {
 		return

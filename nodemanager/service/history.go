@@ -1,6 +1,7 @@
 package service
 
 import (
+	"slices"
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -13,6 +14,10 @@ import (
 // historyMax is how many finished tasks the node remembers, over all jobs. They take about 2 MB.
 const historyMax = 10_000
 
+// historyJobsMax is of how many finished jobs the node remembers tasks. It is also how many the control plane lists. A task keeps the records of
+// its job and its worker, which take about 15 kB.
+const historyJobsMax = 1000
+
 const (
 	// notableMax is how many tasks of each notable kind the node remembers beyond historyMax.
 	notableMax = 256
@@ -23,7 +28,8 @@ const (
 )
 
 // taskHistory remembers the most recently finished tasks for the state API, whether or not their results are still held. It has at most
-// historyMax entries, and overwrites the oldest. It omits tasks with the option no_task_events. All of its methods need the node's lock.
+// historyMax entries, and overwrites the oldest. It omits tasks with the option no_task_events, and forgets those of the oldest finished
+// jobs. All of its methods need the node's lock.
 //
 // It keeps notable tasks for longer: failed tasks, slow tasks, constructors, and the tasks that stand for a group of failures. Only find
 // returns those.
@@ -32,7 +38,8 @@ type taskHistory struct {
 	running *runningTasks
 
 	ring   []finishedTask
-	newest int // the index of the last entry that was written
+	newest int    // the index of the last entry that was written
+	ended  []*job // the finished jobs whose tasks the ring may have, the oldest first
 
 	failed, slow, constructors, examples activity.Ring[finishedTask]
 }
@@ -66,7 +73,7 @@ type finishedTask struct {
 // add records a task whose results are resolved. last is the executor of its last attempt, or nil. ran is that attempt's duration in
 // nanoseconds, or 0 if it did not run to completion.
 func (th *taskHistory) add(t *task, last *lifecycle.Executor, ran int64) {
-	if t.tmpl.options.GetNoTaskEvents() {
+	if !t.tmpl.hasHistory() {
 		return
 	}
 	if len(th.ring) < historyMax {
@@ -109,9 +116,30 @@ func (th *taskHistory) add(t *task, last *lifecycle.Executor, ran int64) {
 	}
 }
 
+// hasHistory reports whether the history records the tasks of a template.
+func (t *template) hasHistory() bool { return !t.options.GetNoTaskEvents() && !t.job.transient() }
+
+// onJobEnded forgets the tasks of the oldest tenth of the finished jobs, once there are more than historyJobsMax.
+func (th *taskHistory) onJobEnded(j *job) {
+	if j.transient() {
+		return
+	}
+	if th.ended = append(th.ended, j); len(th.ended) <= historyJobsMax {
+		return
+	}
+	old := make(map[*job]bool)
+	for _, j := range th.ended[:historyJobsMax/10] {
+		old[j] = true
+	}
+	th.ended = slices.Delete(th.ended, 0, historyJobsMax/10)
+	oldest := min(th.newest+1, len(th.ring))
+	th.ring = slices.DeleteFunc(slices.Concat(th.ring[oldest:], th.ring[:oldest]), func(e finishedTask) bool { return old[e.tmpl.job] })
+	th.newest = len(th.ring) - 1
+}
+
 // keepAsExample keeps a task that add has just been given, because the task stands for a group of failures.
 func (th *taskHistory) keepAsExample(t *task) {
-	if !t.tmpl.options.GetNoTaskEvents() {
+	if t.tmpl.hasHistory() {
 		th.examples.Add(th.ring[th.newest].shortened())
 	}
 }

@@ -6,9 +6,11 @@ import (
 	"maps"
 	"os"
 	"slices"
+	"strings"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/keyspace"
 	"github.com/mobula-dev/mobula/internal/spelling"
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
 	"github.com/mobula-dev/mobula/nodemanager/ownertransfer"
@@ -95,6 +97,10 @@ type jobLineage struct {
 
 // String names the job for people.
 func (j *job) String() string { return j.id.String() }
+
+// transient reports whether the node remembers nothing of the job after its end. That is so for the supervisor of a submission, because the
+// submission has a record of its own, and a burst of supervisors would displace the history of the users' jobs.
+func (j *job) transient() bool { return strings.HasPrefix(j.namespace, keyspace.Supervisors) }
 
 // charge adds the size of a spec or an inline value to the job's budget.
 func (j *job) charge(n int) { j.budget.bytes += uint64(n) }

@@ -232,7 +232,7 @@ func (jt *jobTable) recordStart(j *job, h *mobulav1.Hello) {
 	jt.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_StartJob{StartJob: &mobulav1.StartJob{
 		JobId: j.id[:], Namespace: j.namespace, Program: j.program, Language: j.language, Pid: h.GetPid(), Node: jt.nodeRef(),
 	}}}, nil)
-	if len(j.code.functions) == 0 {
+	if len(j.code.functions) == 0 || j.transient() {
 		return
 	}
 	functions := &mobulav1.PutFunctions{}
@@ -284,7 +284,10 @@ func (jt *jobTable) endOf(j *job, cause error) *mobulav1.FinishJob {
 		}
 		m.Cause = &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_CRASHED, Message: "driver lost: " + why, Node: jt.nodeRef()}
 	default:
-		m.Status, m.Cause = mobulav1.JobStatus_JOB_STATUS_SUCCEEDED, &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_EXITED, Message: "the driver exited normally"}
+		m.Status, m.Cause = mobulav1.JobStatus_JOB_STATUS_SUCCEEDED, &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_EXITED, Message: "the driver closed its session without an error"}
+		if s != nil && s.exitStatusUnknown {
+			m.Cause.ExitStatusUnknown, m.Cause.Message = true, "the driver's exit status is not known, so it may have failed"
+		}
 	}
 	return m
 }

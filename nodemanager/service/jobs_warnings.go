@@ -30,7 +30,7 @@ func (jt *jobTable) warnNoNode(j *job, who, why string) {
 	if j.firstWarning(why) {
 		jt.warn(j,
 			fmt.Sprintf("%s waits, because no node can run it: %s.", who, why),
-			"It will run when a suitable node joins. Otherwise cancel it, request fewer resources, or start the node with more.")
+			"It is listed as infeasible, and will run when a suitable node joins. Otherwise cancel it, request fewer resources, or start the node with more.")
 	}
 }
 

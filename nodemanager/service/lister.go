@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/nodemanager/activity"
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
 	"github.com/mobula-dev/mobula/nodemanager/stateapi"
@@ -33,6 +34,7 @@ type lister struct {
 	running   *runningTasks
 	history   *taskHistory
 	events    *eventLog
+	activity  *activityRecorder
 	jobs      *jobTable
 	workers   *workerTable
 	actors    *actorTable
@@ -172,12 +174,15 @@ func (ls *lister) Groups(ctx context.Context, visit func(stateapi.Group), pause 
 func (ls *lister) Events(ctx context.Context, visit func(*mobulav1.EventInfo), pause func()) error {
 	ls.loop.lock()
 	exits, dead := ls.workers.recentExits(), ls.actors.recentlyDead()
-	warnings := ls.events.all()
+	warnings, jobs := ls.events.all(), slices.Collect(ls.activity.records().Jobs())
 	ls.loop.unlock()
 	for _, e := range warnings {
 		visit(proto.CloneOf(e))
 	}
 	if err := scan(ctx, ls.loop, slices.Values(exits), rowPiece, func(e workerExit) { visit(ls.workerEvent(e)) }, pause); err != nil {
+		return err
+	}
+	if err := scan(ctx, ls.loop, slices.Values(jobs), 2, func(j *activity.Job) { j.FailureEvents(ls.id, visit) }, pause); err != nil {
 		return err
 	}
 	return scan(ctx, ls.loop, slices.Values(dead), rowPiece, func(a *actor) { visit(ls.actorEvent(a)) }, pause)

@@ -133,6 +133,8 @@ func (ls *lister) taskRow(t *task) *mobulav1.TaskInfo {
 	switch row.State {
 	case mobulav1.TaskState_TASK_STATE_WAITING:
 		row.MissingArgs = uint32(t.Missing())
+	case mobulav1.TaskState_TASK_STATE_QUEUED:
+		row.Infeasible = t.infeasible(ls.shared)
 	case mobulav1.TaskState_TASK_STATE_FAILED:
 		for o := range t.results {
 			if v := o.Value(); v != nil && v.Failed {

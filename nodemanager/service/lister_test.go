@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"fmt"
 	"iter"
 	"strings"
 	"testing"
@@ -18,6 +19,20 @@ import (
 )
 
 // The scan finishes only after another goroutine has taken the lock, so the test hangs if the scan never releases it.
+func TestALiveActorIsListedAsDetachedIfItIs(t *testing.T) {
+	t.Parallel()
+	w := open(t)
+	d := w.driver()
+	d.submit(d.template(anActor, func(m *mobulav1.Template) { m.Options.Lifetime = mobulav1.Lifetime_LIFETIME_DETACHED }))
+	await(t, func() string {
+		r, err := w.state().ListActors(t.Context(), &mobulav1.ListActorsRequest{})
+		if len(r.GetActors()) != 1 || !r.GetActors()[0].GetRecord().GetDetached() {
+			return fmt.Sprintf("the actors are %v, %v", r, err)
+		}
+		return ""
+	})
+}
+
 func TestScanReleasesTheLock(t *testing.T) {
 	t.Parallel()
 	n := bareNode()

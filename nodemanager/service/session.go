@@ -25,8 +25,9 @@ type session struct {
 	unpins     bool // the client sends one Unpin for every pin
 	goodbye    bool // the client has announced that it closes the session
 
-	stopped *jobStoppedError // set once a driver has been told that its job is stopped
-	failure string           // the unhandled error with which a driver has closed the session
+	stopped           *jobStoppedError // set once a driver has been told that its job is stopped
+	failure           string           // the unhandled error with which a driver has closed the session
+	exitStatusUnknown bool             // a driver has closed the session because it exits, and does not know with which status
 
 	templates    []*template     // the templates that the client has registered, by its number minus one
 	callSites    []string        // the call sites that the client has registered, by its number minus one
@@ -49,6 +50,7 @@ func (s *session) begin(conn *wire.Conn) {
 // onGoodbye notes that the client closes the session. It returns io.EOF, which stops the reading of frames.
 func (s *session) onGoodbye(m *mobulav1.Goodbye) error {
 	s.goodbye, s.failure = true, activity.Shorten(m.GetError().GetMessage(), activityTextMax)
+	s.exitStatusUnknown = m.GetExitStatusUnknown()
 	return io.EOF
 }
 

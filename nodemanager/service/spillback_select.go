@@ -43,6 +43,7 @@ type selectionBackoff struct {
 	inFlight bool
 	next     int64 // when the control plane may be asked again
 	misses   int   // consecutive searches that found no new node
+	noneCan  bool  // the latest answer has named no node that could ever run the tasks
 }
 
 // selectNodes asks the control plane for nodes with free capacity for a template, and connects the job to those that it does not use yet.
@@ -85,6 +86,9 @@ func (sb *spillback) onNodesSelected(t *template, rooms []*mobulav1.Room, answer
 	}()
 	if j.Ended() || sb.loop.closing() {
 		return
+	}
+	if answered {
+		t.routing.selection.noneCan = len(rooms) == 0
 	}
 	var candidates []id.Node
 	for _, r := range rooms {

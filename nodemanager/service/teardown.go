@@ -47,6 +47,7 @@ func (n *Node) endJob(j *job) {
 	n.workers.forgetJob(j)
 	n.jobs.remove(j)
 	n.activity.onJobEnded(j)
+	n.history.onJobEnded(j)
 }
 
 // sessionEnded drops what a closed session held. If it was a driver's session, the job ends. The caller must not hold the lock.

@@ -64,7 +64,7 @@ func (n *Node) wire(stop context.CancelFunc) {
 	n.dispatcher = &dispatcher{shared: n.shared, activity: n.activity, loop: n.loop, running: n.running, tracing: n.tracing, storage: n.storage, objects: n.objects, workers: n.workers, oom: n.oom, envs: n.envs, tasks: n.tasks, streams: n.streams, actors: n.actors, remote: n.remote}
 	n.drainer = &drainer{shared: n.shared, events: n.events, durable: n.durable, loop: n.loop, recorder: n.recorder, jobs: n.jobs, actors: n.actors, remote: n.remote}
 	n.explainer = &explainer{shared: n.shared, loop: n.loop, fanout: n.fanout, running: n.running, jobs: n.jobs, objects: n.objects, envs: n.envs, actors: n.actors, remote: n.remote}
-	n.lister = &lister{shared: n.shared, events: n.events, loop: n.loop, running: n.running, history: n.history, jobs: n.jobs, workers: n.workers, actors: n.actors, locations: n.locations, remote: n.remote, groups: n.groups, drainer: n.drainer}
+	n.lister = &lister{shared: n.shared, events: n.events, activity: n.activity, loop: n.loop, running: n.running, history: n.history, jobs: n.jobs, workers: n.workers, actors: n.actors, locations: n.locations, remote: n.remote, groups: n.groups, drainer: n.drainer}
 	n.reporter = &activityReporter{shared: n.shared, loop: n.loop, history: n.history, activity: n.activity, jobs: n.jobs, workers: n.workers, usage: n.usage, envs: n.envs, actors: n.actors, spillback: n.spillback, groups: n.groups, explainer: n.explainer, lister: n.lister}
 	n.inspector = &inspector{shared: n.shared, loop: n.loop, running: n.running, workers: n.workers, actors: n.actors, remote: n.remote, lister: n.lister}
 	n.stopper = &stopper{shared: n.shared, loop: n.loop, jobs: n.jobs, tasks: n.tasks, actors: n.actors}

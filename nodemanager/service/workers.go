@@ -178,7 +178,9 @@ func (wt *workerTable) remove(w *worker, exit workerpool.ExitReason) {
 		close(wt.allGone)
 		wt.allGone = nil
 	}
-	wt.exits = appendBounded(wt.exits, workerExit{worker: w, reason: exit})
+	if !w.job.transient() || !w.job.Ended() { // A worker that has exited before its job is an event for the operator.
+		wt.exits = appendBounded(wt.exits, workerExit{worker: w, reason: exit})
+	}
 }
 
 // recentExits returns a copy of the list of workers that have exited, the newest last.

@@ -14,8 +14,8 @@ import (
 
 // ListEvents implements mobulav1.NodeServiceServer. The newest event comes first. The list has only one page.
 //
-// Each node keeps its recent warnings. The other events are derived from each node's recently exited workers and dead actors, and from the
-// control plane's records of jobs and nodes.
+// Each node keeps its recent warnings. The other events are derived from each node's recently exited workers, dead actors and groups of
+// failed tasks, and from the control plane's records of jobs and nodes.
 func (s *Server) ListEvents(ctx context.Context, r *mobulav1.ListEventsRequest) (*mobulav1.ListEventsResponse, error) {
 	n, err := s.attached()
 	if err != nil {

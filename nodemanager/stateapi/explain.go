@@ -13,6 +13,7 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/activity"
 )
 
 // explainHopsMax is the longest chain of nodes that one explanation follows.
@@ -52,12 +53,25 @@ func (s *Server) Explain(ctx context.Context, r *mobulav1.ExplainRequest) (*mobu
 		e.Referrals = nil
 		return n.Peers.expand(ctx, e, 0), nil
 	case len(e.Lines) > 0:
+		if first := r.GetHops() == 0 || r.GetScope() == scopeShare; first && n.Peers.inCluster() {
+			e.Lines = append(e.Lines, n.clusterDeadlock(ctx, id.Task(r.GetId()[:id.TaskSize]))...)
+		}
 		return n.Peers.expand(ctx, e, r.GetHops()+1), nil
 	case r.GetScope() == scopeCluster && r.GetHops() == 0 && n.Peers.inCluster():
 		return n.Peers.explainAtOwner(ctx, r.GetId())
 	default:
 		return nil, status.Errorf(codes.NotFound, "the node does not know %x: it never existed here, or nothing refers to it any more", r.GetId())
 	}
+}
+
+// clusterDeadlock describes the deadlock through several nodes that a task is in or waits for, if there is one. A node describes a deadlock
+// among its own tasks by itself.
+func (n *Node) clusterDeadlock(ctx context.Context, task id.Task) []string {
+	graph, inTime := n.Peers.CollectWaits(ctx, []id.Task{task}, n.Activity.WaitGraph)
+	if cycle := graph.Deadlock(task); inTime && activity.SpansNodes(cycle) {
+		return activity.DescribeSteps(cycle)
+	}
+	return nil
 }
 
 // Expand returns the text of an explanation, with the answer of a peer inserted at each referral. hops is the number of nodes that the

@@ -3,6 +3,7 @@ package stateapi
 import (
 	"context"
 	"sync"
+	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
@@ -11,6 +12,9 @@ import (
 
 // waitHopsMax is how often a collection of waits follows the referrals of the nodes.
 const waitHopsMax = 32
+
+// WaitTick is how long a get must have lasted before a node reports it in a graph of waits.
+const WaitTick = 2 * time.Second
 
 // GetWaitGraph implements mobulav1.ActivityServiceServer.
 func (s *activityServer) GetWaitGraph(_ context.Context, r *mobulav1.GetWaitGraphRequest) (*mobulav1.GetWaitGraphResponse, error) {
@@ -30,7 +34,11 @@ func (s *activityServer) GetWaitGraph(_ context.Context, r *mobulav1.GetWaitGrap
 
 // CollectWaits collects the graph of waits that begins at some tasks of this node. local returns this node's part. Only the peers that the
 // waits lead to are asked. If a peer does not answer, its tasks are left out, and so count as proceeding.
-func (ps *Peers) CollectWaits(ctx context.Context, roots []id.Task, local func([]id.Task) []*mobulav1.WaitingTask) *activity.WaitGraph {
+//
+// inTime is false if the collection took WaitTick or longer. A cycle in such a graph may never have existed.
+func (ps *Peers) CollectWaits(ctx context.Context, roots []id.Task, local func([]id.Task) []*mobulav1.WaitingTask) (_ *activity.WaitGraph, inTime bool) {
+	ctx, cancel := context.WithTimeout(ctx, WaitTick)
+	defer cancel()
 	graph, questions := new(activity.WaitGraph), map[id.Node][]id.Task{ps.self: roots}
 	for hop := 0; hop < waitHopsMax && len(questions) > 0 && ctx.Err() == nil; hop++ {
 		var mu sync.Mutex // guards graph
@@ -54,7 +62,7 @@ func (ps *Peers) CollectWaits(ctx context.Context, roots []id.Task, local func([
 		calls.Wait()
 		questions = graph.Questions()
 	}
-	return graph
+	return graph, ctx.Err() == nil
 }
 
 // askForWaits returns a peer's part of the graph of waits, or nil.

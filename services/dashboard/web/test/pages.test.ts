@@ -182,7 +182,7 @@ describe("the dashboard", () => {
 
   test("says why a stuck job waits, as a tree", async () => {
     await tab.go(`job/${stuck.job}`);
-    await tab.seesRow("groups of waiting tasks", /No node can run it \| train \| 1 /);
+    await tab.seesRow("groups of waiting tasks", /Infeasible \| train \| 1 /);
     await follow("Waiting", "evaluate");
     await tab.sees(/train.*GPU/, tab.card("Why it is not ready").locator("li[aria-level='2']"));
   });

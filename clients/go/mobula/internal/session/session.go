@@ -254,6 +254,7 @@ func (s *Session) Close(ctx context.Context, failure string) error {
 	}
 	_ = s.conn.Close() // nothing more is expected of it
 	<-s.done
+	s.conn.DropBuffers() // Refs and their cleanups refer to the session for some collections more.
 	return nil
 }
 

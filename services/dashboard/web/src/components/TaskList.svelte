@@ -29,7 +29,7 @@ function runTime(task: TaskInfoJson): number | undefined {
 </script>
 
 {#snippet link(task: TaskInfoJson)}<Id kind="task" id={task.taskId} />{/snippet}
-{#snippet status(task: TaskInfoJson)}<Status of={task.state} />{/snippet}
+{#snippet status(task: TaskInfoJson)}<Status of={task.infeasible ? "infeasible" : task.state} />{/snippet}
 {#snippet worker(task: TaskInfoJson)}<Id kind="worker" id={task.workerId} label={task.pid} />{/snippet}
 {#snippet node(task: TaskInfoJson)}<Id kind="node" id={task.nodeId} />{/snippet}
 

@@ -89,7 +89,7 @@ function* stuck(evidence: Evidence): Generator<Problem> {
     const what = group.function ? [`${plural(group.count, noun)} of `, task(group.taskId, group.function)] : [plural(group.count, "placement group")];
     const why = period(shortText(group.detail) || `each needs ${resources(group.resources)}`);
     const sentence = ["No node can run ", ...what, " in ", job(evidence, group.jobId), `: ${why}`];
-    yield { severity: "bad", title: "Unschedulable", unixNs: num(group.sinceUnixNs), sentence };
+    yield { severity: "bad", title: "Infeasible", unixNs: num(group.sinceUnixNs), sentence };
   }
 }
 

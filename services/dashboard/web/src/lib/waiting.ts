@@ -6,7 +6,7 @@ export const WAIT_REASONS: Record<WaitReasonJson, string> = {
   WAIT_REASON_ARGUMENTS: "Arguments",
   WAIT_REASON_RUNTIME_ENV: "Runtime environment",
   WAIT_REASON_RESOURCES: "Resources in use",
-  WAIT_REASON_INFEASIBLE: "No node can run it",
+  WAIT_REASON_INFEASIBLE: "Infeasible",
   WAIT_REASON_PLACEMENT_GROUP: "Placement group",
   WAIT_REASON_WORKER: "Worker is starting",
   WAIT_REASON_ACTOR_STARTING: "Actor is starting",

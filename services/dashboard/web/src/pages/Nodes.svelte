@@ -59,7 +59,7 @@ function bundles({ info }: PlacementGroupRowJson): string {
   <span class="row">{#each new Set(info?.bundleNodes) as id (id)}<Id kind="node" {id} />{/each}{info?.reason}</span>
 {/snippet}
 {#snippet outlook(demand: DemandJson)}
-  {#if demand.infeasible}<b class="bad">✕ No node can run it</b>{:else}Waits for resources in use{/if}
+  {#if demand.infeasible}<b class="bad">✕ Infeasible</b>{:else}Waits for resources in use{/if}
   {demand.constraint}
 {/snippet}
 {#snippet serverName({ record }: ServerHealthJson)}

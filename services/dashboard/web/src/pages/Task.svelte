@@ -34,7 +34,7 @@ let force = $state(false);
 </script>
 
 <Heading kind="Task" {title}>
-  <Status of={task?.state} />
+  <Status of={task?.infeasible ? "infeasible" : task?.state} />
   <span class="push"></span>
   <a href={href("tasks", { parent: id })}>Tasks that it submitted</a>
   {#if unfinished}
