@@ -84,6 +84,8 @@ type Host struct {
 	dashboardconfig.Node
 	// URL is the port's address on this machine, without a final slash.
 	URL string
+	// AllAddresses says that the port listens on all addresses of this machine, although URL has the loopback address.
+	AllAddresses bool
 	// Tokens creates tokens for the processes that the service starts.
 	Tokens Issuer
 	// Routes serves all routes of the port, with their checks. A handler may use it to ask another service in the name of its caller.

@@ -8,10 +8,12 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"net"
 	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/mobula-dev/mobula/internal/dashboardconfig"
 	"github.com/mobula-dev/mobula/internal/httproute"
@@ -87,7 +89,8 @@ func (s *server) open(openPages OpenPages, services []httproute.Open, settings d
 		s.node.Logger.Warn(DisabledWarning)
 	}
 	front.Wrap = func(pages httproute.Pages) (http.Handler, error) {
-		err := s.mount(pages, services, access, front.TLS)
+		allAddresses := net.ParseIP(strings.Trim(settings.Host, "[]")).IsUnspecified()
+		err := s.mount(pages, services, access, front.TLS, allAddresses)
 		return s.router, err
 	}
 	var err error
@@ -96,7 +99,7 @@ func (s *server) open(openPages OpenPages, services []httproute.Open, settings d
 }
 
 // mount starts the services, and publishes the access to them.
-func (s *server) mount(pages httproute.Pages, services []httproute.Open, access httproute.Access, config *tls.Config) error {
+func (s *server) mount(pages httproute.Pages, services []httproute.Open, access httproute.Access, config *tls.Config, allAddresses bool) error {
 	tokens, err := openTokens(filepath.Join(s.node.Dir, tokensFile))
 	if err != nil {
 		return err
@@ -110,7 +113,7 @@ func (s *server) mount(pages httproute.Pages, services []httproute.Open, access 
 	s.router = newRouter(pages, auth, s.node.Logger)
 	routes := slices.Concat(auth.routes(), tokenRoutes(tokens, s.node.Logger), versionRoutes(s.node), healthRoutes(s.node))
 	for _, open := range services {
-		service, err := open(httproute.Host{Node: s.node, URL: access.URL, Tokens: tokens, Routes: s.router})
+		service, err := open(httproute.Host{Node: s.node, URL: access.URL, AllAddresses: allAddresses, Tokens: tokens, Routes: s.router})
 		if err != nil {
 			return err
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/keyspace"
 	"github.com/mobula-dev/mobula/services/jobs/submission"
 )
 
@@ -55,7 +56,7 @@ func (s *service) listDetails(ctx context.Context) ([]submission.Details, error)
 		}
 	}
 	err = eachRecord(ctx, s.host.Control, &mobulav1.ListRecordsRequest{Prefix: &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_JOBS}}, func(r *mobulav1.Record) {
-		if job := r.GetJob(); !submitted[hex.EncodeToString(job.GetJobId())] && !strings.HasPrefix(job.GetNamespace(), supervisorNamespace) {
+		if job := r.GetJob(); !submitted[hex.EncodeToString(job.GetJobId())] && !strings.HasPrefix(job.GetNamespace(), keyspace.Supervisors) {
 			all = append(all, driverDetails(job, nodes))
 		}
 	})

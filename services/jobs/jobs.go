@@ -21,6 +21,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"strconv"
 	"sync"
 	"time"
@@ -46,6 +47,8 @@ const (
 	envStartTimeout = "RAY_JOB_START_TIMEOUT_SECONDS"
 	// maintenanceInterval is how often an owner looks for stop requests from other nodes, and deletes old records.
 	maintenanceInterval = time.Second
+	// burstMin is after how many finished submissions an idle owner returns its unused memory to the system.
+	burstMin = 50
 	// callTimeout limits an operation on the control plane, and closeTimeout the recording of the failures when the node stops.
 	callTimeout, closeTimeout = 30 * time.Second, 2 * time.Second
 )
@@ -87,7 +90,7 @@ type service struct {
 
 	mu       sync.Mutex      // guards the fields below
 	runs     map[string]*run // by UID. A run is here from before its record exists until after its record is final.
-	pruneDue bool            // whether a submission has finished since old records were last deleted
+	finished int             // how many submissions have finished since the last maintenance
 }
 
 func open(host httproute.Host, startDir string) (*service, error) {
@@ -150,7 +153,7 @@ func (s *service) submit(request submission.Request) error {
 func (s *service) forget(r *run) {
 	s.mu.Lock()
 	delete(s.runs, r.record.UID)
-	s.pruneDue = true
+	s.finished++
 	s.mu.Unlock()
 	r.requestStop()
 	close(r.done)
@@ -247,24 +250,28 @@ func ownerLostMessage(owner submission.Owner) string {
 func (s *service) maintain() {
 	tick := time.NewTicker(maintenanceInterval)
 	defer tick.Stop()
-	for {
+	for burst := 0; ; {
 		select {
 		case <-s.running.Done():
 			return
 		case <-tick.C:
 		}
 		s.mu.Lock()
-		runs, prune := maps.Clone(s.runs), s.pruneDue
-		s.pruneDue = false
+		runs, finished := maps.Clone(s.runs), s.finished
+		s.finished = 0
 		s.mu.Unlock()
 		ctx, cancel := context.WithTimeout(s.running, callTimeout)
 		err := s.findStopRequests(ctx, runs)
-		if prune {
+		if finished > 0 {
 			err = errors.Join(err, s.prune(ctx))
 		}
 		cancel()
 		if err != nil && s.running.Err() == nil {
 			s.log.Warn("cannot maintain the records of submissions", "error", err)
+		}
+		if burst += finished; burst >= burstMin && finished == 0 && len(runs) == 0 {
+			burst = 0
+			debug.FreeOSMemory() // An idle Go program keeps the garbage of a burst for minutes.
 		}
 	}
 }

@@ -25,8 +25,6 @@ import (
 )
 
 const (
-	// supervisorNamespace begins the namespace of a supervisor's job. The submission's id follows it.
-	supervisorNamespace = keyspace.Submissions + "/"
 	// partBytes is how much of a package is sent in one call. Such a part stays out of the object store, which may be full.
 	partBytes = 96 << 10
 	// stopMargin is how long a supervisor may take to stop beyond the entrypoint's grace. After that, its job is closed, which kills it.
@@ -153,7 +151,7 @@ func (r *run) supervise() submission.Event {
 	starting, cancelStart := context.WithCancel(session)
 	defer cancelStart()
 	defer context.AfterFunc(pending, cancelStart)()
-	actor := supervisor.Create(session, r.spec(token), placement(r.record)...)
+	actor := supervisor.Create(session, r.spec(starting, token), placement(r.record)...)
 	if err := actor.WaitReady(starting); err != nil {
 		return notStarted(err)
 	}
@@ -168,27 +166,40 @@ func (r *run) connect(pending context.Context) (session context.Context, closeSe
 	supervisor.Register()
 	for pause := backoff.New(retryFirst, retryMax); ; {
 		session, closeSession, err := mobula.Init(r.service.running,
-			mobula.WithAddress(r.service.host.Dir), mobula.WithNamespace(supervisorNamespace+r.record.ID()), mobula.WithOutput(nil))
+			mobula.WithAddress(r.service.host.Dir), mobula.WithNamespace(keyspace.Supervisors+r.record.ID()), mobula.WithOutput(nil))
 		if early := errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED); !early || !pause.Wait(pending) {
 			return session, closeSession, err
 		}
 	}
 }
 
-func (r *run) spec(token string) supervisor.Spec {
+func (r *run) spec(ctx context.Context, token string) supervisor.Spec {
 	request := r.record.Request
 	spec := supervisor.Spec{
-		ID: r.record.ID(), Entrypoint: request.Entrypoint, Metadata: request.Metadata, Dir: r.service.startDir, Owner: r.record.Owner.Node,
+		ID: r.record.ID(), Entrypoint: request.Entrypoint, Metadata: request.Metadata, Dir: r.service.startDir, Port: r.port(ctx),
 		Env: map[string]string{raytoken.Variable: token},
 	}
 	spec.RuntimeEnv, _ = json.Marshal(request.RuntimeEnv) // It was decoded from JSON.
 	for _, name := range ownerVariables {
 		spec.Env[name] = os.Getenv(name)
 	}
-	if strings.HasPrefix(r.service.host.URL, "http://") { // A certificate rarely names the loopback address.
-		spec.OwnerURL = r.service.host.URL
-	}
 	return spec
+}
+
+// port returns where the entrypoint can use its token.
+func (r *run) port(ctx context.Context) supervisor.Port {
+	host := r.service.host
+	if !strings.HasPrefix(host.URL, "http://") { // A certificate rarely names an IP address.
+		return supervisor.Port{}
+	}
+	port := supervisor.Port{URL: host.URL, OwnerIP: "127.0.0.1", AllAddresses: host.AllAddresses}
+	if r.record.Request.HasDemand() { // The entrypoint may run on another machine.
+		ctx, cancel := context.WithTimeout(ctx, callTimeout)
+		defer cancel()
+		nodes, _ := listNodes(ctx, host.Control) // Without its record, the owner has no address for other machines.
+		port.OwnerIP = addressOf(nodes[r.record.Owner.Node])
+	}
+	return port
 }
 
 // placement returns the options of a submission's supervisor.

@@ -10,6 +10,7 @@ from __future__ import annotations
 import argparse
 import contextlib
 import json
+import math
 import os
 import secrets
 import statistics
@@ -27,8 +28,11 @@ from mobula._program.node import find_binary
 from mobula.job_submission import JobStatus, JobSubmissionClient
 
 LIMIT_S = 120
-# How much the node's memory may grow from the first burst to the last.
-GROWTH_MAX = 1.25
+# The cluster keeps the records of so many finished submissions, so the node's memory is flat only from then on.
+RECORDS = 1000
+# How much the node's memory may grow once it has all these records, and how many kB each record may take until then.
+GROWTH_MAX = 1.1
+RECORD_KB_MAX = 25
 # Serves until its standard input is closed.
 RAY_HEAD = "import ray, sys; url = ray.init(include_dashboard=True).dashboard_url; print('URL', url, flush=True); sys.stdin.read(); ray.shutdown()"
 
@@ -93,11 +97,15 @@ def measure_mobula(burst: int, bursts: int) -> bool:
         memory = []
         for number in range(1, bursts + 1):
             seconds = run(client, burst)
-            time.sleep(2)  # Workers exit, and the node returns memory.
+            time.sleep(3)  # Workers exit, and the node returns memory.
             after = footprint(pid)
             memory.append(after["MB"])
             print(f"| Mobula | {burst} at once, burst {number} | {seconds:.1f} s | {json.dumps(after)} |", flush=True)
-    return latency < 1 and memory[-1] <= GROWTH_MAX * memory[0]
+    full = math.ceil(RECORDS / burst)  # The burst after this one has also deleted records.
+    if bursts <= full + 1:
+        print(f"The memory is not judged, because that needs {full + 2} bursts.", file=sys.stderr)
+        return latency < 1
+    return latency < 1 and (memory[full] - memory[0]) * 1000 <= RECORD_KB_MAX * RECORDS and memory[-1] <= GROWTH_MAX * memory[full]
 
 
 def measure_ray(python: Path, burst: int) -> None:
@@ -111,7 +119,7 @@ def main() -> None:
     parser.add_argument("--only", choices=["mobula", "ray"], help="measure one system")
     parser.add_argument("--ray-python", type=Path, help="a Python that has ray[default] (default: it is installed into .venv-ray-jobs)")
     parser.add_argument("--burst", type=int, default=200, help="submissions at once on Mobula (default 200)")
-    parser.add_argument("--bursts", type=int, default=3, help="how often that is repeated (default 3)")
+    parser.add_argument("--bursts", type=int, default=12, help="how often that is repeated (default 12)")
     parser.add_argument("--ray-burst", type=int, default=10, help="submissions at once on Ray (default 10)")
     options = parser.parse_args()
     print(f"{os.cpu_count()} CPUs, load {os.getloadavg()[0]:.1f}\n\n| System | Measurement | Time | The node afterwards |\n|---|---|--:|---|")

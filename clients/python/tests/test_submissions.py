@@ -200,7 +200,8 @@ def test_an_entrypoint_runs_where_its_resources_are_and_holds_them(cluster: tupl
     gpu, *seen = first_line(client, holder).split(" ")
     assert gpu and seen == [str(member.directory), "500000"]
     stopped, waiting = (client.submit_job(entrypoint="echo ran", entrypoint_num_gpus=1) for _ in range(2))
-    assert output_of(client, "echo $MOBULA_ADDRESS", entrypoint_label_selector={"zone": "b"}) == f"{member.directory}\n"
+    entrypoint = f"echo $MOBULA_ADDRESS $RAY_API_SERVER_ADDRESS; {shlex.quote(head.binary)} ray job status {holder} >/dev/null"
+    assert output_of(client, entrypoint, entrypoint_label_selector={"zone": "b"}) == f"{member.directory} {head.url}\n"
     assert [client.get_job_status(s) for s in (stopped, waiting)] == [JobStatus.PENDING] * 2
     assert client.stop_job(stopped) is True
     assert (finish(client, stopped).status, client.get_job_logs(stopped)) == (JobStatus.STOPPED, "")
@@ -321,6 +322,8 @@ def test_a_client_that_never_reads_holds_up_nothing_and_a_long_log_keeps_its_end
         ({"entrypoint": "true", "metadata": {"a": 1}}, 400, "metadata"),
         ({"entrypoint": "true", "submission_id": "../up"}, 400, "submission id"),
         ({"entrypoint": "true", "runtime_env": {"working_dir": "/etc"}}, 400, "upload a local directory"),
+        ({"entrypoint": "true", "runtime_env": {"workingdir": "gcs://a.zip"}}, 400, "did you mean working_dir"),
+        ({"entrypoint": "true", "entrypoint_label_selector": {"zone": "in(a"}}, 400, "entrypoint_label_selector"),
         ({"entrypoint": "x" * 100_000}, 413, "larger than 64 KiB"),
     ],
     ids=lambda value: value if isinstance(value, str) else "",
@@ -328,6 +331,15 @@ def test_a_client_that_never_reads_holds_up_nothing_and_a_long_log_keeps_its_end
 def test_a_bad_submission_is_refused(head: Node, body: Any, status: int, words: str) -> None:
     answer = head.call("POST", "/api/jobs/", body)
     assert answer[0] == status and words in answer[1]
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_the_client_reads_a_token_that_was_saved_on_windows(head: Node, encoding: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "token").write_text(head.token + "\r\n", encoding=encoding)
+    for name in ("RAY_AUTH_TOKEN", "RAY_AUTH_MODE", "http_proxy", "HTTP_PROXY"):
+        monkeypatch.delenv(name, raising=False)
+    monkeypatch.setenv("RAY_AUTH_TOKEN_PATH", str(tmp_path / "token"))
+    assert isinstance(JobSubmissionClient(head.url).list_jobs(), list)
 
 
 def test_a_bad_path_is_refused(head: Node) -> None:
@@ -346,6 +358,15 @@ def test_a_bad_package_is_refused_and_not_kept(client: JobSubmissionClient, head
     assert head.call("GET", path)[0] == 404
     details = finish(client, client.submit_job(entrypoint="true", runtime_env={"working_dir": "gcs://bad.zip"}))
     assert details.error_type == JobErrorType.RUNTIME_ENV_SETUP_FAILURE and "bad.zip is missing" in (details.message or "")
+
+
+@pytest.mark.slow
+def test_an_upload_without_a_length_is_cut_off_at_the_limit(head: Node) -> None:
+    path = "/api/packages/gcs/endless.zip"
+    with contextlib.closing(head.connect()) as connection:
+        connection.request("PUT", path, iter([bytes(1 << 20)] * 100 + [b"x"]), {"Authorization": f"Bearer {head.token}"})
+        assert connection.getresponse().status == 413
+    assert head.call("GET", path)[0] == 404
 
 
 def test_a_reader_sees_no_values_of_variables_and_cannot_submit(client: JobSubmissionClient, head: Node) -> None:
@@ -401,6 +422,8 @@ def test_ray_job_has_the_output_and_the_exit_codes_of_ray(head: Node) -> None:
     expect(0, "submitted successfully", "submit", "--no-wait", "--submission-id", "long", "--", *FOREVER.split())
     expect(0, "Job 'long' was stopped", "stop", "long")
     expect(0, '"submission_id": "long"', "list")
+    stops_itself = f"{shlex.quote(head.binary)} ray job stop --no-wait stopped; {FOREVER}"
+    expect(0, "Job 'stopped' was stopped", "submit", "--submission-id", "stopped", "--", "sh", "-c", stops_itself)
 
 
 # --- other languages and packages ---------------------------------------------------------------------------------------------

@@ -91,8 +91,8 @@ func (s *supervisor) variables(envVars map[string]string) map[string]string {
 		}
 	}
 	base["MOBULA_ADDRESS"], base["RAY_ADDRESS"], base["PYTHONUNBUFFERED"], base[envDir] = s.nodeDir, s.nodeDir, "1", s.root
-	if s.node == s.spec.Owner && s.spec.OwnerURL != "" {
-		base["RAY_API_SERVER_ADDRESS"] = s.spec.OwnerURL
+	if url := s.spec.Port.urlHere(); url != "" {
+		base["RAY_API_SERVER_ADDRESS"] = url
 	}
 	vars := maps.Clone(base)
 	for name, value := range envVars {

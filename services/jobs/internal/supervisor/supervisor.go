@@ -50,8 +50,8 @@ type Spec struct {
 	Dir string
 	// Env is added to the environment of the supervisor's worker. An empty value removes a variable.
 	Env map[string]string
-	// Owner is the owner's node, and OwnerURL the address of its HTTP port on its own machine. OwnerURL may be empty.
-	Owner, OwnerURL string
+	// Port is the owner's HTTP port.
+	Port Port
 }
 
 // Report is one item of the stream that Run returns. Exactly one field is set.

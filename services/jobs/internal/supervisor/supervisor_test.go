@@ -25,3 +25,21 @@ func TestOutputSurvivesAStallBeyondTheDeadline(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 }
+
+func TestAnEntrypointGetsAnAddressOfTheOwnersPortThatItsMachineReaches(t *testing.T) {
+	t.Parallel()
+	const loopback, elsewhere = "http://127.0.0.1:8265", "2001:db8::1" // That address is reserved for documentation, so no machine has it.
+	for port, want := range map[Port]string{
+		{URL: loopback, OwnerIP: "127.0.0.1"}:                   loopback,
+		{URL: loopback, OwnerIP: elsewhere}:                     "",
+		{URL: "http://localhost:8265", OwnerIP: elsewhere}:      "",
+		{URL: loopback, OwnerIP: elsewhere, AllAddresses: true}: "http://[2001:db8::1]:8265",
+		{URL: loopback, AllAddresses: true}:                     "",
+		{URL: "http://head:8265", OwnerIP: elsewhere}:           "http://head:8265",
+		{}: "",
+	} {
+		if got := port.urlHere(); got != want {
+			t.Errorf("%+v: %q, want %q", port, got, want)
+		}
+	}
+}
